@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::connect::Vtq;
 use crate::error::{Error, Result};
 use crate::name::QueueName;
-use crate::worker::Worker;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
@@ -50,7 +49,7 @@ pub enum WakeUp {
     Poll,
 }
 
-/// What a worker is told before it runs. Made by [`Worker::builder`].
+/// What a worker is told before it runs. Made by [`Worker::builder`](crate::Worker::builder).
 #[derive(Debug, Clone)]
 #[must_use = "a builder does nothing until it is built"]
 pub struct WorkerBuilder {
@@ -159,11 +158,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// Checks the settings, and makes the worker.
-    ///
-    /// # Errors
-    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig) names the setting, the value and the rule.
-    pub fn build(self) -> Result<Worker> {
+    pub(super) fn check(&self) -> Result<()> {
         if self.capsules.is_empty() {
             return Err(Error::config("a worker needs at least one queue"));
         }
@@ -211,7 +206,7 @@ impl WorkerBuilder {
                 "slowest poll {poll:?} is not allowed: it must be at least 10 ms"
             )));
         }
-        Ok(Worker::new(self))
+        Ok(())
     }
 }
 

@@ -20,13 +20,15 @@ use crate::shards::reach::identity;
 use crate::worker::builder::check_heartbeat;
 use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::CancelCause;
-use crate::worker::settle::heartbeat;
+use crate::worker::handler::cancel::CancelCause;
+use crate::worker::settle::sign_of_life;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::{Plan, QueueSetting, Shard, count};
+use crate::worker::shared::plan::{Plan, Shard};
+use crate::worker::shared::served::QueueSetting;
+use crate::worker::shared::tally::{Stopped, count};
 use crate::worker::shared::wake::WakeReason;
-use crate::worker::{Stopped, fetch, listen, maintain, schedule, settle};
+use crate::worker::{fetch, listen, maintain, schedule, settle};
 
 /// How long the last outcomes may take to be recorded once all handlers have ended, also when the drain timeout is
 /// over.
@@ -155,7 +157,7 @@ async fn check(plan: &Arc<Plan>) -> Result<bool> {
                 "the database has no vtq schema, or an older one: run `vtq migrate`",
             ));
         }
-        heartbeat::sign(plan, &client).await
+        sign_of_life::sign(plan, &client).await
     });
     let settings = answer.await?;
     let mut checked = check_queues(plan, &settings);
@@ -171,7 +173,7 @@ async fn check(plan: &Arc<Plan>) -> Result<bool> {
         }
         // The worker has given a sign of life and will not run, so `vtq status` must not list it. If that cannot be
         // taken back, the refusal is still the error to report: the worker's row expires by itself.
-        let _ = timeout(limit, heartbeat::sign_off(plan, &client)).await;
+        let _ = timeout(limit, sign_of_life::sign_off(plan, &client)).await;
     }
     checked.map(|()| true)
 }

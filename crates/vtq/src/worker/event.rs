@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
-use crate::worker::handler::CancelCause;
+use crate::worker::handler::cancel::CancelCause;
 
 /// Something that happened in a worker. None holds a payload, a header or a password.
 ///

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Weak;
 
 use crate::queue::inspect::SILENCE;
-use crate::worker::Stopped;
 use crate::worker::shared::mutex::lock;
 use crate::worker::shared::plan::{Plan, Plans};
+use crate::worker::shared::tally::Stopped;
 
 /// Tells how a worker does, without asking the database: for probes, and for whoever counts. Made by
 /// [`Worker::health`](crate::Worker::health).

@@ -21,12 +21,16 @@ mod trouble;
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
 pub use event::{Ending, WorkerEvent};
 pub use handler::batch::batch_fn;
+pub(crate) use handler::cancel::Cancel;
+pub use handler::cancel::CancelCause;
+pub use handler::context::Context;
 pub use handler::outcome::{IntoOutcome, Outcome};
 pub use handler::transaction::Transaction;
-pub(crate) use handler::{Cancel, typed};
-pub use handler::{CancelCause, Context, Handler, handler_fn, json};
+pub(crate) use handler::typed;
+pub use handler::{Handler, handler_fn, json};
 pub use health::{Condition, WorkerHealth};
 pub(crate) use listen::hears;
+pub use shared::tally::Stopped;
 
 use std::future::Future;
 
@@ -55,41 +59,14 @@ pub struct Worker {
     health: WorkerHealth,
 }
 
-/// How a worker came to its end.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Stopped {
-    /// Runs that ended as done.
-    pub done: u64,
-    /// Runs that failed and are due again.
-    pub retried: u64,
-    /// Deliveries given back: deferred, released, or not started when the worker stopped.
-    pub given_back: u64,
-    /// Messages that went to the dead letters.
-    pub dead: u64,
-    /// Leases that were lost.
-    pub lost: u64,
-    /// Runs that ended after their lease was lost: another worker may have run the same message.
-    pub late: u64,
-    /// Handlers that were still running when the drain timeout ended, and whose messages were given back.
-    pub interrupted: u64,
-    /// Deliveries whose outcome could not be recorded, since the database was away until the drain timeout had ended.
-    /// Their messages come back by their visibility timeout, those that were handled too.
-    pub unrecorded: u64,
-}
-
-impl Stopped {
-    fn plus(self, other: Self) -> Self {
-        Self {
-            done: self.done + other.done,
-            retried: self.retried + other.retried,
-            given_back: self.given_back + other.given_back,
-            dead: self.dead + other.dead,
-            lost: self.lost + other.lost,
-            late: self.late + other.late,
-            interrupted: self.interrupted + other.interrupted,
-            unrecorded: self.unrecorded + other.unrecorded,
-        }
+impl WorkerBuilder {
+    /// Checks the settings, and makes the worker.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig) names the setting, the value and the rule.
+    pub fn build(self) -> Result<Worker> {
+        self.check()?;
+        Ok(Worker { builder: self, health: WorkerHealth::default() })
     }
 }
 
@@ -99,11 +76,6 @@ impl Worker {
     /// On [shards](Vtq::sharded) the worker serves all of them, and the concurrency of a capsule is that of all together.
     pub fn builder(vtq: &Vtq) -> WorkerBuilder {
         WorkerBuilder::new(vtq.clone())
-    }
-
-    /// The builder has checked the settings.
-    fn new(builder: WorkerBuilder) -> Self {
-        Self { builder, health: WorkerHealth::default() }
     }
 
     /// Returns what tells how the worker does, also while it runs.

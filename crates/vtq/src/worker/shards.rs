@@ -14,11 +14,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Result;
 use crate::worker::builder::{WakeUp, WorkerBuilder};
+use crate::worker::engine;
 use crate::worker::event::WorkerEvent;
+use crate::worker::health::WorkerHealth;
 use crate::worker::shared::budget::Budget;
 use crate::worker::shared::mutex::lock;
 use crate::worker::shared::plan::{Plan, Plans, Shard};
-use crate::worker::{Stopped, WorkerHealth, engine};
+use crate::worker::shared::tally::Stopped;
 
 /// Runs all engines until `shutdown` has ended, or one of them has met what no waiting can mend.
 pub(super) async fn run(

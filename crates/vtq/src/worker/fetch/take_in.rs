@@ -6,12 +6,13 @@ use crate::message::Message;
 use crate::queue::read::Claimed;
 use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::Fetcher;
-use crate::worker::handler::Cancel;
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::flight::{Begun, Flight, Phase};
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::plan::{Plan, count};
+use crate::worker::shared::plan::Plan;
 use crate::worker::shared::slots::Delivery;
+use crate::worker::shared::tally::count;
 
 impl Fetcher {
     /// Takes in the messages that a read brought: from here on they wait for a slot.

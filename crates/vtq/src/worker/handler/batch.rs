@@ -8,8 +8,9 @@ use tokio::sync::oneshot;
 
 use crate::failure::Failure;
 use crate::message::Message;
-use crate::worker::handler::outcome::Outcome;
-use crate::worker::handler::{Context, Handler};
+use crate::worker::handler::Handler;
+use crate::worker::handler::context::Context;
+use crate::worker::handler::outcome::{Outcome, panic_text};
 use crate::worker::shared::mutex::lock;
 
 /// Makes a handler of a closure that takes up to `size` messages at once and says for each how its run ended, in the
@@ -135,7 +136,7 @@ where
         }
         Err(error) => {
             let text = match error.try_into_panic() {
-                Ok(panic) => crate::worker::run::panic_text(&*panic),
+                Ok(panic) => panic_text(&*panic),
                 Err(_) => "the batch was cancelled".into(),
             };
             (0..expected).map(|_| Err(text.clone())).collect()

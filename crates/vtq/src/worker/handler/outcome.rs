@@ -1,5 +1,6 @@
 //! How a run can end.
 
+use std::any::Any;
 use std::fmt;
 use std::time::Duration;
 
@@ -75,4 +76,13 @@ impl<T: IntoOutcome, E: Into<Failure>> IntoOutcome for Result<T, E> {
             Err(error) => Outcome::Failed(error.into()),
         }
     }
+}
+
+/// What a panic says.
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+    panic
+        .downcast_ref::<&str>()
+        .map(|text| (*text).to_owned())
+        .or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "a panic without a text".into())
 }

@@ -5,23 +5,16 @@ use std::time::Duration;
 
 use tokio_postgres::Client;
 
-use crate::connect::{HandlerClient, Vtq};
+use crate::connect::HandlerClient;
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::Lease;
 use crate::name::QueueName;
 use crate::queue::settle;
-use crate::worker::handler::{Cancel, Context};
+use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::context::Context;
 
 /// How long a transaction that was given up has to be rolled back before its connection is closed instead.
 const ROLLBACK_LIMIT: Duration = Duration::from_secs(2);
-
-/// The worker behind a run.
-#[derive(Debug, Clone)]
-pub(crate) struct Run {
-    pub(crate) vtq: Vtq,
-    /// The worker's number in the database.
-    pub(crate) worker: i32,
-}
 
 /// A transaction of a handler. Made by [`Context::transaction`].
 ///

@@ -1,25 +1,12 @@
-//! One run: a handler with its time limit, its cancellation, and its panics.
+//! The slots of a capsule take the messages that wait, and run them: `execute.rs`. A suspect runs alone: `suspect.rs`.
 
-pub(crate) mod suspect;
+pub(crate) mod execute;
+mod suspect;
 
-use std::any::Any;
-use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
-use tracing::Instrument;
-
-use crate::failure::{self, Failure};
-use crate::trace::RunSpan;
-use crate::worker::event::WorkerEvent;
-use crate::worker::handler::outcome::Outcome;
-use crate::worker::handler::transaction::Run;
-use crate::worker::handler::{CancelCause, Context};
-use crate::worker::log;
-use crate::worker::shared::ended::Verdict;
-use crate::worker::shared::plan::{Plan, count};
+use crate::worker::run::execute::execute;
+use crate::worker::shared::plan::Plan;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::wake::WakeReason;
 
@@ -54,7 +41,7 @@ async fn slot(plan: Arc<Plan>, capsule: usize, mut delivery: Delivery) {
             if turn.is_none() {
                 turn = Some(plan.turns.take().await);
             }
-            run(&plan, capsule, delivery).await;
+            execute(&plan, capsule, delivery).await;
         }
         if let Some(permit) = permit {
             // A slot that waits for the budget must not keep a suspect from its turn.
@@ -72,158 +59,17 @@ async fn slot(plan: Arc<Plan>, capsule: usize, mut delivery: Delivery) {
     }
 }
 
-/// Runs a message that has its turn.
-pub(crate) async fn run(plan: &Arc<Plan>, capsule: usize, delivery: Delivery) {
-    let Delivery { queue, message } = delivery;
-    let (lease, attempt, timeout) = (message.lease, message.attempt, message.timeout);
-    let overdue = timeout.map(|limit| limit + plan.settings.grace + Duration::from_secs(1));
-    let started = Instant::now();
-    let cancel = plan.flights().start(queue, lease, started, overdue);
-    let Some(cancel) = cancel else {
-        // The message waited too long, or its lease is lost; either way it never ran. Releasing a lost lease changes
-        // nothing.
-        plan.finish_run(
-            queue,
-            lease,
-            attempt,
-            Duration::ZERO,
-            Verdict::Release("not started in time".into()),
-        );
-        return;
-    };
-    let name = &plan.queues[queue].name;
-    plan.events.tell_of(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
-
-    let context = Context {
-        queue: name.clone(),
-        worker_id: plan.worker_id.clone(),
-        max_attempts: message.max_attempts,
-        message: None,
-        lease,
-        cancel: cancel.clone(),
-        run: Some(Run { vtq: plan.vtq.clone(), worker: plan.number() }),
-    };
-    let handler = &plan.capsules[capsule].handler;
-    let traced = RunSpan::start(name, &message, &plan.worker_id);
-    let span = traced.around(|| log::run(name, lease, attempt));
-    // The call itself may panic, before there is a future to wait for.
-    let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
-    let returned = match std::panic::catch_unwind(AssertUnwindSafe(start)) {
-        Ok(future) => supervise(plan, traced.follow(future.instrument(span)), &cancel, timeout).await,
-        Err(panic) => Returned::Panic(panic),
-    };
-    let verdict = verdict(plan, returned, cancel.cause(), timeout);
-    // What a handler returns after it has settled the message itself changes nothing.
-    let (outcome, error) = if cancel.is_settled() { ("done", None) } else { verdict.told() };
-    traced.end(outcome, error);
-    plan.finish_run(queue, lease, attempt, started.elapsed(), verdict);
-}
-
-/// How a handler's future came to its end.
-enum Returned {
-    Outcome(Outcome),
-    Panic(Box<dyn Any + Send>),
-    /// It was cancelled and did not end within its grace.
-    Dropped,
-}
-
-async fn supervise(
-    plan: &Plan,
-    future: impl Future<Output = Outcome>,
-    cancel: &crate::worker::handler::Cancel,
-    timeout: Option<Duration>,
-) -> Returned {
-    let mut running = pin!(AssertUnwindSafe(future).catch_unwind());
-    let returned = |result: Result<Outcome, _>| result.map_or_else(Returned::Panic, Returned::Outcome);
-    let time_is_up = async {
-        match timeout {
-            Some(limit) => tokio::time::sleep(limit).await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        biased;
-        result = &mut running => return returned(result),
-        _ = cancel.wait() => {}
-        () = time_is_up => cancel.give(CancelCause::TimedOut),
-    }
-    match tokio::time::timeout(plan.settings.grace, running).await {
-        Ok(result) => returned(result),
-        Err(_) => Returned::Dropped,
-    }
-}
-
-/// What is to be recorded for a run.
-fn verdict(
-    plan: &Plan,
-    returned: Returned,
-    cause: Option<CancelCause>,
-    timeout: Option<Duration>,
-) -> Verdict {
-    if cause == Some(CancelCause::TimedOut) {
-        let mut failure = timed_out(plan, timeout);
-        // The error that the handler returned may say where the run hung, so it is kept as the detail.
-        if let Returned::Outcome(Outcome::Failed(last)) = returned {
-            failure.0.error.detail = last.0.error.message.filter(|text| !text.is_empty());
-        }
-        return Verdict::Fail(failure);
-    }
-    if let Returned::Outcome(Outcome::Failed(failure)) = &returned
-        && let Some(delay) = failure.deferral()
-    {
-        return Verdict::Defer(delay, Some(failure.message().to_owned()));
-    }
-    match returned {
-        Returned::Outcome(Outcome::Done) => Verdict::Done,
-        // The handler was told to stop, and did so. An error that it returns then is no failure of the message.
-        Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
-            count(&plan.tally.interrupted);
-            Verdict::Release("interrupted by shutdown".into())
-        }
-        Returned::Outcome(Outcome::Failed(failure)) => Verdict::Fail(signed(plan, failure)),
-        Returned::Outcome(Outcome::Deferred { delay, reason }) => Verdict::Defer(delay, reason),
-        Returned::Outcome(Outcome::Released { reason }) => Verdict::Release(reason.unwrap_or_default()),
-        Returned::Panic(panic) => Verdict::Fail(signed(plan, panicked(&*panic))),
-        // The lease is lost, so that whatever is recorded is stale. A cause that `CancelCause` may get later ends here
-        // too.
-        Returned::Dropped => Verdict::Release("cancelled".into()),
-    }
-}
-
-/// The failure of a run that went past its limit, whatever it returns.
-pub(crate) fn timed_out(plan: &Plan, timeout: Option<Duration>) -> Failure {
-    let limit = timeout.map_or_else(String::new, |limit| format!(" of {limit:?}"));
-    let failure = Failure::new(format!("the run went past its timeout{limit}")).class("timed_out");
-    signed(plan, failure.outcome("timed_out"))
-}
-
-fn panicked(panic: &(dyn Any + Send)) -> Failure {
-    Failure::new(panic_text(panic)).class("panic").outcome("panicked")
-}
-
-/// What a panic says.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
-    panic
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without a text".into())
-}
-
-fn signed(plan: &Plan, mut failure: Failure) -> Failure {
-    failure.0.error.worker.get_or_insert_with(|| failure::clean(&plan.worker_id));
-    failure
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use chrono::Utc;
     use tokio::sync::mpsc;
 
     use super::*;
     use crate::message::Lease;
     use crate::message::Message;
-    use crate::worker::shared::ended::Report;
+    use crate::worker::shared::ended::{Report, Verdict};
     use crate::worker::shared::flight::{Flight, Phase};
 
     /// A plan whose slot has begun with a thousand messages.

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::message::Lease;
 use crate::worker::event::WorkerEvent;
-use crate::worker::run::run;
+use crate::worker::run::execute::execute;
 use crate::worker::shared::ended::{Report, Starting, Verdict};
 use crate::worker::shared::flight::Phase;
 use crate::worker::shared::plan::Plan;
@@ -38,7 +38,7 @@ pub(crate) async fn run_alone(plan: &Arc<Plan>, capsule: usize, delivery: Delive
         return;
     }
     plan.events.tell(WorkerEvent::RunsAlone { queue: plan.queues[queue].name.clone(), id: lease.id });
-    let mut running = pin!(run(plan, capsule, delivery));
+    let mut running = pin!(execute(plan, capsule, delivery));
     if timeout(ALONE_FOR, &mut running).await.is_err() {
         let _turn = turn.share();
         plan.wake.up(WakeReason::SlotFree);

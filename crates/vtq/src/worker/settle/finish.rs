@@ -9,7 +9,8 @@ use crate::worker::settle::{elsewhere, rest};
 use crate::worker::shared::ended::Ended;
 use crate::worker::shared::flight::Flight;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::{Plan, count};
+use crate::worker::shared::plan::Plan;
+use crate::worker::shared::tally::count;
 use crate::worker::shared::wake::News;
 
 /// How a delivery ended, and when its message is due again, if it failed.

@@ -11,17 +11,19 @@
 //! | `finish.rs` | its delivery is counted, told of and forgotten |
 //!
 //! `elsewhere.rs` deals with messages that another session has locked or settled, and `rest.rs` tells the circuit breaker.
-//! By the clock, `heartbeat.rs` lengthens leases and `hand_in.rs` hands in the figures.
+//! By the clock, `heartbeat.rs` lengthens leases, `sign_of_life.rs` says that the worker lives, and `hand_in.rs` writes the
+//! figures.
 
 mod backlog;
 mod elsewhere;
 mod finish;
 mod gather;
 mod hand_in;
-pub(crate) mod heartbeat;
+mod heartbeat;
 mod one_by_one;
 mod record;
 mod rest;
+pub(crate) mod sign_of_life;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,7 @@ use crate::worker::connection::{Connected, SETTLE};
 use crate::worker::settle::backlog::Backlog;
 use crate::worker::settle::heartbeat::Heart;
 use crate::worker::settle::record::BATCH;
+use crate::worker::settle::sign_of_life::SignOfLife;
 use crate::worker::shared::ended::{Report, Starting};
 use crate::worker::shared::plan::Plan;
 
@@ -43,22 +46,24 @@ pub(crate) async fn run(plan: Arc<Plan>, mut reports: mpsc::UnboundedReceiver<Re
     let mut beat = tokio::time::interval(Heart::interval(&plan));
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heart = Heart::default();
+    let mut sign_of_life = SignOfLife::default();
     let mut starting: Vec<Starting> = Vec::new();
     let mut recorded_at = None;
     loop {
         let due_in = backlogs.iter().filter_map(Backlog::due_in).min();
         let mut received = Vec::new();
         let is_closing = tokio::select! {
-            biased;
-            _ = beat.tick() => {
-                heart.tick(&plan, &mut connected).await;
-                hand_in::hand_in(&plan, &mut connected).await;
-                false
-            }
-            _ = reports.recv_many(&mut received, BATCH) => false,
-            () = tokio::time::sleep(due_in.unwrap_or_default()), if due_in.is_some() => false,
-            () = plan.close.cancelled() => true,
-        };
+                    biased;
+                    _ = beat.tick() => {
+                        heart.tick(&plan, &mut connected).await;
+        sign_of_life.tick(&plan, &mut connected).await;
+        hand_in::hand_in(&plan, &mut connected).await;
+                        false
+                    }
+                    _ = reports.recv_many(&mut received, BATCH) => false,
+                    () = tokio::time::sleep(due_in.unwrap_or_default()), if due_in.is_some() => false,
+                    () = plan.close.cancelled() => true,
+                };
         gather::gather(&plan, &mut received, &mut reports, recorded_at).await;
         if !received.is_empty() {
             recorded_at = Some(tokio::time::Instant::now());
@@ -79,7 +84,7 @@ pub(crate) async fn run(plan: Arc<Plan>, mut reports: mpsc::UnboundedReceiver<Re
         heartbeat::tell_of_starts(&plan, &mut connected, &mut starting).await;
         if is_closing && backlogs.iter().all(Backlog::is_empty) && reports.is_empty() {
             hand_in::hand_in_last(&plan, &mut connected).await;
-            heartbeat::leave(&plan, &mut connected).await;
+            sign_of_life::leave(&plan, &mut connected).await;
             return;
         }
         if is_closing {

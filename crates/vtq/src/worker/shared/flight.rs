@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 
 use crate::message::{Lease, MessageId};
-use crate::worker::handler::{Cancel, CancelCause};
+use crate::worker::handler::cancel::{Cancel, CancelCause};
 use crate::worker::shared::moment::Moment;
 
 /// A message that this process holds.

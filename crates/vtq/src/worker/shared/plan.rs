@@ -1,6 +1,6 @@
 //! What the parts of the engine share.
 
-use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -13,18 +13,18 @@ use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::Lease;
 use crate::name::QueueName;
-use crate::worker::Stopped;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::log::Events;
-use crate::worker::shared::breaker::Breaker;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::figures::Figures;
 use crate::worker::shared::flight::Flights;
 use crate::worker::shared::health::Health;
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::served::Served;
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::suspend::Standstills;
+use crate::worker::shared::tally::{Tally, count};
 use crate::worker::shared::turn::Turns;
 use crate::worker::shared::wake::{News, Wake, WakeReason};
 
@@ -89,72 +89,6 @@ pub(crate) struct Shard {
     pub(crate) plans: Plans,
 }
 
-/// A queue that is served, and what it is set to.
-#[derive(Debug)]
-pub(crate) struct Served {
-    pub(crate) name: QueueName,
-    /// The channel on which its senders notify.
-    pub(crate) channel: String,
-    pub(crate) setting: Mutex<QueueSetting>,
-    pub(crate) breaker: Mutex<Breaker>,
-    /// How many of its deliveries have ended.
-    pub(crate) ended_ct: AtomicU64,
-    /// The [`News`] since it was last read, a bit each.
-    news: AtomicU8,
-}
-
-/// What a queue is set to, as far as the engine needs it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct QueueSetting {
-    pub(crate) visibility_timeout: Duration,
-    pub(crate) priorities: Vec<i16>,
-    /// How many workers serve it.
-    pub(crate) workers: u32,
-    /// Whether it has a `max_in_flight`.
-    pub(crate) is_capped: bool,
-    pub(crate) pause: Option<Pause>,
-}
-
-/// Why reads of a queue return nothing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Pause {
-    pub(crate) until: Option<DateTime<Utc>>,
-    pub(crate) reason: Option<String>,
-}
-
-impl Served {
-    /// Tells whether the queue has this news, and takes it back.
-    pub(crate) fn take(&self, news: News) -> bool {
-        self.news.fetch_and(!(news as u8), Ordering::SeqCst) & news as u8 != 0
-    }
-
-    /// Tells of a pause that began, was changed or has ended since it was like this.
-    pub(crate) fn tell_of_pause(&self, before: Option<Pause>, events: &Events) {
-        let now = lock(&self.setting).pause.clone();
-        if now == before {
-            return;
-        }
-        let queue = self.name.clone();
-        events.tell(match now {
-            Some(Pause { until, reason }) => WorkerEvent::QueuePaused { queue, until, reason },
-            None => WorkerEvent::QueueResumed { queue },
-        });
-    }
-}
-
-/// What a worker has done, in numbers.
-#[derive(Debug, Default)]
-pub(crate) struct Tally {
-    pub(crate) done: AtomicU64,
-    pub(crate) retried: AtomicU64,
-    pub(crate) given_back: AtomicU64,
-    pub(crate) dead: AtomicU64,
-    pub(crate) lost: AtomicU64,
-    pub(crate) interrupted: AtomicU64,
-    pub(crate) late: AtomicU64,
-    pub(crate) unrecorded: AtomicU64,
-}
-
 impl Plan {
     pub(crate) fn new(
         builder: WorkerBuilder,
@@ -169,15 +103,7 @@ impl Plan {
             let mut places = Vec::new();
             for queue in &capsule.queues {
                 places.push(queues.len());
-                let name = QueueName::new(queue)?;
-                queues.push(Served {
-                    channel: name.channel(),
-                    name,
-                    setting: Mutex::default(),
-                    breaker: Mutex::default(),
-                    ended_ct: AtomicU64::default(),
-                    news: AtomicU8::default(),
-                });
+                queues.push(Served::new(QueueName::new(queue)?));
             }
             slots.push(Slots::new(places, capsule.concurrency, capsule.handler));
         }
@@ -257,7 +183,7 @@ impl Plan {
 
     /// Wakes the fetcher for one queue.
     pub(crate) fn wake_for(&self, queue: usize, news: News) {
-        self.queues[queue].news.fetch_or(news as u8, Ordering::SeqCst);
+        self.queues[queue].add(news);
         self.wake.up(WakeReason::HasNews);
     }
 
@@ -337,31 +263,10 @@ impl Plan {
     }
 }
 
-impl Tally {
-    pub(crate) fn stopped(&self) -> Stopped {
-        let read = |number: &AtomicU64| number.load(Ordering::Relaxed);
-        Stopped {
-            done: read(&self.done),
-            retried: read(&self.retried),
-            given_back: read(&self.given_back),
-            dead: read(&self.dead),
-            lost: read(&self.lost),
-            interrupted: read(&self.interrupted),
-            late: read(&self.late),
-            unrecorded: read(&self.unrecorded),
-        }
-    }
-}
-
 /// Host, pid and a random part: a process that takes the place of another is not taken for it.
 fn identity() -> String {
     let host = whoami::hostname().unwrap_or_else(|_| "unknown".into());
     format!("{host}:{}:{:08x}", std::process::id(), rand::random::<u32>())
-}
-
-/// Counts one.
-pub(crate) fn count(number: &AtomicU64) {
-    number.fetch_add(1, Ordering::Relaxed);
 }
 
 impl Plan {

@@ -1,0 +1,65 @@
+//! How a worker asks a run to end early.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::Notify;
+
+/// Why a run is to end early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CancelCause {
+    /// Another delivery has happened, or the message was cancelled: what this run still does is in vain.
+    LeaseLost,
+    /// It ran into its time limit. It will be recorded as timed out, whatever it returns.
+    TimedOut,
+    /// The worker stops, and has waited as long as it may. The message is given back.
+    Shutdown,
+}
+
+/// What a run and its worker tell each other: a signal that is given once, with its cause, and whether the handler has
+/// settled its message itself.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cancel {
+    // Every message has one, so it is a single allocation, and no `CancellationToken`, which could have children.
+    signal: Arc<Signal>,
+}
+
+#[derive(Debug, Default)]
+struct Signal {
+    cause: OnceLock<CancelCause>,
+    given: Notify,
+    is_settled: AtomicBool,
+}
+
+impl Cancel {
+    /// Gives the signal; the first cause stays.
+    pub(crate) fn give(&self, cause: CancelCause) {
+        if self.signal.cause.set(cause).is_ok() {
+            self.signal.given.notify_waiters();
+        }
+    }
+
+    /// Takes note that the handler has settled its message itself.
+    pub(crate) fn settle(&self) {
+        self.signal.is_settled.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.signal.is_settled.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn cause(&self) -> Option<CancelCause> {
+        self.signal.cause.get().copied()
+    }
+
+    pub(crate) async fn wait(&self) -> CancelCause {
+        // Made before the cause is looked at, so that a signal that is given in between is not missed.
+        let given = self.signal.given.notified();
+        if let Some(cause) = self.cause() {
+            return cause;
+        }
+        given.await;
+        self.cause().expect("the cause is set before the signal is given")
+    }
+}

@@ -1,0 +1,82 @@
+//! What the engine knows of each queue that it serves.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
+use crate::name::QueueName;
+use crate::worker::event::WorkerEvent;
+use crate::worker::log::Events;
+use crate::worker::shared::breaker::Breaker;
+use crate::worker::shared::mutex::lock;
+use crate::worker::shared::wake::News;
+
+/// A queue that is served, and what it is set to.
+#[derive(Debug)]
+pub(crate) struct Served {
+    pub(crate) name: QueueName,
+    /// The channel on which its senders notify.
+    pub(crate) channel: String,
+    pub(crate) setting: Mutex<QueueSetting>,
+    pub(crate) breaker: Mutex<Breaker>,
+    /// How many of its deliveries have ended.
+    pub(crate) ended_ct: AtomicU64,
+    /// The [`News`] since it was last read, a bit each.
+    news: AtomicU8,
+}
+
+/// What a queue is set to, as far as the engine needs it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct QueueSetting {
+    pub(crate) visibility_timeout: Duration,
+    pub(crate) priorities: Vec<i16>,
+    /// How many workers serve it.
+    pub(crate) workers: u32,
+    /// Whether it has a `max_in_flight`.
+    pub(crate) is_capped: bool,
+    pub(crate) pause: Option<Pause>,
+}
+
+/// Why reads of a queue return nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Pause {
+    pub(crate) until: Option<DateTime<Utc>>,
+    pub(crate) reason: Option<String>,
+}
+
+impl Served {
+    pub(crate) fn new(name: QueueName) -> Self {
+        Self {
+            channel: name.channel(),
+            name,
+            setting: Mutex::default(),
+            breaker: Mutex::default(),
+            ended_ct: AtomicU64::default(),
+            news: AtomicU8::default(),
+        }
+    }
+
+    pub(super) fn add(&self, news: News) {
+        self.news.fetch_or(news as u8, Ordering::SeqCst);
+    }
+
+    /// Tells whether the queue has this news, and takes it back.
+    pub(crate) fn take(&self, news: News) -> bool {
+        self.news.fetch_and(!(news as u8), Ordering::SeqCst) & news as u8 != 0
+    }
+
+    /// Tells of a pause that began, was changed or has ended since it was like this.
+    pub(crate) fn tell_of_pause(&self, before: Option<Pause>, events: &Events) {
+        let now = lock(&self.setting).pause.clone();
+        if now == before {
+            return;
+        }
+        let queue = self.name.clone();
+        events.tell(match now {
+            Some(Pause { until, reason }) => WorkerEvent::QueuePaused { queue, until, reason },
+            None => WorkerEvent::QueueResumed { queue },
+        });
+    }
+}
