@@ -9,14 +9,14 @@ use tokio_postgres::error::DbError;
 use tokio_postgres::types::Type;
 use tokio_util::sync::CancellationToken;
 
-use super::found;
 use crate::connect::{NamingClient, Primary, Watch};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::{self, call};
 use crate::worker::log::Events;
+use crate::worker::notice;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// The part that records outcomes and lengthens leases.
 pub(super) const SETTLE: &str = "settle";
@@ -65,13 +65,13 @@ impl RetryDelay {
 ///
 /// `reached` is from before the try that failed. If a connection was made since, the next one is no news: the server lets
 /// sessions in and refuses their work, as a standby does.
-pub(super) async fn wait_to_connect(plan: &Plan, retry_delay: &mut RetryDelay, reached: Notified<'_>) {
+pub(super) async fn wait_to_connect(shared: &Shared, retry_delay: &mut RetryDelay, reached: Notified<'_>) {
     const LEAST: Duration = Duration::from_millis(200);
     let mut reached = std::pin::pin!(reached);
     let was_reached = reached.as_mut().enable();
     let wait = retry_delay.next();
-    let in_turn = async {
-        let _turn = plan.connecting.lock().await;
+    let queued = async {
+        let _one_at_a_time = shared.connecting.lock().await;
         tokio::time::sleep(wait).await;
     };
     let on_news = async {
@@ -79,14 +79,14 @@ pub(super) async fn wait_to_connect(plan: &Plan, retry_delay: &mut RetryDelay, r
         reached.await;
     };
     tokio::select! {
-        () = in_turn => {}
+        () = queued => {}
         () = on_news, if !was_reached => {}
     }
 }
 
 /// One connection, made anew when it breaks.
-pub(super) struct Connected {
-    plan: Arc<Plan>,
+pub(super) struct Session {
+    shared: Arc<Shared>,
     part: &'static str,
     open: Option<Open>,
     /// When the last statement was sent.
@@ -105,18 +105,18 @@ pub(super) struct Connected {
 /// A connection that was there when it was last looked at.
 struct Open {
     client: Arc<NamingClient>,
-    heard: Arc<Heard>,
+    watcher: Arc<Watcher>,
 }
 
 /// What happens on a connection while no statement runs on it.
-struct Heard {
+struct Watcher {
     /// When it broke. It may have been idle then, and the next statement comes much later.
     broke_at: OnceLock<Moment>,
     primary: OnceLock<Primary>,
     events: Events,
 }
 
-impl Watch for Heard {
+impl Watch for Watcher {
     fn reached(&self, primary: &Primary) {
         let _ = self.primary.set(primary.clone());
     }
@@ -126,20 +126,20 @@ impl Watch for Heard {
     }
 
     fn remarked(&self, remark: &DbError) {
-        found::tell(remark, &self.events);
+        notice::emit(remark, &self.events);
     }
 }
 
 impl Open {
-    async fn new(plan: &Plan, lock_timeout: Duration) -> Result<Self> {
-        let heard = Arc::new(Heard {
+    async fn new(shared: &Shared, lock_timeout: Duration) -> Result<Self> {
+        let watcher = Arc::new(Watcher {
             broke_at: OnceLock::new(),
             primary: OnceLock::new(),
-            events: plan.events.clone(),
+            events: shared.events.clone(),
         });
-        let client = plan.vtq.watched_session(heard.clone()).await?;
+        let client = shared.vtq.watched_session(watcher.clone()).await?;
         let client = client.lock_timeout(format!("{}ms", lock_timeout.as_millis().max(1)));
-        Ok(Self { client: Arc::new(client), heard })
+        Ok(Self { client: Arc::new(client), watcher })
     }
 
     /// Waits until the synchronous standby, if there is one, has all that this server has committed.
@@ -147,11 +147,11 @@ impl Open {
     /// A commit that was given up while it waited for the standby counts on this server all the same. Asked again, the server
     /// would say that those messages are settled, though the standby that takes its place has them still. And each
     /// claim that is given up that way uses up a delivery of messages that never ran.
-    async fn confirm(&self, plan: &Plan) -> Result<()> {
+    async fn confirm(&self, shared: &Shared) -> Result<()> {
         let what = "wait for the synchronous standby";
-        let params: [call::Param<'_>; 1] = [(&&*plan.worker_id, Type::TEXT)];
+        let params: [call::Param<'_>; 1] = [(&&*shared.worker_id, Type::TEXT)];
         let written = call::rows(&*self.client, what, sql::WAIT_FOR_STANDBY, &params);
-        match self.client.bounded(plan.vtq.statement_limit(), what, written).await {
+        match self.client.bounded(shared.vtq.statement_limit(), what, written).await {
             Err(error) if error.is_retryable() => Err(error),
             // What waiting cannot mend is told by the statements that follow.
             _ => Ok(()),
@@ -159,10 +159,10 @@ impl Open {
     }
 }
 
-impl Connected {
-    pub(super) fn new(plan: Arc<Plan>, part: &'static str) -> Self {
+impl Session {
+    pub(super) fn new(shared: Arc<Shared>, part: &'static str) -> Self {
         Self {
-            plan,
+            shared,
             part,
             open: None,
             asked_at: Mutex::new(Moment::now()),
@@ -182,8 +182,8 @@ impl Connected {
                 Some(_) => self.lose(Moment::now()),
                 None => {}
             }
-            let plan = self.plan.clone();
-            let (began, reached) = (Moment::now(), plan.vtq.reached());
+            let shared = self.shared.clone();
+            let (began, reached) = (Moment::now(), shared.vtq.reached());
             let opening = self.connect();
             let opened = match self.part {
                 // The settler finishes its try to connect even after `until`: it records the last outcomes when all
@@ -196,8 +196,8 @@ impl Connected {
                 Ok(open) => self.adopt(open),
                 Err(error) => {
                     self.lose(began);
-                    plan.health.down(self.part, &error);
-                    let wait = wait_to_connect(&plan, &mut self.retry_delay, reached);
+                    shared.connectivity.down(self.part, &error);
+                    let wait = wait_to_connect(&shared, &mut self.retry_delay, reached);
                     until.run_until_cancelled(wait).await?;
                 }
             }
@@ -205,17 +205,17 @@ impl Connected {
     }
 
     async fn connect(&self) -> Result<Open> {
-        let open = Open::new(&self.plan, self.lock_timeout()).await?;
+        let open = Open::new(&self.shared, self.lock_timeout()).await?;
         if self.lost_at.is_some() {
-            open.confirm(&self.plan).await?;
+            open.confirm(&self.shared).await?;
         }
         Ok(open)
     }
 
     /// Takes a new connection into use.
     fn adopt(&mut self, open: Open) {
-        if let Some(primary) = open.heard.primary.get() {
-            self.plan.health.reached(primary);
+        if let Some(primary) = open.watcher.primary.get() {
+            self.shared.connectivity.reached(primary);
             // Nobody knows since when the old primary took no heartbeats: it may have answered this part to the last.
             if let Some((_, since)) = self.primary.take_if(|(known, _)| known.timeline != primary.timeline) {
                 self.away_since = Some(since);
@@ -228,13 +228,13 @@ impl Connected {
     /// How long statements wait for a lock. The settler also sends the heartbeats, which must be in time even after
     /// such a wait.
     fn lock_timeout(&self) -> Duration {
-        if self.part == SETTLE { LOCK_TIMEOUT.min(self.plan.heartbeat() / 2) } else { LOCK_TIMEOUT }
+        if self.part == SETTLE { LOCK_TIMEOUT.min(self.shared.heartbeat() / 2) } else { LOCK_TIMEOUT }
     }
 
     /// Gives up a connection that is of no use since this moment at the latest.
     fn lose(&mut self, at: Moment) {
         self.has_worked = false;
-        let broke_at = self.open.take().and_then(|open| open.heard.broke_at.get().copied());
+        let broke_at = self.open.take().and_then(|open| open.watcher.broke_at.get().copied());
         self.lost_at.get_or_insert(broke_at.unwrap_or(at));
     }
 
@@ -245,7 +245,7 @@ impl Connected {
     }
 
     fn note_absence(&mut self) {
-        let limit = self.plan.half_lease();
+        let limit = self.shared.half_lease();
         if let Some(since) = self.lost_at.take_if(|since| since.elapsed() >= limit) {
             self.away_since.get_or_insert(since);
         }
@@ -261,9 +261,9 @@ impl Connected {
     /// The settler also sends the heartbeats, so its statements have no longer than until the next one is due, or
     /// `LEAST_LIMIT` if that is longer.
     pub(super) async fn bounded<T>(&self, what: &str, verb: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut limit = self.plan.vtq.statement_limit();
+        let mut limit = self.shared.vtq.statement_limit();
         if self.part == SETTLE {
-            limit = limit.min(self.plan.heartbeat().max(LEAST_LIMIT));
+            limit = limit.min(self.shared.heartbeat().max(LEAST_LIMIT));
         }
         *lock(&self.asked_at) = Moment::now();
         match &self.open {
@@ -286,10 +286,10 @@ impl Connected {
         self.lose(asked_at);
         if is_cut {
             // Mostly the next connection is there at once.
-            self.plan.health.cut(self.part, error);
+            self.shared.connectivity.cut(self.part, error);
             return Some(Duration::ZERO);
         }
-        self.plan.health.down(self.part, error);
+        self.shared.connectivity.down(self.part, error);
         Some(self.retry_delay.next())
     }
 
@@ -299,7 +299,7 @@ impl Connected {
         self.lost_at = None;
         self.has_worked = true;
         self.retry_delay = RetryDelay::to_connect();
-        self.plan.health.up(self.part);
+        self.shared.connectivity.up(self.part);
     }
 }
 
@@ -318,20 +318,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn database_that_is_back_is_found_within_a_second() {
-        let (plan, _outcomes) = Plan::example();
+        let (shared, _outcomes) = Shared::example();
         let began = tokio::time::Instant::now();
 
-        wait_to_connect(&plan, &mut tried(), plan.vtq.reached()).await;
+        wait_to_connect(&shared, &mut tried(), shared.vtq.reached()).await;
 
         assert!(began.elapsed() < Duration::from_secs(1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn parts_of_a_worker_ask_a_database_that_is_away_one_after_the_other() {
-        let (plan, _outcomes) = Plan::example();
+        let (shared, _outcomes) = Shared::example();
         let began = tokio::time::Instant::now();
 
-        let part = || async { wait_to_connect(&plan, &mut tried(), plan.vtq.reached()).await };
+        let part = || async { wait_to_connect(&shared, &mut tried(), shared.vtq.reached()).await };
         tokio::join!(part(), part(), part());
 
         assert!(began.elapsed() >= Duration::from_millis(3 * 350));
@@ -339,32 +339,32 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn news_of_another_connection_ends_the_wait() {
-        let (plan, _outcomes) = Plan::example();
-        let _others = plan.connecting.lock().await;
+        let (shared, _outcomes) = Shared::example();
+        let _others = shared.connecting.lock().await;
         let news = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            plan.vtq.tell_reached();
+            shared.vtq.tell_reached();
         };
 
-        let (has_ended, ()) = tokio::join!(ends(&plan, plan.vtq.reached()), news);
+        let (has_ended, ()) = tokio::join!(ends(&shared, shared.vtq.reached()), news);
 
         assert!(has_ended);
     }
 
     #[tokio::test(start_paused = true)]
     async fn connection_of_the_try_that_failed_is_no_news() {
-        let (plan, _outcomes) = Plan::example();
-        let _others = plan.connecting.lock().await;
-        let reached = plan.vtq.reached();
+        let (shared, _outcomes) = Shared::example();
+        let _others = shared.connecting.lock().await;
+        let reached = shared.vtq.reached();
 
-        plan.vtq.tell_reached();
+        shared.vtq.tell_reached();
 
-        assert!(!ends(&plan, reached).await);
+        assert!(!ends(&shared, reached).await);
     }
 
     /// Whether a wait comes to its end.
-    async fn ends(plan: &Plan, reached: Notified<'_>) -> bool {
-        tokio::time::timeout(Duration::from_secs(60), wait_to_connect(plan, &mut tried(), reached))
+    async fn ends(shared: &Shared, reached: Notified<'_>) -> bool {
+        tokio::time::timeout(Duration::from_secs(60), wait_to_connect(shared, &mut tried(), reached))
             .await
             .is_ok()
     }

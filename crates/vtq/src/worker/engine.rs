@@ -24,20 +24,20 @@ use crate::worker::handler::cancel::CancelCause;
 use crate::worker::settle::sign_of_life;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::{Plan, Shard};
 use crate::worker::shared::served::QueueSetting;
+use crate::worker::shared::state::{Shard, Shared};
 use crate::worker::shared::tally::{Stopped, count};
 use crate::worker::shared::wake::WakeReason;
 use crate::worker::{fetch, listen, maintain, schedule, settle};
 
 /// How long the last outcomes may take to be recorded once all handlers have ended, also when the drain timeout is
 /// over.
-const LAST_WORDS: Duration = Duration::from_secs(10);
+const FINAL_SETTLE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a database that is yet to join the shards is left alone. That may last for a whole rollout.
-const BETWEEN_LOOKS_FOR_A_JOIN: Duration = Duration::from_secs(2);
+const JOIN_POLL: Duration = Duration::from_secs(2);
 
-/// Runs the engine until its plan stops and all is settled. Dropping the future ends it at once.
-pub(super) async fn run(plan: Arc<Plan>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
+/// Runs the engine until the worker stops and all is settled. Dropping the future ends it at once.
+pub(super) async fn run(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
     let abandon = CancellationToken::new();
     let (done, ended) = oneshot::channel();
     let _abandon_when_dropped = abandon.clone().drop_guard();
@@ -52,7 +52,7 @@ pub(super) async fn run(plan: Arc<Plan>, reports: mpsc::UnboundedReceiver<Report
             let result = match runtime {
                 Ok(runtime) => runtime.block_on(async {
                     tokio::select! {
-                        result = live(plan, reports) => result,
+                        result = serve(shared, reports) => result,
                         () = abandon.cancelled() => Err(Error::unavailable("the worker was dropped")),
                     }
                 }),
@@ -65,27 +65,27 @@ pub(super) async fn run(plan: Arc<Plan>, reports: mpsc::UnboundedReceiver<Report
     ended.await.unwrap_or_else(|_| Err(Error::unavailable("the engine's thread has died")))
 }
 
-async fn live(plan: Arc<Plan>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
-    if !prepare(&plan).await? {
-        return Ok(plan.tally.stopped());
+async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
+    if !prepare(&shared).await? {
+        return Ok(shared.tally.stopped());
     }
-    plan.events.tell(WorkerEvent::Started { worker_id: plan.worker_id.clone() });
-    for served in &plan.queues {
-        served.tell_of_pause(None, &plan.events);
+    shared.events.emit(WorkerEvent::Started { worker_id: shared.worker_id.clone() });
+    for served in &shared.queues {
+        served.emit_pause(None, &shared.events);
     }
-    let settler = tokio::spawn(settle::run(plan.clone(), reports));
-    let listener = tokio::spawn(listen::run(plan.clone()));
-    let maintainer = tokio::spawn(maintain::run(plan.clone()));
-    let scheduler = tokio::spawn(schedule::run(plan.clone()));
-    let watch = tokio::spawn(watch_for_standstills(plan.clone()));
-    let fetched = fetch::run(plan.clone()).await;
+    let settler = tokio::spawn(settle::run(shared.clone(), reports));
+    let listener = tokio::spawn(listen::run(shared.clone()));
+    let maintainer = tokio::spawn(maintain::run(shared.clone()));
+    let scheduler = tokio::spawn(schedule::run(shared.clone()));
+    let watch = tokio::spawn(watch_for_standstills(shared.clone()));
+    let fetched = fetch::run(shared.clone()).await;
 
-    let drained_by = Instant::now() + plan.settings.drain_timeout;
-    drain(&plan).await;
-    plan.close.cancel();
-    let left = drained_by.saturating_duration_since(Instant::now()).max(LAST_WORDS);
+    let drained_by = Instant::now() + shared.settings.drain_timeout;
+    drain(&shared).await;
+    shared.close.cancel();
+    let left = drained_by.saturating_duration_since(Instant::now()).max(FINAL_SETTLE_LIMIT);
     if timeout(left, settler).await.is_err() {
-        plan.tally.unrecorded.store(plan.flights().len() as u64, Ordering::Relaxed);
+        shared.tally.unrecorded.store(shared.flights().len() as u64, Ordering::Relaxed);
     }
     for task in [&listener, &maintainer, &scheduler, &watch] {
         task.abort();
@@ -94,53 +94,54 @@ async fn live(plan: Arc<Plan>, reports: mpsc::UnboundedReceiver<Report>) -> Resu
     // The statements that these tasks gave up are still to be cancelled in the server, which works only while this
     // runtime lives.
     Vtq::all_cancelled().await;
-    fetched.map(|()| plan.tally.stopped())
+    fetched.map(|()| shared.tally.stopped())
 }
 
 /// Looks all the time whether this process, or its machine, stood still. It runs no SQL, so that a slow database is not
 /// taken for a suspended machine.
-async fn watch_for_standstills(plan: Arc<Plan>) {
+async fn watch_for_standstills(shared: Arc<Shared>) {
     const LEAST: Duration = Duration::from_millis(10);
     const MOST: Duration = Duration::from_secs(1);
     loop {
-        tokio::time::sleep((plan.heartbeat() / 4).clamp(LEAST, MOST)).await;
-        plan.standstills.look(plan.half_lease());
+        tokio::time::sleep((shared.heartbeat() / 4).clamp(LEAST, MOST)).await;
+        shared.standstills.check(shared.half_lease());
     }
 }
 
 /// Waits for the database, and checks what waiting cannot mend: the schema and the queues. False when the worker is
 /// stopped before that.
-async fn prepare(plan: &Arc<Plan>) -> Result<bool> {
+async fn prepare(shared: &Arc<Shared>) -> Result<bool> {
     let mut retry_delay = RetryDelay::to_connect();
     loop {
-        let reached = plan.vtq.reached();
-        match check(plan).await {
-            Ok(false) if plan.settings.is_once => return Ok(false),
+        let reached = shared.vtq.reached();
+        match check(shared).await {
+            Ok(false) if shared.settings.is_once => return Ok(false),
             Ok(false) => {
-                plan.health
+                shared
+                    .connectivity
                     .down("start", &Error::unavailable("it has not joined yet: run `vtq shards join`"));
-                plan.stop.run_until_cancelled(tokio::time::sleep(BETWEEN_LOOKS_FOR_A_JOIN)).await;
+                shared.stop.run_until_cancelled(tokio::time::sleep(JOIN_POLL)).await;
             }
             Ok(true) => {
-                plan.health.up("start");
+                shared.connectivity.up("start");
                 return Ok(true);
             }
-            Err(error) if error.is_retryable() => plan.health.down("start", &error),
+            Err(error) if error.is_retryable() => shared.connectivity.down("start", &error),
             Err(error) => return Err(error),
         }
         tokio::select! {
-            () = plan.stop.cancelled() => return Ok(false),
-            () = wait_to_connect(plan, &mut retry_delay, reached) => {}
+            () = shared.stop.cancelled() => return Ok(false),
+            () = wait_to_connect(shared, &mut retry_delay, reached) => {}
         }
     }
 }
 
 /// False for a database that is yet to join the other shards.
-async fn check(plan: &Arc<Plan>) -> Result<bool> {
+async fn check(shared: &Arc<Shared>) -> Result<bool> {
     // A connection that is made on this runtime: those of the pool belong to the caller's runtime.
-    let client = plan.vtq.session().await?;
-    let limit = plan.vtq.statement_limit();
-    if let Some(Shard { place, all, .. }) = &plan.shard
+    let client = shared.vtq.session().await?;
+    let limit = shared.vtq.statement_limit();
+    if let Some(Shard { place, all, .. }) = &shared.shard
         && let Some(list) = all.list()
     {
         let joined = list.joined();
@@ -157,13 +158,14 @@ async fn check(plan: &Arc<Plan>) -> Result<bool> {
                 "the database has no vtq schema, or an older one: run `vtq migrate`",
             ));
         }
-        sign_of_life::sign(plan, &client).await
+        sign_of_life::sign(shared, &client).await
     });
     let settings = answer.await?;
-    let mut checked = check_queues(plan, &settings);
+    let mut checked = check_queues(shared, &settings);
     if checked.is_err() {
         let is_missing = |name: &str| !settings.iter().any(|(known, _)| known == name);
-        let missing: Vec<_> = plan.queues.iter().filter(|served| is_missing(served.name.as_str())).collect();
+        let missing: Vec<_> =
+            shared.queues.iter().filter(|served| is_missing(served.name.as_str())).collect();
         // Of a queue that was renamed, the database knows what it is called now.
         if let [one] = *missing
             && let Ok(Err(told)) = timeout(limit, manage::options(&client, &one.name)).await
@@ -173,14 +175,14 @@ async fn check(plan: &Arc<Plan>) -> Result<bool> {
         }
         // The worker has given a sign of life and will not run, so `vtq status` must not list it. If that cannot be
         // taken back, the refusal is still the error to report: the worker's row expires by itself.
-        let _ = timeout(limit, sign_of_life::sign_off(plan, &client)).await;
+        let _ = timeout(limit, sign_of_life::sign_off(shared, &client)).await;
     }
     checked.map(|()| true)
 }
 
-fn check_queues(plan: &Plan, settings: &[(String, QueueSetting)]) -> Result<()> {
+fn check_queues(shared: &Shared, settings: &[(String, QueueSetting)]) -> Result<()> {
     let mut missing = Vec::new();
-    for served in &plan.queues {
+    for served in &shared.queues {
         match settings.iter().find(|(name, _)| name == served.name.as_str()) {
             Some((_, setting)) => *lock(&served.setting) = setting.clone(),
             None => missing.push(format!("\"{}\"", served.name)),
@@ -192,56 +194,57 @@ fn check_queues(plan: &Plan, settings: &[(String, QueueSetting)]) -> Result<()> 
         [one] => return refuse(format!("queue {one} does not exist")),
         many => return refuse(format!("queues {} do not exist", many.join(", "))),
     }
-    if let Some(heartbeat) = plan.settings.heartbeat {
-        for (place, served) in plan.queues.iter().enumerate() {
-            check_heartbeat(&served.name, heartbeat, plan.visibility_timeout(place))?;
+    if let Some(heartbeat) = shared.settings.heartbeat {
+        for (place, served) in shared.queues.iter().enumerate() {
+            check_heartbeat(&served.name, heartbeat, shared.visibility_timeout(place))?;
         }
     }
     Ok(())
 }
 
 /// Gives back what has not started, waits for what runs, and cancels what runs too long. The heartbeat goes on.
-async fn drain(plan: &Arc<Plan>) {
-    for capsule in &plan.capsules {
+async fn drain(shared: &Arc<Shared>) {
+    for capsule in &shared.capsules {
         capsule.clear();
     }
-    let waiting = plan.flights().waiting();
+    let waiting = shared.flights().waiting();
     for (queue, lease, attempt) in waiting {
-        give_back(plan, queue, lease, attempt, "not started before shutdown");
+        give_back(shared, queue, lease, attempt, "not started before shutdown");
     }
-    let running = plan.flights().running().len();
-    plan.events.tell(WorkerEvent::Stopping { running });
-    wait_for_runs(plan, plan.settings.drain_timeout).await;
+    let running = shared.flights().running().len();
+    shared.events.emit(WorkerEvent::Stopping { running });
+    wait_for_runs(shared, shared.settings.drain_timeout).await;
 
-    let late = plan.flights().running();
+    let late = shared.flights().running();
     if late.is_empty() {
         return;
     }
     for (queue, lease, cancel) in &late {
         cancel.give(CancelCause::Shutdown);
-        let queue = plan.queues[*queue].name.clone();
-        plan.events.tell(WorkerEvent::Cancelled { queue, id: lease.id, cause: CancelCause::Shutdown });
+        let queue = shared.queues[*queue].name.clone();
+        shared.events.emit(WorkerEvent::Cancelled { queue, id: lease.id, cause: CancelCause::Shutdown });
     }
-    wait_for_runs(plan, plan.settings.grace + Duration::from_millis(500)).await;
+    wait_for_runs(shared, shared.settings.grace + Duration::from_millis(500)).await;
     // A handler that blocks its thread cannot be dropped; its message is given back all the same.
-    let blocking = plan.flights().running();
+    let blocking = shared.flights().running();
     for (queue, lease, _) in blocking {
-        count(&plan.tally.interrupted);
-        let attempt = plan.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
-        give_back(plan, queue, lease, attempt, "interrupted by shutdown");
+        count(&shared.tally.interrupted);
+        let attempt = shared.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
+        give_back(shared, queue, lease, attempt, "interrupted by shutdown");
     }
 }
 
-async fn wait_for_runs(plan: &Plan, limit: Duration) {
+async fn wait_for_runs(shared: &Shared, limit: Duration) {
     let until = Instant::now() + limit;
-    while !plan.flights().running().is_empty() {
+    while !shared.flights().running().is_empty() {
         let Some(left) = until.checked_duration_since(Instant::now()) else { return };
-        let _ = timeout(left.min(Duration::from_millis(100)), plan.wake.wait(&[WakeReason::SlotFree])).await;
+        let _ =
+            timeout(left.min(Duration::from_millis(100)), shared.wake.wait(&[WakeReason::SlotFree])).await;
     }
 }
 
-fn give_back(plan: &Plan, queue: usize, lease: crate::message::Lease, attempt: i32, why: &str) {
+fn give_back(shared: &Shared, queue: usize, lease: crate::message::Lease, attempt: i32, why: &str) {
     let verdict = Verdict::Release(why.into());
     // A delivery that has ended meanwhile is not given back.
-    let _ = plan.try_end(Ended { queue, lease, attempt, ran: Duration::ZERO, verdict });
+    let _ = shared.try_end(Ended { queue, lease, attempt, ran: Duration::ZERO, verdict });
 }

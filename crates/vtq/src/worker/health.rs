@@ -5,13 +5,13 @@ use std::sync::Weak;
 
 use crate::queue::inspect::SILENCE;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::{Plan, Plans};
+use crate::worker::shared::state::{Engines, Shared};
 use crate::worker::shared::tally::Stopped;
 
 /// Tells how a worker does, without asking the database: for probes, and for whoever counts. Made by
 /// [`Worker::health`](crate::Worker::health).
 #[derive(Clone, Default)]
-pub struct WorkerHealth(pub(super) Plans);
+pub struct WorkerHealth(pub(super) Engines);
 
 /// How a worker does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -35,8 +35,8 @@ impl WorkerHealth {
     /// Returns how the worker does now. With several shards it is working as long as it works on one, and stalls on none.
     pub fn condition(&self) -> Condition {
         use Condition::{Disconnected, Stalled, Starting, Stopped, Stopping, Working};
-        let Some(plans) = self.0.get() else { return Starting };
-        let all: Vec<_> = plans.iter().filter_map(Weak::upgrade).map(|plan| condition(&plan)).collect();
+        let Some(engines) = self.0.get() else { return Starting };
+        let all: Vec<_> = engines.iter().filter_map(Weak::upgrade).map(|shared| condition(&shared)).collect();
         [Stopping, Stalled, Working, Disconnected, Starting]
             .into_iter()
             .find(|one| all.contains(one))
@@ -45,19 +45,19 @@ impl WorkerHealth {
 
     /// Returns what the worker has done so far; nothing once it has ended, which [`Worker::run`](crate::Worker::run) tells.
     pub fn so_far(&self) -> Stopped {
-        let plans = self.0.get().into_iter().flatten().filter_map(Weak::upgrade);
-        plans.map(|plan| plan.tally.stopped()).fold(Stopped::default(), Stopped::plus)
+        let engines = self.0.get().into_iter().flatten().filter_map(Weak::upgrade);
+        engines.map(|shared| shared.tally.stopped()).fold(Stopped::default(), Stopped::plus)
     }
 }
 
-fn condition(plan: &Plan) -> Condition {
-    let slowest = plan.settings.slowest_poll.unwrap_or_default();
+fn condition(shared: &Shared) -> Condition {
+    let slowest = shared.settings.slowest_poll.unwrap_or_default();
     let has_asked = |at: std::time::Instant| at.elapsed() < SILENCE.max(3 * slowest);
-    match *lock(&plan.last_claim) {
-        _ if plan.stop.is_cancelled() => Condition::Stopping,
-        _ if plan.health.is_down() => Condition::Disconnected,
+    match *lock(&shared.last_claim) {
+        _ if shared.stop.is_cancelled() => Condition::Stopping,
+        _ if shared.connectivity.is_down() => Condition::Disconnected,
         None => Condition::Starting,
-        Some(at) if has_asked(at) || plan.flights().len() > 0 => Condition::Working,
+        Some(at) if has_asked(at) || shared.flights().len() > 0 => Condition::Working,
         Some(_) => Condition::Stalled,
     }
 }

@@ -14,7 +14,7 @@ use crate::sql::call;
 use crate::worker::builder::WakeUp;
 use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
 /// How long the proof may take. A pooler in transaction mode accepts LISTEN, but notifications never arrive.
@@ -24,33 +24,33 @@ const PROVE_EVERY: Duration = Duration::from_secs(90);
 
 /// The listener's loop: connect, LISTEN, prove it, and only then wake the fetcher, so that nothing that was sent in
 /// between is missed.
-pub(super) async fn run(plan: Arc<Plan>) {
-    let vtq = match &plan.settings.wake_up {
-        WakeUp::Listen => plan.vtq.clone(),
+pub(super) async fn run(shared: Arc<Shared>) {
+    let vtq = match &shared.settings.wake_up {
+        WakeUp::Listen => shared.vtq.clone(),
         WakeUp::ListenAt(other) => other.clone(),
         WakeUp::Poll => return,
     };
     let mut retry_delay = RetryDelay::to_connect();
-    let mut told = Told::default();
+    let mut status = Status::default();
     loop {
         let reached = vtq.reached();
         let ended = tokio::select! {
-            () = plan.close.cancelled() => return,
-            ended = listen(&plan, &vtq, &mut retry_delay, &mut told) => ended,
+            () = shared.close.cancelled() => return,
+            ended = listen(&shared, &vtq, &mut retry_delay, &mut status) => ended,
         };
         if let Err(error) = ended {
-            told.broken(&plan, &error);
+            status.broken(&shared, &error);
         }
         tokio::select! {
-            () = plan.close.cancelled() => return,
-            () = wait_to_connect(&plan, &mut retry_delay, reached) => {}
+            () = shared.close.cancelled() => return,
+            () = wait_to_connect(&shared, &mut retry_delay, reached) => {}
         }
     }
 }
 
 /// What the listener has said of itself.
 #[derive(Default)]
-struct Told {
+struct Status {
     /// Whether it heard until now.
     hears: bool,
     /// Whether it said that it is deaf, and not yet that it hears again.
@@ -59,56 +59,56 @@ struct Told {
     was_cut: bool,
 }
 
-impl Told {
-    fn hearing(&mut self, plan: &Plan) {
+impl Status {
+    fn hearing(&mut self, shared: &Shared) {
         self.hears = true;
-        plan.set_hearing(true);
+        shared.set_hearing(true);
         if std::mem::take(&mut self.is_deaf) {
-            plan.events.tell(WorkerEvent::ListenerHears);
+            shared.events.emit(WorkerEvent::ListenerHears);
         }
     }
 
     /// Takes note that the connection broke. Some networks cut an idle connection every minute, and it is made anew at
     /// once: that is reported only the first time.
-    fn broken(&mut self, plan: &Plan, error: &Error) {
+    fn broken(&mut self, shared: &Shared, error: &Error) {
         if std::mem::take(&mut self.hears) && std::mem::replace(&mut self.was_cut, true) {
             return;
         }
-        plan.set_hearing(false);
+        shared.set_hearing(false);
         if !std::mem::replace(&mut self.is_deaf, true) {
-            plan.events.tell(WorkerEvent::ListenerDeaf { reason: chain(error) });
+            shared.events.emit(WorkerEvent::ListenerDeaf { reason: chain(error) });
             // A fetcher that sleeps relies on notifications: it is woken, and polls from now on.
-            plan.wake.up(WakeReason::Missed);
+            shared.wake.up(WakeReason::Missed);
         }
     }
 }
 
 /// Listens until the connection breaks.
-async fn listen(plan: &Plan, vtq: &Vtq, retry_delay: &mut RetryDelay, told: &mut Told) -> Result<()> {
+async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status: &mut Status) -> Result<()> {
     let (client, mut heard) = vtq.dedicated().await?.spawn();
-    let own = format!("vtq:{}", plan.worker_id.rsplit(':').next().unwrap_or_default());
-    let mut channels: Vec<String> = plan.queues.iter().map(|served| served.channel.clone()).collect();
+    let own = format!("vtq:{}", shared.worker_id.rsplit(':').next().unwrap_or_default());
+    let mut channels: Vec<String> = shared.queues.iter().map(|served| served.channel.clone()).collect();
     channels.extend([own.clone(), sql::SCHEDULES.into()]);
     client.batch_execute(&sql::listen(&channels)).await.map_err(|error| Error::db("listen", &error))?;
-    prove(&plan.vtq, &own, &mut heard).await?;
+    prove(&shared.vtq, &own, &mut heard).await?;
     *retry_delay = RetryDelay::to_connect();
-    told.hearing(plan);
-    plan.wake.up(WakeReason::Missed);
-    plan.schedules_changed.notify_one();
+    status.hearing(shared);
+    shared.wake.up(WakeReason::Missed);
+    shared.schedules_changed.notify_one();
     loop {
         match tokio::time::timeout(PROVE_EVERY, heard.recv()).await {
             Ok(Some(notification)) if notification.channel() == own => {}
             Ok(Some(notification)) if notification.channel() == sql::SCHEDULES => {
-                plan.schedules_changed.notify_one()
+                shared.schedules_changed.notify_one()
             }
-            Ok(Some(notification)) => plan.notified(notification.channel()),
+            Ok(Some(notification)) => shared.notified(notification.channel()),
             Ok(None) => return Err(Error::unavailable("the listener's connection broke")),
             Err(_) => {
-                prove(&plan.vtq, &own, &mut heard).await?;
+                prove(&shared.vtq, &own, &mut heard).await?;
                 // While it waited for its own notification, the proof may have passed over one of a queue or of a
                 // schedule.
-                plan.wake.up(WakeReason::Missed);
-                plan.schedules_changed.notify_one();
+                shared.wake.up(WakeReason::Missed);
+                shared.schedules_changed.notify_one();
             }
         }
     }
@@ -132,10 +132,10 @@ async fn hears_itself(vtq: &Vtq) -> Result<bool> {
     let own = format!("vtq:{:08x}", rand::random::<u32>());
     let channels = sql::listen(std::slice::from_ref(&own));
     client.batch_execute(&channels).await.map_err(|error| Error::db("listen", &error))?;
-    let speaker = vtq.session().await?;
+    let notifier = vtq.session().await?;
     // A server that does not answer proves nothing.
-    let said = tokio::time::timeout(PROOF_LIMIT, say(&speaker, &own)).await;
-    said.map_err(|_| Error::timeout("notify the listener", PROOF_LIMIT))??;
+    let notified = tokio::time::timeout(PROOF_LIMIT, notify(&notifier, &own)).await;
+    notified.map_err(|_| Error::timeout("notify the listener", PROOF_LIMIT))??;
     match tokio::time::timeout(PROOF_LIMIT, hear(&own, &mut heard)).await {
         Ok(proof) => proof.map(|()| true),
         Err(_) => Ok(false),
@@ -148,9 +148,9 @@ async fn hears_itself(vtq: &Vtq) -> Result<bool> {
 /// session that listens, and hand the notification over with the answer, although it drops one that comes later. The
 /// other connection goes to the worker's address, not to the listener's, which may be that of another database.
 async fn prove(vtq: &Vtq, own: &str, heard: &mut mpsc::Receiver<Notification>) -> Result<()> {
-    let speaker = vtq.session().await?;
+    let notifier = vtq.session().await?;
     let proof = async {
-        say(&speaker, own).await?;
+        notify(&notifier, own).await?;
         hear(own, heard).await
     };
     tokio::time::timeout(PROOF_LIMIT, proof).await.unwrap_or_else(|_| {
@@ -161,8 +161,8 @@ async fn prove(vtq: &Vtq, own: &str, heard: &mut mpsc::Receiver<Notification>) -
     })
 }
 
-async fn say(speaker: &NamingClient, own: &str) -> Result<()> {
-    call::rows(speaker, "notify the listener", sql::NOTIFY, &[(&own, Type::TEXT)]).await.map(drop)
+async fn notify(notifier: &NamingClient, own: &str) -> Result<()> {
+    call::rows(notifier, "notify the listener", sql::NOTIFY, &[(&own, Type::TEXT)]).await.map(drop)
 }
 
 async fn hear(own: &str, heard: &mut mpsc::Receiver<Notification>) -> Result<()> {

@@ -49,20 +49,20 @@ impl Events {
         self.filter = Some(Arc::new(filter));
     }
 
-    pub(super) fn tell(&self, mut event: WorkerEvent) {
+    pub(super) fn emit(&self, mut event: WorkerEvent) {
         if self.filter.as_ref().is_some_and(|filter| !filter(&mut event)) {
             return;
         }
-        tell(&event);
+        write(&event);
         if let Some(hook) = &self.hook {
             hook(&event);
         }
     }
 
     /// Tells an event that comes with every message. It is only made if the log or the user's hook takes it.
-    pub(super) fn tell_of(&self, event: impl FnOnce() -> WorkerEvent) {
+    pub(super) fn emit_with(&self, event: impl FnOnce() -> WorkerEvent) {
         if self.hook.is_some() || is_detailed() {
-            self.tell(event());
+            self.emit(event());
         }
     }
 }
@@ -75,7 +75,7 @@ impl fmt::Debug for Events {
 
 /// Tells an event. Messages that are dead, and whatever keeps messages from being handled until somebody does
 /// something, are errors; what mends itself is a warning.
-pub(super) fn tell(event: &WorkerEvent) {
+pub(super) fn write(event: &WorkerEvent) {
     use WorkerEvent as E;
     match event {
         E::Started { worker_id } => info!(target: TARGET, worker = %worker_id, "worker started"),

@@ -10,7 +10,7 @@ use crate::error::{Result, chain};
 use crate::name::QueueName;
 use crate::queue::manage;
 use crate::worker::event::WorkerEvent;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// How often a queue is maintained, while its messages are handled and while none are. Workers do not agree on a time: the
 /// random part spreads them, and the database lets one at a time do it.
@@ -31,52 +31,52 @@ struct Last {
 }
 
 impl Last {
-    fn now(plan: &Plan, queue: usize) -> Self {
-        let ended_ct = plan.queues[queue].ended_ct.load(Ordering::Relaxed);
+    fn now(shared: &Shared, queue: usize) -> Self {
+        let ended_ct = shared.queues[queue].ended_ct.load(Ordering::Relaxed);
         Self { at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0) }
     }
 
     /// How long until the next time, by what has happened in the queue so far.
-    fn due_in(&self, plan: &Plan, queue: usize) -> Duration {
-        let every = match plan.queues[queue].ended_ct.load(Ordering::Relaxed) - self.ended_ct {
-            0 if plan.flights().of(&[queue]) == 0 => IDLE,
-            0..MANY => BUSY.mul_f64(plan.stretch()),
+    fn due_in(&self, shared: &Shared, queue: usize) -> Duration {
+        let every = match shared.queues[queue].ended_ct.load(Ordering::Relaxed) - self.ended_ct {
+            0 if shared.flights().of(&[queue]) == 0 => IDLE,
+            0..MANY => BUSY.mul_f64(shared.slowdown()),
             MANY.. => BUSY,
         };
-        (every * plan.turns_of(queue)).mul_f64(self.part).saturating_sub(self.at.elapsed())
+        (every * shared.pollers_of(queue)).mul_f64(self.part).saturating_sub(self.at.elapsed())
     }
 }
 
 /// The loop. It has a connection only while it works, since it works seldom.
-pub(super) async fn run(plan: Arc<Plan>) {
-    let mut was_told = vec![false; plan.queues.len()];
-    let mut last: Vec<Last> = (0..plan.queues.len()).map(|queue| Last::now(&plan, queue)).collect();
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut was_told = vec![false; shared.queues.len()];
+    let mut last: Vec<Last> = (0..shared.queues.len()).map(|queue| Last::now(&shared, queue)).collect();
     loop {
-        let next = last.iter().enumerate().map(|(queue, last)| last.due_in(&plan, queue)).min();
+        let next = last.iter().enumerate().map(|(queue, last)| last.due_in(&shared, queue)).min();
         tokio::select! {
-            () = plan.close.cancelled() => return,
+            () = shared.close.cancelled() => return,
             () = tokio::time::sleep(next.unwrap_or(BUSY).min(BUSY)) => {}
         }
         for (queue, last) in last.iter_mut().enumerate() {
-            if !last.due_in(&plan, queue).is_zero() {
+            if !last.due_in(&shared, queue).is_zero() {
                 continue;
             }
-            let name = &plan.queues[queue].name;
-            if let Err(error) = maintain(&plan, name).await {
+            let name = &shared.queues[queue].name;
+            if let Err(error) = maintain(&shared, name).await {
                 // The next round tries again. That the database is away is reported by other parts of the worker.
                 if !error.is_retryable() && !std::mem::replace(&mut was_told[queue], true) {
                     let error = chain(&error);
-                    plan.events.tell(WorkerEvent::MaintenanceRefused { queue: name.clone(), error });
+                    shared.events.emit(WorkerEvent::MaintenanceRefused { queue: name.clone(), error });
                 }
             }
-            *last = Last::now(&plan, queue);
+            *last = Last::now(&shared, queue);
         }
     }
 }
 
-async fn maintain(plan: &Plan, name: &QueueName) -> Result<()> {
-    let limit = plan.vtq.statement_limit();
-    let client = plan.vtq.session().await?;
+async fn maintain(shared: &Shared, name: &QueueName) -> Result<()> {
+    let limit = shared.vtq.statement_limit();
+    let client = shared.vtq.session().await?;
     for _ in 0..BATCHES {
         let done = client.bounded(limit, "maintain a queue", manage::maintain(&client, name)).await?;
         let is_full = |key: &str| done.get(key).and_then(serde_json::Value::as_u64) == Some(10_000);
@@ -93,13 +93,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queue_is_maintained_soon_only_for_work_of_its_own() {
-        let (plan, _) = Plan::example();
-        let last = Last::now(&plan, 0);
+        let (shared, _) = Shared::example();
+        let last = Last::now(&shared, 0);
 
-        plan.tally.done.store(MANY, Ordering::Relaxed);
-        assert!(last.due_in(&plan, 0) >= IDLE / 2);
+        shared.tally.done.store(MANY, Ordering::Relaxed);
+        assert!(last.due_in(&shared, 0) >= IDLE / 2);
 
-        plan.queues[0].ended_ct.store(1, Ordering::Relaxed);
-        assert!(last.due_in(&plan, 0) <= BUSY);
+        shared.queues[0].ended_ct.store(1, Ordering::Relaxed);
+        assert!(last.due_in(&shared, 0) <= BUSY);
     }
 }

@@ -11,18 +11,18 @@ use tokio::time::Instant;
 use crate::connect::NamingClient;
 use crate::error::{Error, ErrorKind, chain};
 use crate::schedule::{Due, due_for};
-use crate::worker::connection::Connected;
+use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
-/// The most schedules that one look answers.
+/// The most schedules that one poll answers.
 const QTY: i32 = 100;
-/// How often to look when nothing is due: with a listener, which hears of new schedules, and without. Ten idle workers
-/// together look ten times a minute, or thirty.
-const HEARING_LOOK: Duration = Duration::from_secs(60);
-const DEAF_LOOK: Duration = Duration::from_secs(20);
-/// The least time between two looks when a notification asks for the second. Otherwise a listener that cannot hold its
-/// connection would cause one look right after the other.
+/// How often to poll when nothing is due: with a listener, which hears of new schedules, and without. Ten idle workers
+/// together poll ten times a minute, or thirty.
+const HEARING_POLL: Duration = Duration::from_secs(60);
+const DEAF_POLL: Duration = Duration::from_secs(20);
+/// The least time between two polls when a notification asks for the second. Otherwise a listener that cannot hold its
+/// connection would cause one poll right after the other.
 const APART: Duration = Duration::from_secs(1);
 /// A connection is kept when it is needed again this soon, and given up for longer waits.
 const KEEP: Duration = Duration::from_secs(10);
@@ -36,99 +36,99 @@ const REREAD_IN: Duration = Duration::from_secs(300);
 const REFUSED: Duration = Duration::from_secs(300);
 
 /// A schedule by its name, its revision, and the first tick that was neither sent nor skipped.
-type Place = (String, i64, Option<DateTime<Utc>>);
+type Progress = (String, i64, Option<DateTime<Utc>>);
 
-/// What this worker remembers of schedules from one look to the next.
+/// What this worker remembers of schedules from one poll to the next.
 #[derive(Default)]
 struct Memory {
-    /// What was due at the last look, to see which schedules have not moved on.
-    seen: HashSet<Place>,
+    /// What was due at the last poll, to see which schedules have not moved on.
+    seen: HashSet<Progress>,
     /// Those that this worker could not fire, and until when it leaves them to others.
     avoided: HashMap<String, Instant>,
     /// What was told of each trouble.
-    told: HashMap<String, String>,
+    reported: HashMap<String, String>,
     was_refused: bool,
 }
 
 /// The loop.
-pub(super) async fn run(plan: Arc<Plan>) {
-    let mut connected = Connected::new(plan.clone(), "schedule");
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut session = Session::new(shared.clone(), "schedule");
     let mut memory = Memory::default();
     loop {
         let began = Instant::now();
-        let Some(wait) = look(&plan, &mut connected, &mut memory).await else { return };
+        let Some(wait) = poll(&shared, &mut session, &mut memory).await else { return };
         if wait > KEEP {
-            connected.disconnect();
+            session.disconnect();
         }
         let due_at = Instant::now() + wait;
         tokio::select! {
-            () = plan.stop.cancelled() => return,
-            () = plan.schedules_changed.notified() => tokio::time::sleep_until(due_at.min(began + APART)).await,
+            () = shared.stop.cancelled() => return,
+            () = shared.schedules_changed.notified() => tokio::time::sleep_until(due_at.min(began + APART)).await,
             () = tokio::time::sleep_until(due_at) => {}
         }
     }
 }
 
 /// Fires what is due, and answers how long to wait; `None` when it is to stop.
-async fn look(plan: &Plan, connected: &mut Connected, memory: &mut Memory) -> Option<Duration> {
-    let client = connected.client(&plan.stop).await?;
-    let longest = if plan.is_hearing() { HEARING_LOOK } else { DEAF_LOOK };
-    let queues: Vec<&str> = plan.queues.iter().map(|queue| queue.name.as_str()).collect();
-    let found = match connected.bounded("look for schedules", due_for(&*client, &queues, QTY)).await {
+async fn poll(shared: &Shared, session: &mut Session, memory: &mut Memory) -> Option<Duration> {
+    let client = session.client(&shared.stop).await?;
+    let longest = if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL };
+    let queues: Vec<&str> = shared.queues.iter().map(|queue| queue.name.as_str()).collect();
+    let found = match session.bounded("look for schedules", due_for(&*client, &queues, QTY)).await {
         Ok(found) => found,
         Err(error) => {
-            let wait = connected.failed(&error).or(error.is_retryable().then_some(HELD));
-            return Some(wait.unwrap_or_else(|| refused(plan, memory, &error)));
+            let wait = session.failed(&error).or(error.is_retryable().then_some(HELD));
+            return Some(wait.unwrap_or_else(|| refused(shared, memory, &error)));
         }
     };
-    connected.worked();
+    session.worked();
     memory.was_refused = false;
     memory.avoided.retain(|_, until| *until > Instant::now());
     let (now, later): (Vec<Due>, Vec<Due>) = found.into_iter().partition(|due| due.due_in.is_zero());
     let mut wait = later.first().map_or(longest, |next| next.due_in.min(longest));
-    let mut places = HashSet::new();
+    let mut seen = HashSet::new();
     for due in &now {
         if memory.avoided.contains_key(&due.name) {
             continue;
         }
-        if plan.stop.is_cancelled() {
+        if shared.stop.is_cancelled() {
             return None;
         }
-        let place = (due.name.clone(), due.revision, due.next_at);
-        // A schedule that moves on may be due again already, so the next look comes at once. One that has not moved on
+        let progress = (due.name.clone(), due.revision, due.next_at);
+        // A schedule that moves on may be due again already, so the next poll comes at once. One that has not moved on
         // is left alone for a while.
-        wait = wait.min(if memory.seen.contains(&place) { HELD } else { Duration::ZERO });
-        places.insert(place);
-        if let Err(error) = fire(plan, connected, memory, &client, due).await {
-            // The next look shows whether the message was sent: a tick is sent once. If the database is there and only
+        wait = wait.min(if memory.seen.contains(&progress) { HELD } else { Duration::ZERO });
+        seen.insert(progress);
+        if let Err(error) = fire(shared, session, memory, &client, due).await {
+            // The next poll shows whether the message was sent: a tick is sent once. If the database is there and only
             // this schedule does not get through, as behind a lock on its queue, the others go first.
             if error.kind() != ErrorKind::Unavailable {
                 memory.avoided.insert(due.name.clone(), Instant::now() + RETRY_IN);
             }
-            return Some(connected.failed(&error).unwrap_or(HELD));
+            return Some(session.failed(&error).unwrap_or(HELD));
         }
     }
-    memory.seen = places;
+    memory.seen = seen;
     Some(wait)
 }
 
 /// Fires one schedule. It returns only errors that may pass, as when the database is away, and reports the others
 /// itself.
 async fn fire(
-    plan: &Plan,
-    connected: &Connected,
+    shared: &Shared,
+    session: &Session,
     memory: &mut Memory,
     client: &NamingClient,
     due: &Due,
 ) -> Result<(), Error> {
-    let error = match connected.bounded("fire a schedule", due.fire(client)).await {
+    let error = match session.bounded("fire a schedule", due.fire(client)).await {
         Ok(fired) => {
-            if memory.told.remove(&due.name).is_some() {
-                plan.events.tell(WorkerEvent::ScheduleBack { name: due.name.clone() });
+            if memory.reported.remove(&due.name).is_some() {
+                shared.events.emit(WorkerEvent::ScheduleBack { name: due.name.clone() });
             }
             for tick in fired {
                 let name = due.name.clone();
-                plan.events.tell(WorkerEvent::ScheduleFired { name, tick_at: tick.tick_at, id: tick.id });
+                shared.events.emit(WorkerEvent::ScheduleFired { name, tick_at: tick.tick_at, id: tick.id });
             }
             return Ok(());
         }
@@ -136,9 +136,9 @@ async fn fire(
         Err(error) => error,
     };
     let text = chain(&error);
-    if memory.told.get(&due.name) != Some(&text) {
-        memory.told.insert(due.name.clone(), text.clone());
-        plan.events.tell(WorkerEvent::ScheduleTrouble { name: due.name.clone(), error: text.clone() });
+    if memory.reported.get(&due.name) != Some(&text) {
+        memory.reported.insert(due.name.clone(), text.clone());
+        shared.events.emit(WorkerEvent::ScheduleTrouble { name: due.name.clone(), error: text.clone() });
     }
     let retry_in = match error.kind() {
         // Another worker's role may be allowed to: the schedule stays due, and this worker leaves it alone.
@@ -149,8 +149,7 @@ async fn fire(
         ErrorKind::InvalidArgument if error.code().is_none() => REREAD_IN,
         _ => RETRY_IN,
     };
-    let note =
-        connected.bounded("write down why a schedule fails", due.failed(client, &text, retry_in)).await;
+    let note = session.bounded("write down why a schedule fails", due.failed(client, &text, retry_in)).await;
     match note {
         Err(error) if error.is_retryable() => Err(error),
         _ => Ok(()),
@@ -158,9 +157,9 @@ async fn fire(
 }
 
 /// Takes note that the database refuses to show the schedules: mostly that the role may not look at them.
-fn refused(plan: &Plan, memory: &mut Memory, error: &Error) -> Duration {
+fn refused(shared: &Shared, memory: &mut Memory, error: &Error) -> Duration {
     if !std::mem::replace(&mut memory.was_refused, true) {
-        plan.events.tell(WorkerEvent::SchedulesRefused { error: chain(error) });
+        shared.events.emit(WorkerEvent::SchedulesRefused { error: chain(error) });
     }
     if error.kind() == ErrorKind::PermissionDenied { REFUSED } else { RETRY_IN }
 }

@@ -1,6 +1,6 @@
 //! A worker has an engine for each shard, so that none waits for the database of another. One database has one.
 //!
-//! The engines share what is a matter of the process: its name, the budget of handlers, and the turn of a suspect.
+//! The engines share what is a matter of the process: its name, the permits to run a handler, and the gate for suspects.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -17,9 +17,9 @@ use crate::worker::builder::{WakeUp, WorkerBuilder};
 use crate::worker::engine;
 use crate::worker::event::WorkerEvent;
 use crate::worker::health::WorkerHealth;
-use crate::worker::shared::budget::Budget;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::{Plan, Plans, Shard};
+use crate::worker::shared::permits::Permits;
+use crate::worker::shared::state::{Engines, Shard, Shared};
 use crate::worker::shared::tally::Stopped;
 
 /// Runs all engines until `shutdown` has ended, or one of them has met what no waiting can mend.
@@ -30,55 +30,57 @@ pub(super) async fn run(
 ) -> Result<Stopped> {
     let (vtq, stop) = (&builder.vtq, &CancellationToken::new());
     let count = vtq.shards().len();
-    let budgets: Vec<_> =
-        builder.capsules.iter().map(|capsule| Arc::new(Budget::new(capsule.concurrency, count))).collect();
-    let voice = Arc::new(Voice { plans: health.0.clone(), stop: stop.clone(), ..Voice::default() });
-    let (mut plans, mut engines) = (Vec::<Arc<Plan>>::new(), Vec::new());
+    let permits: Vec<_> =
+        builder.capsules.iter().map(|capsule| Arc::new(Permits::new(capsule.concurrency, count))).collect();
+    let filter =
+        Arc::new(EventFilter { engines: health.0.clone(), stop: stop.clone(), ..EventFilter::default() });
+    let (mut engines, mut running) = (Vec::<Arc<Shared>>::new(), Vec::new());
     for place in 0..count {
         let (sender, reports) = mpsc::unbounded_channel();
-        let mut plan = Plan::new(of_shard(&builder, place, &voice), Handle::current(), sender, stop.clone())?;
+        let mut shared =
+            Shared::new(of_shard(&builder, place, &filter), Handle::current(), sender, stop.clone())?;
         if vtq.list().is_some() {
-            plan.shard = Some(Shard { place, all: vtq.clone(), plans: health.0.clone() });
-            for (slots, budget) in plan.capsules.iter_mut().zip(&budgets) {
-                slots.budget = Some(budget.clone());
+            shared.shard = Some(Shard { place, all: vtq.clone(), engines: health.0.clone() });
+            for (slots, permits) in shared.capsules.iter_mut().zip(&permits) {
+                slots.permits = Some(permits.clone());
             }
         }
-        if let Some(first) = plans.first() {
-            (plan.worker_id, plan.turns) = (first.worker_id.clone(), first.turns.clone());
+        if let Some(first) = engines.first() {
+            (shared.worker_id, shared.gate) = (first.worker_id.clone(), first.gate.clone());
         }
-        let plan = Arc::new(plan);
-        plans.push(plan.clone());
-        engines.push(async move {
-            engine::run(plan, reports).await.map_err(|error| {
+        let shared = Arc::new(shared);
+        engines.push(shared.clone());
+        running.push(async move {
+            engine::run(shared, reports).await.map_err(|error| {
                 stop.cancel();
                 vtq.blame(place, error)
             })
         });
     }
     // A worker runs once.
-    let _ = health.0.set(plans.into_iter().map(|plan| Arc::downgrade(&plan)).collect());
-    let mut engines = pin!(join_all(engines));
+    let _ = health.0.set(engines.into_iter().map(|shared| Arc::downgrade(&shared)).collect());
+    let mut running = pin!(join_all(running));
     let ended = tokio::select! {
-        ended = &mut engines => ended,
+        ended = &mut running => ended,
         () = shutdown => {
             stop.cancel();
-            engines.await
+            running.await
         }
     };
     ended.into_iter().try_fold(Stopped::default(), |all, one| Ok(all.plus(one?)))
 }
 
 /// What the engine of one shard is told.
-fn of_shard(all: &WorkerBuilder, place: usize, voice: &Arc<Voice>) -> WorkerBuilder {
+fn of_shard(all: &WorkerBuilder, place: usize, filter: &Arc<EventFilter>) -> WorkerBuilder {
     let mut one = WorkerBuilder { vtq: all.vtq.shards()[place].clone(), ..all.clone() };
     if let WakeUp::ListenAt(other) = &mut one.settings.wake_up {
         *other = other.shards()[place].clone();
     }
     if all.vtq.list().is_some() {
-        let voice = voice.clone();
+        let filter = filter.clone();
         one.settings.events.filter(move |event| {
             name_shard(event, place);
-            voice.tells(event)
+            filter.passes(event)
         });
     }
     one
@@ -86,20 +88,20 @@ fn of_shard(all: &WorkerBuilder, place: usize, voice: &Arc<Voice>) -> WorkerBuil
 
 /// Each engine tells that it starts and stops, and the worker is to say so once.
 #[derive(Default)]
-struct Voice {
-    plans: Plans,
+struct EventFilter {
+    engines: Engines,
     stop: CancellationToken,
     has_started: AtomicBool,
     has_stopped: AtomicBool,
 }
 
-impl Voice {
-    fn tells(&self, event: &mut WorkerEvent) -> bool {
+impl EventFilter {
+    fn passes(&self, event: &mut WorkerEvent) -> bool {
         match event {
             WorkerEvent::Started { .. } => !self.has_started.swap(true, Ordering::Relaxed),
             WorkerEvent::Stopping { running } => {
-                let plans = self.plans.get().into_iter().flatten().filter_map(Weak::upgrade);
-                *running = plans.map(|plan| plan.flights().running().len()).sum();
+                let engines = self.engines.get().into_iter().flatten().filter_map(Weak::upgrade);
+                *running = engines.map(|shared| shared.flights().running().len()).sum();
                 // In a worker that runs once, an engine ends by itself while the others go on.
                 self.stop.is_cancelled() && !self.has_stopped.swap(true, Ordering::Relaxed)
             }

@@ -7,7 +7,7 @@ use crate::error::{Error, chain};
 use crate::worker::connection::RetryDelay;
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// The errors of one queue since a statement on it last went through.
 #[derive(Debug, Default)]
@@ -24,21 +24,21 @@ pub(crate) struct Trouble {
 impl Trouble {
     /// Takes note of an error, and tells whether the trouble lasts. An error that may pass does not count as lasting until
     /// it comes again. What lasts is reported once.
-    pub(crate) fn note(&mut self, plan: &Plan, queue: usize, error: &Error) -> bool {
+    pub(crate) fn note(&mut self, shared: &Shared, queue: usize, error: &Error) -> bool {
         self.retry_at = Some(Instant::now() + self.retry_delay.next());
         let lasts = self.since.is_some() || !error.is_retryable();
         self.since.get_or_insert_with(Moment::now);
         if lasts && !std::mem::replace(&mut self.is_reported, true) {
-            let queue = plan.queues[queue].name.clone();
-            plan.events.tell(WorkerEvent::QueueTrouble { queue, error: chain(error) });
+            let queue = shared.queues[queue].name.clone();
+            shared.events.emit(WorkerEvent::QueueTrouble { queue, error: chain(error) });
         }
         lasts
     }
 
     /// Takes note that a statement went through.
-    pub(crate) fn end(&mut self, plan: &Plan, queue: usize) {
+    pub(crate) fn end(&mut self, shared: &Shared, queue: usize) {
         if std::mem::take(self).is_reported {
-            plan.events.tell(WorkerEvent::QueueBack { queue: plan.queues[queue].name.clone() });
+            shared.events.emit(WorkerEvent::QueueBack { queue: shared.queues[queue].name.clone() });
         }
     }
 

@@ -18,7 +18,7 @@ use crate::sql::wire::Interval;
 use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::Fetcher;
 use crate::worker::fetch::pace::Pace;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.
 pub(crate) const HEARING_POLL: Duration = Duration::from_secs(40);
@@ -95,17 +95,17 @@ impl Announcement {
 impl Fetcher {
     /// Announces a sleep of this length at the most. Answers nothing when that failed.
     pub(crate) async fn announce(&mut self, slowest: Duration) -> Option<Announced> {
-        let plan = self.plan.clone();
-        let client = self.connected.client(&plan.stop).await?;
+        let shared = self.shared.clone();
+        let client = self.session.client(&shared.stop).await?;
         // A queue that cannot be served would make the announcement fail for all of them.
         let queues = self.servable();
-        let sleep = announce(&plan, &client, &queues, slowest + ANNOUNCED_FOR);
-        match self.connected.bounded("announce the sleep", sleep).await {
+        let sleep = announce(&shared, &client, &queues, slowest + ANNOUNCED_FOR);
+        match self.session.bounded("announce the sleep", sleep).await {
             Ok(answer) => {
                 self.announcement.since = Some(Instant::now());
                 self.announcement.made_on = Arc::downgrade(&client);
                 if std::mem::take(&mut self.announcement.refused_ct) > 1 {
-                    self.plan.events.tell(WorkerEvent::ListenerHears);
+                    self.shared.events.emit(WorkerEvent::ListenerHears);
                 }
                 Some(answer)
             }
@@ -121,21 +121,22 @@ impl Fetcher {
     /// Makes the announcement where notifications are worth having, and takes it back where they are too many. Tells
     /// whether it did either: then there may be messages of which no notification tells.
     pub(crate) async fn keep_announcement(&mut self, has_room: bool) -> bool {
-        let plan = self.plan.clone();
-        let workers = (0..plan.queues.len()).map(|queue| plan.workers_of(queue)).max().unwrap_or(1).max(1);
+        let shared = self.shared.clone();
+        let workers =
+            (0..shared.queues.len()).map(|queue| shared.workers_of(queue)).max().unwrap_or(1).max(1);
         let now = Instant::now();
         // Notifications that other workers have asked for count too. Else each would try for itself whether they are still too
         // many, and among fifty workers one always would.
-        let heard = plan.notified_ct() + self.announcement.found_ct / MESSAGES_A_NOTIFICATION;
-        let is_too_loud = self.announcement.is_too_loud(heard, workers, plan.queues.len(), now);
+        let heard = shared.notified_ct() + self.announcement.found_ct / MESSAGES_A_NOTIFICATION;
+        let is_too_loud = self.announcement.is_too_loud(heard, workers, shared.queues.len(), now);
         if is_too_loud {
             self.announcement.not_before = Some(now + POLLING_FOR);
         }
         if let Some(since) = self.announcement.since {
-            if is_too_loud || !plan.is_hearing() {
+            if is_too_loud || !shared.is_hearing() {
                 self.take_announcement_back().await;
                 for reads in &mut self.queues {
-                    reads.pace = Pace::new(plan.stretch());
+                    reads.pace = Pace::new(shared.slowdown());
                 }
                 return true;
             }
@@ -144,14 +145,14 @@ impl Fetcher {
             }
         }
         // With many queues notifications pay even while there is no room: they spare the polls of the empty ones.
-        let is_worth_it = has_room || plan.stretch() > 1.0 && self.announcement.refused_ct == 0;
-        let is_wanted = is_worth_it && plan.is_hearing() && self.may_announce();
+        let is_worth_it = has_room || shared.slowdown() > 1.0 && self.announcement.refused_ct == 0;
+        let is_wanted = is_worth_it && shared.is_hearing() && self.may_announce();
         is_wanted && self.announce(HEARING_POLL).await.is_some()
     }
 
     /// Whether this worker may rely on notifications now, awake or asleep.
     pub(super) fn may_announce(&self) -> bool {
-        !self.plan.settings.is_once && !self.announcement.is_rush() && !self.is_any_resting()
+        !self.shared.settings.is_once && !self.announcement.is_rush() && !self.is_any_resting()
     }
 
     /// Polls after an announcement that failed: without one, senders do not notify.
@@ -163,7 +164,7 @@ impl Fetcher {
             return;
         }
         if self.announcement.refused_ct == 2 {
-            self.plan.events.tell(WorkerEvent::ListenerDeaf { reason: chain(&error) });
+            self.shared.events.emit(WorkerEvent::ListenerDeaf { reason: chain(&error) });
         }
         self.refuse(error);
         tokio::time::sleep(DEAF_POLL).await;
@@ -174,25 +175,28 @@ impl Fetcher {
         if self.announcement.since.take().is_none() {
             return;
         }
-        let plan = self.plan.clone();
-        let Some(client) = self.connected.client(&plan.stop).await else { return };
-        let params: [Param<'_>; 1] = [(&&*plan.worker_id, Type::TEXT)];
+        let shared = self.shared.clone();
+        let Some(client) = self.session.client(&shared.stop).await else { return };
+        let params: [Param<'_>; 1] = [(&&*shared.worker_id, Type::TEXT)];
         let taken_back = call::rows(&*client, "take back the announcement", sql::WORKER_WAKES, &params);
-        if let Err(error) = self.connected.bounded("take back the announcement", taken_back).await {
-            self.connected.failed(&error);
+        if let Err(error) = self.session.bounded("take back the announcement", taken_back).await {
+            self.session.failed(&error);
         }
     }
 }
 
 async fn announce(
-    plan: &Plan,
+    shared: &Shared,
     client: &NamingClient,
     queues: &[&str],
     at_most: Duration,
 ) -> Result<Announced> {
     let what = "announce the sleep";
-    let params: [Param<'_>; 3] =
-        [(&queues, Type::TEXT_ARRAY), (&&*plan.worker_id, Type::TEXT), (&Interval(at_most), Type::INTERVAL)];
+    let params: [Param<'_>; 3] = [
+        (&queues, Type::TEXT_ARRAY),
+        (&&*shared.worker_id, Type::TEXT),
+        (&Interval(at_most), Type::INTERVAL),
+    ];
     let row = call::row(client, what, sql::WORKER_SLEEPS, &params).await?;
     let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
     Ok(Announced { due_in, is_written: call::column(&row, 1, what)? })

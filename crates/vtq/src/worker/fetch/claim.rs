@@ -37,8 +37,8 @@ impl Fetcher {
             self.queues[queue].read_due = Some(next_try);
             return Fetched::default();
         }
-        let stop = self.plan.stop.clone();
-        let Some(client) = self.connected.client(&stop).await else { return Fetched::default() };
+        let stop = self.shared.stop.clone();
+        let Some(client) = self.session.client(&stop).await else { return Fetched::default() };
         let claimed = match self.renew_lapsed(queue, &client).await {
             Ok(()) => self.claim(queue, room, &client).await,
             Err(error) => Err(error),
@@ -62,8 +62,8 @@ impl Fetcher {
     /// Claims messages, from the read position or from further back when that is due, and takes them in. Answers nothing
     /// where a suspect has its turn or another session a lock: then it is to be tried again.
     async fn claim(&mut self, queue: usize, room: usize, client: &NamingClient) -> Result<Option<Fetched>> {
-        let plan = self.plan.clone();
-        let levels = lock(&plan.queues[queue].setting).priorities.clone();
+        let shared = self.shared.clone();
+        let levels = lock(&shared.queues[queue].setting).priorities.clone();
         let reads = &mut self.queues[queue];
         reads.set_levels(levels);
         let read_from = reads.lookback.next(Instant::now());
@@ -73,27 +73,28 @@ impl Fetcher {
         let Trial { positions, qty } = trial.unwrap_or(Trial { positions: usual, qty: room });
         let reads = &mut self.queues[queue];
         let qty = if reads.has_suspects { 1 } else { qty };
-        let _claiming = plan.claiming.lock().await;
+        let _claiming = shared.claiming.lock().await;
         // A suspect may have got its turn since the round began. It does not wait for a claim that begins now.
-        if plan.turns.has_suspect() {
+        if shared.gate.has_suspect() {
             return Ok(None);
         }
         // These times are taken only once there is a connection: an outage counts neither for the read nor for the
         // leases.
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
-        *lock(&plan.last_claim) = Some(asked_at);
+        *lock(&shared.last_claim) = Some(asked_at);
         let waits_for_locks = std::mem::take(&mut reads.waits_for_locks);
-        let options = ReadOptions::new().qty(qty).visibility_timeout(plan.visibility_timeout(queue));
-        let (name, lock_timeout) = (&plan.queues[queue].name, (!waits_for_locks).then_some(SHORT_LOCK_WAIT));
-        let claim = read::claim(client, name, &options, positions.as_ref(), plan.number(), lock_timeout);
-        let messages = match self.connected.bounded("read", claim).await {
+        let options = ReadOptions::new().qty(qty).visibility_timeout(shared.visibility_timeout(queue));
+        let (name, lock_timeout) =
+            (&shared.queues[queue].name, (!waits_for_locks).then_some(SHORT_LOCK_WAIT));
+        let claim = read::claim(client, name, &options, positions.as_ref(), shared.holder(), lock_timeout);
+        let messages = match self.session.bounded("read", claim).await {
             Err(error) if error.is_lock_timeout() && !waits_for_locks => {
                 self.queues[queue].gave_up_on_a_lock();
                 return Ok(None);
             }
             messages => messages?,
         };
-        self.connected.worked();
+        self.session.worked();
         let found = messages.len();
         if is_trial {
             self.note_trial(queue, &messages);
@@ -108,13 +109,13 @@ impl Fetcher {
     /// they hold: see `sql/settle/late.sql`.
     async fn renew_lapsed(&mut self, queue: usize, client: &NamingClient) -> Result<()> {
         self.note_absence();
-        let Some(since) = self.queues[queue].lapsed_since(self.plan.half_lease()) else { return Ok(()) };
-        let (name, holder) = (&self.plan.queues[queue].name, self.plan.number());
+        let Some(since) = self.queues[queue].lapsed_since(self.shared.half_lease()) else { return Ok(()) };
+        let (name, holder) = (&self.shared.queues[queue].name, self.shared.holder());
         // If the commit waited long for a standby, the renewed leases may be about to lapse: they are renewed once more.
         for _ in 0..2 {
             let began = Instant::now();
             let renewal = settle::renew_lapsed(client, name, since.elapsed(), holder);
-            self.connected.bounded("renew leases", renewal).await?;
+            self.session.bounded("renew leases", renewal).await?;
             if began.elapsed() < SLOW_RENEWAL {
                 break;
             }
@@ -126,7 +127,7 @@ impl Fetcher {
 
     /// Takes note for every queue if this process was cut off, or stood still, for so long that leases may have lapsed.
     fn note_absence(&mut self) {
-        let absences = [self.connected.take_absence(), self.plan.standstills.take(self.plan.half_lease())];
+        let absences = [self.session.take_absence(), self.shared.standstills.take(self.shared.half_lease())];
         if let Some(since) = absences.into_iter().flatten().max_by_key(|since| since.elapsed()) {
             for reads in &mut self.queues {
                 reads.away_since.get_or_insert(since);
@@ -143,7 +144,7 @@ impl Fetcher {
         claimed: &[Claimed],
         asked_at: Instant,
     ) {
-        let (slowest, turns) = (self.slowest_poll(), self.plan.turns_of(queue));
+        let (slowest, pollers) = (self.slowest_poll(), self.shared.pollers_of(queue));
         let reads = &mut self.queues[queue];
         let is_full = claimed.len() == qty;
         let result = match is_full {
@@ -153,7 +154,7 @@ impl Fetcher {
         };
         // The upper bound is far more workers than ever serve a queue. It keeps a wrong number in the database from
         // causing an overflow.
-        let took = asked_at.elapsed() * self.plan.workers_of(queue).clamp(1, 1000);
+        let took = asked_at.elapsed() * self.shared.workers_of(queue).clamp(1, 1000);
         reads.lookback.note(read_from, result, Instant::now(), took);
         if !claimed.is_empty() {
             reads.pace.found(claimed.len(), is_full, self.announcement.stands());
@@ -163,7 +164,7 @@ impl Fetcher {
             reads.read_due = None;
             return;
         }
-        reads.read_due = (!is_full).then(|| Instant::now() + reads.pace.poll(turns));
+        reads.read_due = (!is_full).then(|| Instant::now() + reads.pace.poll(pollers));
     }
 
     /// Sweeps the queue once that is overdue by `later`. The reads of a busy queue never sweep.
@@ -171,26 +172,26 @@ impl Fetcher {
         if self.queues[queue].sweep_due.is_some_and(|due| due + later > Instant::now()) {
             return;
         }
-        let plan = self.plan.clone();
-        let Some(client) = self.connected.client(&plan.stop).await else { return };
+        let shared = self.shared.clone();
+        let Some(client) = self.session.client(&shared.stop).await else { return };
         self.note_absence();
-        if self.queues[queue].lapsed_since(plan.half_lease()).is_some() {
+        if self.queues[queue].lapsed_since(shared.half_lease()).is_some() {
             // Leases that lapsed meanwhile still belong to their workers: the next read lengthens them before anything
             // else.
             return;
         }
         let now = Instant::now();
-        let name = &plan.queues[queue].name;
-        let swept = self.connected.bounded("sweep", dead_letter::sweep(&*client, name, 1000)).await;
+        let name = &shared.queues[queue].name;
+        let swept = self.session.bounded("sweep", dead_letter::sweep(&*client, name, 1000)).await;
         let took = now.elapsed();
         // All workers that take turns may together spend a hundredth of the time on the sweeps of all queues.
-        let turns = plan.turns_of(queue);
-        let wait = (took * 100 * turns * plan.queues.len() as u32)
-            .clamp(LEAST_BETWEEN_SWEEPS * turns, MOST_BETWEEN_SWEEPS);
+        let pollers = shared.pollers_of(queue);
+        let wait = (took * 100 * pollers * shared.queues.len() as u32)
+            .clamp(LEAST_BETWEEN_SWEEPS * pollers, MOST_BETWEEN_SWEEPS);
         self.queues[queue].sweep_due = Some(Instant::now() + wait);
         match swept {
             Ok(swept) if swept.dead > 0 => {
-                plan.events.tell(WorkerEvent::Swept { queue: name.clone(), dead: swept.dead });
+                shared.events.emit(WorkerEvent::Swept { queue: name.clone(), dead: swept.dead });
             }
             Ok(_) => {}
             Err(error) => self.trouble(queue, error).await,
@@ -203,7 +204,7 @@ impl Fetcher {
             return;
         }
         let reads = &mut self.queues[queue];
-        let lasts = reads.trouble.note(&self.plan, queue, &error);
+        let lasts = reads.trouble.note(&self.shared, queue, &error);
         reads.read_due = reads.trouble.retry_at;
         if lasts {
             self.refuse(error);

@@ -21,13 +21,13 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 use crate::error::{Error, Result};
-use crate::worker::connection::Connected;
+use crate::worker::connection::Session;
 use crate::worker::fetch::announce::Announcement;
 use crate::worker::fetch::claim::Fetched;
 use crate::worker::fetch::pace::Pace;
 use crate::worker::fetch::reads::QueueReads;
 use crate::worker::run::feed;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::{News, WakeReason};
 
 /// How long nothing must have come before the worker sleeps.
@@ -61,22 +61,22 @@ enum State {
     Asleep,
 }
 
-/// The fetcher's loop. Ends when the plan stops; a worker that runs once has its own in `once.rs`.
-pub(crate) async fn run(plan: Arc<Plan>) -> Result<()> {
-    let mut fetcher = Fetcher::new(plan.clone());
-    if plan.settings.is_once {
+/// The fetcher's loop. Ends when the worker stops; a worker that runs once has its own in `once.rs`.
+pub(crate) async fn run(shared: Arc<Shared>) -> Result<()> {
+    let mut fetcher = Fetcher::new(shared.clone());
+    if shared.settings.is_once {
         return fetcher.run_once().await;
     }
-    while !plan.stop.is_cancelled() {
+    while !shared.stop.is_cancelled() {
         let round = fetcher.round().await;
-        plan.stop.run_until_cancelled(fetcher.wait(round)).await;
+        shared.stop.run_until_cancelled(fetcher.wait(round)).await;
     }
     Ok(())
 }
 
 pub(crate) struct Fetcher {
-    pub(crate) plan: Arc<Plan>,
-    pub(crate) connected: Connected,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) session: Session,
     queues: Vec<QueueReads>,
     pub(crate) idle_since: Option<Instant>,
     pub(crate) announcement: Announcement,
@@ -85,30 +85,30 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    fn new(plan: Arc<Plan>) -> Self {
-        let reads = |_| QueueReads { pace: Pace::new(plan.stretch()), ..QueueReads::default() };
+    fn new(shared: Arc<Shared>) -> Self {
+        let reads = |_| QueueReads { pace: Pace::new(shared.slowdown()), ..QueueReads::default() };
         Self {
-            connected: Connected::new(plan.clone(), "fetch"),
-            queues: plan.queues.iter().map(reads).collect(),
+            session: Session::new(shared.clone(), "fetch"),
+            queues: shared.queues.iter().map(reads).collect(),
             idle_since: None,
             announcement: Announcement::default(),
             refusal: None,
-            plan,
+            shared,
         }
     }
 
     /// Reads for every capsule that has room.
     pub(crate) async fn round(&mut self) -> Round {
-        let plan = self.plan.clone();
-        if plan.turns.has_suspect() {
+        let shared = self.shared.clone();
+        if shared.gate.has_suspect() {
             // A suspect runs alone now. Its end wakes this loop.
             return Round::default();
         }
         self.take_news();
         let mut round = Round { is_drained: true, all_have_room: true, ..Round::default() };
-        for (place, capsule) in plan.capsules.iter().enumerate() {
-            let held = plan.flights().of(&capsule.queues);
-            let mut room = capsule.room(held, plan.turns_ahead(&capsule.queues)).min(MOST_AT_ONCE);
+        for (place, capsule) in shared.capsules.iter().enumerate() {
+            let held = shared.flights().of(&capsule.queues);
+            let mut room = capsule.room(held, shared.prefetch_factor(&capsule.queues)).min(MOST_AT_ONCE);
             if room == 0 {
                 (round.is_drained, round.all_have_room) = (false, false);
                 continue;
@@ -123,9 +123,9 @@ impl Fetcher {
                 round.is_drained &= is_drained;
                 room -= found.min(room);
                 if found > 0 {
-                    feed(&plan, place);
+                    feed(&shared, place);
                 }
-                if room == 0 || plan.stop.is_cancelled() {
+                if room == 0 || shared.stop.is_cancelled() {
                     break;
                 }
             }
@@ -146,10 +146,10 @@ impl Fetcher {
 
     /// Brings forward the reads that the reasons to wake call for.
     fn take_news(&mut self) {
-        if self.plan.wake.take(&[WakeReason::Missed, WakeReason::HasNews]) == Some(WakeReason::Missed) {
+        if self.shared.wake.take(&[WakeReason::Missed, WakeReason::HasNews]) == Some(WakeReason::Missed) {
             self.read_all_from_start();
         }
-        for (queue, (served, reads)) in self.plan.queues.iter().zip(&mut self.queues).enumerate() {
+        for (queue, (served, reads)) in self.shared.queues.iter().zip(&mut self.queues).enumerate() {
             if served.take(News::Behind) {
                 reads.rewind();
             }
@@ -157,7 +157,7 @@ impl Fetcher {
                 reads.read_due = None;
             }
             if served.take(News::Notified) {
-                let due = Instant::now() + reads.pace.notified(self.plan.turns_of(queue));
+                let due = Instant::now() + reads.pace.notified(self.shared.pollers_of(queue));
                 reads.read_due = reads.read_due.map(|read_due| read_due.min(due));
             }
         }
@@ -178,7 +178,11 @@ impl Fetcher {
     /// How seldom a queue in which nothing is found may be polled, while the worker is awake.
     fn slowest_poll(&self) -> Duration {
         let slowest = if self.announcement.stands() { pace::NOTIFIED } else { pace::POLLING };
-        slowest.mul_f64(self.plan.stretch()).max(if self.is_idle() { pace::CROWDED } else { Duration::ZERO })
+        slowest.mul_f64(self.shared.slowdown()).max(if self.is_idle() {
+            pace::CROWDED
+        } else {
+            Duration::ZERO
+        })
     }
 
     fn is_idle(&self) -> bool {
@@ -187,16 +191,16 @@ impl Fetcher {
 
     /// Waits a while if it is the database that is in trouble; tells whether it is.
     pub(crate) async fn waits_out(&mut self, error: &Error) -> bool {
-        let Some(wait) = self.connected.failed(error) else { return false };
+        let Some(wait) = self.session.failed(error) else { return false };
         // A server that crashed may have undone claims, and these messages lie before the read position.
         self.read_all_from_start();
-        let _ = self.plan.stop.run_until_cancelled(tokio::time::sleep(wait)).await;
+        let _ = self.shared.stop.run_until_cancelled(tokio::time::sleep(wait)).await;
         true
     }
 
     /// The queues that can be served.
     pub(crate) fn servable(&self) -> Vec<&str> {
-        let all = self.plan.queues.iter().zip(&self.queues);
+        let all = self.shared.queues.iter().zip(&self.queues);
         all.filter(|(_, reads)| !reads.trouble.is_reported).map(|(served, _)| served.name.as_str()).collect()
     }
 
@@ -235,7 +239,7 @@ impl Fetcher {
     async fn wait_for_room(&self) {
         // Notifications are counted meanwhile, for senders pay for them whether this worker has room or not.
         let limit = if self.announcement.stands() { announce::COUNTED_FOR } else { Duration::MAX };
-        let _ = timeout(limit, self.plan.wake.wait(WakeReason::TO_HAVE_ROOM)).await;
+        let _ = timeout(limit, self.shared.wake.wait(WakeReason::TO_HAVE_ROOM)).await;
     }
 
     async fn wait_for_poll(&mut self, round: Round) {
@@ -245,7 +249,7 @@ impl Fetcher {
             return tokio::task::yield_now().await;
         }
         let reasons = if round.all_have_room { WakeReason::TO_READ_WITH_ROOM } else { WakeReason::TO_READ };
-        if timeout(wait, self.plan.wake.wait(reasons)).await == Ok(WakeReason::Missed) {
+        if timeout(wait, self.shared.wake.wait(reasons)).await == Ok(WakeReason::Missed) {
             self.read_all_from_start();
         }
     }

@@ -12,13 +12,13 @@ const A_MOMENT: Duration = Duration::from_millis(100);
 const LONGEST_END: Duration = Duration::from_secs(5);
 
 impl Fetcher {
-    /// Goes in rounds until nothing is left, a queue cannot be read, or the plan stops.
+    /// Goes in rounds until nothing is left, a queue cannot be read, or the worker stops.
     pub(super) async fn run_once(&mut self) -> Result<()> {
-        let plan = self.plan.clone();
+        let shared = self.shared.clone();
         let mut empty_since = None;
-        while !plan.stop.is_cancelled() {
+        while !shared.stop.is_cancelled() {
             // A run that ends may make another message due. So the last round is one that began when nothing was running.
-            let may_be_last = plan.flights().len() == 0;
+            let may_be_last = shared.flights().len() == 0;
             if may_be_last {
                 // Otherwise each queue waits for its own time, and they are seldom due together.
                 self.read_all_from_start();
@@ -33,14 +33,14 @@ impl Fetcher {
                 Some(since) if self.is_through(since).await => break,
                 Some(_) => {}
             }
-            plan.stop.run_until_cancelled(self.wait(round)).await;
+            shared.stop.run_until_cancelled(self.wait(round)).await;
         }
         Ok(())
     }
 
     /// An error that waiting cannot mend ends a worker that runs once.
     pub(crate) fn refuse(&mut self, error: Error) {
-        if self.plan.settings.is_once && !error.is_retryable() {
+        if self.shared.settings.is_once && !error.is_retryable() {
             self.refusal = Some(error);
         }
     }

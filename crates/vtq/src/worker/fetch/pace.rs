@@ -24,7 +24,7 @@ const FLOOD: f64 = 4000.0;
 pub(crate) struct Pace {
     poll: Duration,
     /// How many times as slow the slower polls are, for a worker with many queues.
-    stretch: f64,
+    slowdown: f64,
     /// Whether a notification has come since the last read.
     is_notified: bool,
     /// How often in a row the read after a notification has found nothing.
@@ -39,22 +39,22 @@ impl Default for Pace {
 
 impl Pace {
     /// The pace of a queue of which nothing is known yet.
-    pub(super) fn new(stretch: f64) -> Self {
-        Self { poll: FIRST.mul_f64(stretch), stretch, is_notified: false, misses: 0 }
+    pub(super) fn new(slowdown: f64) -> Self {
+        Self { poll: FIRST.mul_f64(slowdown), slowdown, is_notified: false, misses: 0 }
     }
 
     /// The pace of a queue to which nothing was sent for a while.
-    pub(super) fn idle(stretch: f64, slowest: Duration) -> Self {
-        Self { poll: slowest, ..Self::new(stretch) }
+    pub(super) fn idle(slowdown: f64, slowest: Duration) -> Self {
+        Self { poll: slowest, ..Self::new(slowdown) }
     }
 
     /// Takes note of a notification, and answers how long to wait before the read. Where the last ones brought nothing, most
     /// likely this one will not either: other workers are quicker, the queue is paused, or all that is sent is due later.
-    pub(super) fn notified(&mut self, turns: u32) -> Duration {
+    pub(super) fn notified(&mut self, pollers: u32) -> Duration {
         self.is_notified = true;
         match self.misses {
             0 | 1 => Duration::ZERO,
-            misses => jittered((QUICKEST * 2_u32.pow(misses.min(6))).min(POLLING * turns)),
+            misses => jittered((QUICKEST * 2_u32.pow(misses.min(6))).min(POLLING * pollers)),
         }
     }
 
@@ -63,13 +63,13 @@ impl Pace {
     pub(super) fn found(&mut self, count: usize, is_full: bool, is_announced: bool) {
         self.misses = 0;
         if std::mem::take(&mut self.is_notified) && is_announced {
-            self.poll = NOTIFIED.mul_f64(self.stretch);
+            self.poll = NOTIFIED.mul_f64(self.slowdown);
             return;
         }
         let is_flood = count as f64 > FLOOD * self.poll.as_secs_f64();
         let poll = self.poll.mul_f64(if is_flood { 1.25 } else { 0.85 });
         let slowest = if is_full { FIRST } else { POLLING };
-        self.poll = poll.clamp(QUICKEST, if is_flood { slowest } else { slowest.mul_f64(self.stretch) });
+        self.poll = poll.clamp(QUICKEST, if is_flood { slowest } else { slowest.mul_f64(self.slowdown) });
     }
 
     /// Takes note that a read found nothing. Tells whether that is a surprise: a sender had notified, and the last time that
@@ -79,16 +79,16 @@ impl Pace {
         self.misses = self.misses.saturating_add(is_miss.into());
         let is_surprise = is_miss && self.misses == 1;
         let slower = self.poll.mul_f64(if self.poll < NOTIFIED { 1.25 } else { 2.0 });
-        self.poll = if is_surprise { FIRST.mul_f64(self.stretch) } else { slower.min(slowest) };
+        self.poll = if is_surprise { FIRST.mul_f64(self.slowdown) } else { slower.min(slowest) };
         is_surprise
     }
 
     /// How long until the next poll. The workers of a queue take turns at it, and chance decides on the order. It
     /// also spreads the slow polls of many queues, which would otherwise hold up a notified read together.
-    pub(super) fn poll(&self, turns: u32) -> Duration {
-        match turns {
+    pub(super) fn poll(&self, pollers: u32) -> Duration {
+        match pollers {
             1 if self.poll <= NOTIFIED => self.poll,
-            turns => jittered((self.poll * turns).min(CROWDED).max(self.poll)),
+            pollers => jittered((self.poll * pollers).min(CROWDED).max(self.poll)),
         }
     }
 }

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_left_messages_behind_the_floors_is_followed_by_the_same_at_once() {
+    fn what_left_messages_before_the_position_is_followed_by_the_same_at_once() {
         let mut lookback = Lookback::default();
         let now = Instant::now();
 

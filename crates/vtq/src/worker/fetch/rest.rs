@@ -18,12 +18,12 @@ pub(crate) struct Trial {
 impl Fetcher {
     /// When a queue that rests is to be read next, if that is yet to come.
     pub(crate) fn rests_until(&self, queue: usize) -> Option<Instant> {
-        lock(&self.plan.queues[queue].breaker).next_try().filter(|next_try| *next_try > Instant::now())
+        lock(&self.shared.queues[queue].breaker).next_try().filter(|next_try| *next_try > Instant::now())
     }
 
     /// Tells whether any queue rests. Then the worker does not sleep: it has something to try each second.
     pub(crate) fn is_any_resting(&self) -> bool {
-        self.plan.queues.iter().any(|served| lock(&served.breaker).is_resting())
+        self.shared.queues.iter().any(|served| lock(&served.breaker).is_resting())
     }
 
     /// What to read of a queue that rests; nothing for one that does not.
@@ -33,7 +33,7 @@ impl Fetcher {
         room: usize,
         client: &NamingClient,
     ) -> Result<Option<Trial>> {
-        let served = &self.plan.queues[queue];
+        let served = &self.shared.queues[queue];
         let qty = {
             let breaker = lock(&served.breaker);
             if !breaker.is_resting() {
@@ -42,14 +42,14 @@ impl Fetcher {
             breaker.tries(room)
         };
         let untried = read::untried(client, &served.name);
-        let positions = self.connected.bounded("look for what has never run", untried).await?;
+        let positions = self.session.bounded("look for what has never run", untried).await?;
         Ok(Some(Trial { positions, qty }))
     }
 
     /// Takes note of what such a read brought.
     pub(crate) fn note_trial(&self, queue: usize, claimed: &[Claimed]) {
         let first = claimed.first().map(|one| &one.message);
-        let turns = self.plan.turns_of(queue);
-        lock(&self.plan.queues[queue].breaker).tried(first, turns, Instant::now());
+        let pollers = self.shared.pollers_of(queue);
+        lock(&self.shared.queues[queue].breaker).tried(first, pollers, Instant::now());
     }
 }

@@ -10,27 +10,27 @@ use crate::worker::handler::cancel::Cancel;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::flight::{Begun, Flight, Phase};
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::plan::Plan;
 use crate::worker::shared::slots::Delivery;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::tally::count;
 
 impl Fetcher {
     /// Takes in the messages that a read brought: from here on they wait for a slot.
     pub(crate) fn take_in(&mut self, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
-        let plan = self.plan.clone();
+        let shared = self.shared.clone();
         let reads = &mut self.queues[queue];
         reads.was_given(&claimed);
-        reads.trouble.end(&plan, queue);
-        let begun = begin(&plan, queue, claimed, leased_at);
-        if let Some(capsule) = plan.capsules.iter().find(|capsule| capsule.queues.contains(&queue)) {
+        reads.trouble.end(&shared, queue);
+        let begun = begin(&shared, queue, claimed, leased_at);
+        if let Some(capsule) = shared.capsules.iter().find(|capsule| capsule.queues.contains(&queue)) {
             capsule.accept(begun);
         }
     }
 }
 
 /// Puts the messages of a read among those that this process holds. Returns the ones that are to run.
-fn begin(plan: &Plan, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
-    let leased_for = plan.visibility_timeout(queue);
+fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
+    let leased_for = shared.visibility_timeout(queue);
     let read_at = Instant::now();
     let due_for = |message: &Message| {
         let read_at = message.last_read_at.unwrap_or(message.ready_at);
@@ -43,7 +43,7 @@ fn begin(plan: &Plan, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) ->
         attempt: message.attempt,
         cancel: Cancel::default(),
         phase: Phase::Waiting,
-        is_marked: false,
+        is_start_recorded: false,
         has_lane: *has_lane,
         leased_at,
         leased_for,
@@ -52,15 +52,15 @@ fn begin(plan: &Plan, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) ->
         waited: None,
     };
     let hows: Vec<Begun> = {
-        let mut flights = plan.flights();
+        let mut flights = shared.flights();
         claimed.iter().map(|one| flights.begin(queue, flight(one))).collect()
     };
     let mut begun = Vec::with_capacity(claimed.len());
     for (Claimed { message, .. }, how) in claimed.into_iter().zip(hows) {
         if matches!(how, Begun::Overtook | Begun::ReusedLease) {
-            count(&plan.tally.lost);
-            let name = plan.queues[queue].name.clone();
-            plan.events.tell(WorkerEvent::LeaseLost { queue: name, id: message.lease.id });
+            count(&shared.tally.lost);
+            let name = shared.queues[queue].name.clone();
+            shared.events.emit(WorkerEvent::LeaseLost { queue: name, id: message.lease.id });
         }
         match how {
             Begun::New | Begun::Overtook => begun.push(Delivery { queue, message }),
@@ -68,7 +68,7 @@ fn begin(plan: &Plan, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) ->
             Begun::ReusedLease => {
                 let verdict = Verdict::Release("a run of a queue that is gone bears its lease".into());
                 let (lease, attempt, ran) = (message.lease, message.attempt, Duration::ZERO);
-                let _ = plan.reports.send(Report::Ended(Ended { queue, lease, attempt, ran, verdict }));
+                let _ = shared.reports.send(Report::Ended(Ended { queue, lease, attempt, ran, verdict }));
             }
         }
     }

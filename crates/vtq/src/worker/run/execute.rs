@@ -17,21 +17,21 @@ use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::{Outcome, panic_text};
 use crate::worker::log;
 use crate::worker::shared::ended::Verdict;
-use crate::worker::shared::plan::Plan;
 use crate::worker::shared::slots::Delivery;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::tally::count;
 
-/// Runs a message that has its turn.
-pub(crate) async fn execute(plan: &Arc<Plan>, capsule: usize, delivery: Delivery) {
+/// Runs the handler for a message, and hands the verdict to the settler.
+pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let Delivery { queue, message } = delivery;
     let (lease, attempt, timeout) = (message.lease, message.attempt, message.timeout);
-    let overdue = timeout.map(|limit| limit + plan.settings.grace + Duration::from_secs(1));
+    let overdue = timeout.map(|limit| limit + shared.settings.grace + Duration::from_secs(1));
     let started = Instant::now();
-    let cancel = plan.flights().start(queue, lease, started, overdue);
+    let cancel = shared.flights().start(queue, lease, started, overdue);
     let Some(cancel) = cancel else {
         // The message waited too long, or its lease is lost; either way it never ran. Releasing a lost lease changes
         // nothing.
-        plan.finish_run(
+        shared.finish_run(
             queue,
             lease,
             attempt,
@@ -40,32 +40,32 @@ pub(crate) async fn execute(plan: &Arc<Plan>, capsule: usize, delivery: Delivery
         );
         return;
     };
-    let name = &plan.queues[queue].name;
-    plan.events.tell_of(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
+    let name = &shared.queues[queue].name;
+    shared.events.emit_with(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
 
     let context = Context {
         queue: name.clone(),
-        worker_id: plan.worker_id.clone(),
+        worker_id: shared.worker_id.clone(),
         max_attempts: message.max_attempts,
         message: None,
         lease,
         cancel: cancel.clone(),
-        run: Some(Run { vtq: plan.vtq.clone(), worker: plan.number() }),
+        run: Some(Run { vtq: shared.vtq.clone(), worker: shared.holder() }),
     };
-    let handler = &plan.capsules[capsule].handler;
-    let traced = RunSpan::start(name, &message, &plan.worker_id);
+    let handler = &shared.capsules[capsule].handler;
+    let traced = RunSpan::start(name, &message, &shared.worker_id);
     let span = traced.around(|| log::run(name, lease, attempt));
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
     let returned = match std::panic::catch_unwind(AssertUnwindSafe(start)) {
-        Ok(future) => supervise(plan, traced.follow(future.instrument(span)), &cancel, timeout).await,
+        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, timeout).await,
         Err(panic) => Returned::Panic(panic),
     };
-    let verdict = verdict(plan, returned, cancel.cause(), timeout);
+    let verdict = verdict(shared, returned, cancel.cause(), timeout);
     // What a handler returns after it has settled the message itself changes nothing.
-    let (outcome, error) = if cancel.is_settled() { ("done", None) } else { verdict.told() };
+    let (outcome, error) = if cancel.is_settled() { ("done", None) } else { verdict.outcome() };
     traced.end(outcome, error);
-    plan.finish_run(queue, lease, attempt, started.elapsed(), verdict);
+    shared.finish_run(queue, lease, attempt, started.elapsed(), verdict);
 }
 
 /// How a handler's future came to its end.
@@ -77,7 +77,7 @@ enum Returned {
 }
 
 async fn supervise(
-    plan: &Plan,
+    shared: &Shared,
     future: impl Future<Output = Outcome>,
     cancel: &Cancel,
     timeout: Option<Duration>,
@@ -96,7 +96,7 @@ async fn supervise(
         _ = cancel.wait() => {}
         () = time_is_up => cancel.give(CancelCause::TimedOut),
     }
-    match tokio::time::timeout(plan.settings.grace, running).await {
+    match tokio::time::timeout(shared.settings.grace, running).await {
         Ok(result) => returned(result),
         Err(_) => Returned::Dropped,
     }
@@ -104,13 +104,13 @@ async fn supervise(
 
 /// What is to be recorded for a run.
 fn verdict(
-    plan: &Plan,
+    shared: &Shared,
     returned: Returned,
     cause: Option<CancelCause>,
     timeout: Option<Duration>,
 ) -> Verdict {
     if cause == Some(CancelCause::TimedOut) {
-        let mut failure = timed_out(plan, timeout);
+        let mut failure = timed_out(shared, timeout);
         // The error that the handler returned may say where the run hung, so it is kept as the detail.
         if let Returned::Outcome(Outcome::Failed(last)) = returned {
             failure.0.error.detail = last.0.error.message.filter(|text| !text.is_empty());
@@ -126,13 +126,13 @@ fn verdict(
         Returned::Outcome(Outcome::Done) => Verdict::Done,
         // The handler was told to stop, and did so. An error that it returns then is no failure of the message.
         Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
-            count(&plan.tally.interrupted);
+            count(&shared.tally.interrupted);
             Verdict::Release("interrupted by shutdown".into())
         }
-        Returned::Outcome(Outcome::Failed(failure)) => Verdict::Fail(signed(plan, failure)),
+        Returned::Outcome(Outcome::Failed(failure)) => Verdict::Fail(signed(shared, failure)),
         Returned::Outcome(Outcome::Deferred { delay, reason }) => Verdict::Defer(delay, reason),
         Returned::Outcome(Outcome::Released { reason }) => Verdict::Release(reason.unwrap_or_default()),
-        Returned::Panic(panic) => Verdict::Fail(signed(plan, panicked(&*panic))),
+        Returned::Panic(panic) => Verdict::Fail(signed(shared, panicked(&*panic))),
         // The lease is lost, so that whatever is recorded is stale. A cause that `CancelCause` may get later ends here
         // too.
         Returned::Dropped => Verdict::Release("cancelled".into()),
@@ -140,17 +140,17 @@ fn verdict(
 }
 
 /// The failure of a run that went past its limit, whatever it returns.
-pub(crate) fn timed_out(plan: &Plan, timeout: Option<Duration>) -> Failure {
+pub(crate) fn timed_out(shared: &Shared, timeout: Option<Duration>) -> Failure {
     let limit = timeout.map_or_else(String::new, |limit| format!(" of {limit:?}"));
     let failure = Failure::new(format!("the run went past its timeout{limit}")).class("timed_out");
-    signed(plan, failure.outcome("timed_out"))
+    signed(shared, failure.outcome("timed_out"))
 }
 
 fn panicked(panic: &(dyn Any + Send)) -> Failure {
     Failure::new(panic_text(panic)).class("panic").outcome("panicked")
 }
 
-fn signed(plan: &Plan, mut failure: Failure) -> Failure {
-    failure.0.error.worker.get_or_insert_with(|| failure::clean(&plan.worker_id));
+fn signed(shared: &Shared, mut failure: Failure) -> Failure {
+    failure.0.error.worker.get_or_insert_with(|| failure::clean(&shared.worker_id));
     failure
 }

@@ -17,55 +17,56 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::run::execute::execute;
 use crate::worker::shared::ended::{Report, Starting, Verdict};
 use crate::worker::shared::flight::Phase;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::gate::ALONE_FOR;
 use crate::worker::shared::slots::Delivery;
-use crate::worker::shared::turn::ALONE_FOR;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
 /// How long a suspect waits for other shards to take their messages back. One of them may be away.
 const OTHER_SHARDS: Duration = Duration::from_secs(1);
 
 /// Runs a suspect: alone at first, and then beside others.
-pub(crate) async fn run_alone(plan: &Arc<Plan>, capsule: usize, delivery: Delivery) {
+pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let (queue, lease, attempt) = (delivery.queue, delivery.message.lease, delivery.message.attempt);
     let is_waiting =
-        || plan.flights().get(queue, lease).is_some_and(|flight| matches!(flight.phase, Phase::Waiting));
-    let Some(turn) = plan.turns.take_alone(is_waiting).await else { return };
-    if timeout(ALONE_FOR, make_way(plan, queue, lease)).await.is_err() {
+        || shared.flights().get(queue, lease).is_some_and(|flight| matches!(flight.phase, Phase::Waiting));
+    let Some(pass) = shared.gate.enter_alone(is_waiting).await else { return };
+    if timeout(ALONE_FOR, make_way(shared, queue, lease)).await.is_err() {
         // The suspect's queue may be locked. It is given back, so that the other messages go on.
         let verdict = Verdict::Release("its start could not be recorded".into());
-        plan.finish_run(queue, lease, attempt, Duration::ZERO, verdict);
+        shared.finish_run(queue, lease, attempt, Duration::ZERO, verdict);
         return;
     }
-    plan.events.tell(WorkerEvent::RunsAlone { queue: plan.queues[queue].name.clone(), id: lease.id });
-    let mut running = pin!(execute(plan, capsule, delivery));
+    shared.events.emit(WorkerEvent::RunsAlone { queue: shared.queues[queue].name.clone(), id: lease.id });
+    let mut running = pin!(execute(shared, capsule, delivery));
     if timeout(ALONE_FOR, &mut running).await.is_err() {
-        let _turn = turn.share();
-        plan.wake.up(WakeReason::SlotFree);
-        wake_other_shards(plan);
+        let _pass = pass.share();
+        shared.wake.up(WakeReason::SlotFree);
+        wake_other_shards(shared);
         running.await;
     }
 }
 
 /// Gives back what waits, and has the suspect marked as started. Returns when both are in the database, or,
 /// once the claim under way has ended, when the suspect is lost or given back itself, or when the worker closes.
-async fn make_way(plan: &Arc<Plan>, queue: usize, lease: Lease) {
-    give_back_waiting(plan, Some((queue, lease))).await;
-    let others = plan.of_other_shards();
+async fn make_way(shared: &Arc<Shared>, queue: usize, lease: Lease) {
+    give_back_waiting(shared, Some((queue, lease))).await;
+    let others = shared.of_other_shards();
     let _ = timeout(OTHER_SHARDS, join_all(others.iter().map(|other| make_way_on(other)))).await;
-    let is_known = CancellationToken::new();
-    let Some(cancel) = plan.flights().get(queue, lease).map(|flight| flight.cancel.clone()) else { return };
+    let is_recorded = CancellationToken::new();
+    let Some(cancel) = shared.flights().get(queue, lease).map(|flight| flight.cancel.clone()) else { return };
     // The settler is still there: it ends after the last run, and this run has not begun.
-    let _ = plan.reports.send(Report::Starting(Starting { queue, lease, is_known: is_known.clone() }));
+    let _ =
+        shared.reports.send(Report::Starting(Starting { queue, lease, is_recorded: is_recorded.clone() }));
     tokio::select! {
-        () = is_known.cancelled() => {}
+        () = is_recorded.cancelled() => {}
         _ = cancel.wait() => {}
-        () = plan.close.cancelled() => {}
+        () = shared.close.cancelled() => {}
     }
 }
 
 /// Gives back what waits of another shard, and returns when that is in its database.
-async fn make_way_on(other: &Plan) {
+async fn make_way_on(other: &Shared) {
     for (queue, lease, _) in give_back_waiting(other, None).await {
         while other.flights().get(queue, lease).is_some() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -74,17 +75,17 @@ async fn make_way_on(other: &Plan) {
 }
 
 /// Gives back all that waits but the suspect. Returns what waited.
-async fn give_back_waiting(plan: &Plan, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease, i32)> {
+async fn give_back_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease, i32)> {
     // Waits for the claim that is under way: the messages that it brings are given back too. The next claim begins
-    // after the suspect's turn.
-    drop(plan.claiming.lock().await);
-    for capsule in &plan.capsules {
+    // when the gate is open again.
+    drop(shared.claiming.lock().await);
+    for capsule in &shared.capsules {
         capsule.clear();
     }
-    let waiting = plan.flights().waiting();
+    let waiting = shared.flights().waiting();
     for &(of, other, attempt) in &waiting {
         if Some((of, other)) != suspect {
-            plan.finish_run(
+            shared.finish_run(
                 of,
                 other,
                 attempt,
@@ -96,9 +97,9 @@ async fn give_back_waiting(plan: &Plan, suspect: Option<(usize, Lease)>) -> Vec<
     waiting
 }
 
-/// The fetchers of the other shards, too, read nothing while a suspect has its turn.
-pub(crate) fn wake_other_shards(plan: &Plan) {
-    for other in plan.of_other_shards() {
+/// The fetchers of the other shards, too, read nothing while a suspect runs alone.
+pub(crate) fn wake_other_shards(shared: &Shared) {
+    for other in shared.of_other_shards() {
         other.wake.up(WakeReason::SlotFree);
     }
 }
@@ -110,16 +111,16 @@ mod tests {
 
     #[tokio::test]
     async fn what_a_claim_under_way_brings_is_given_back_before_a_suspect_starts() {
-        let (plan, mut reports) = Plan::example();
-        plan.flights().begin(0, Flight::example(1, Phase::Waiting));
-        let claiming = plan.claiming.lock().await;
+        let (shared, mut reports) = Shared::example();
+        shared.flights().begin(0, Flight::example(1, Phase::Waiting));
+        let claiming = shared.claiming.lock().await;
         let way = tokio::spawn({
-            let plan = plan.clone();
-            async move { make_way(&plan, 0, Lease { id: 1, read_ct: 1 }).await }
+            let shared = shared.clone();
+            async move { make_way(&shared, 0, Lease { id: 1, read_ct: 1 }).await }
         });
         tokio::task::yield_now().await;
 
-        plan.flights().begin(0, Flight::example(2, Phase::Waiting));
+        shared.flights().begin(0, Flight::example(2, Phase::Waiting));
         drop(claiming);
 
         let given_back = reports.recv().await.unwrap();

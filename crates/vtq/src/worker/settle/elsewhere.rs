@@ -19,11 +19,11 @@ pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(500);
 pub(crate) async fn correct(
     client: &impl Caller,
     queue: &QueueName,
-    part: &[&Ended],
+    batch: &[&Ended],
     endings: &mut [Ending],
 ) -> Result<()> {
     let is_gone = |ending: &Ending| matches!(ending, Ending::LeaseLost | Ending::Unknown);
-    let gone: Vec<_> = part
+    let gone: Vec<_> = batch
         .iter()
         .zip(&*endings)
         .filter(|(_, ending)| is_gone(ending))
@@ -33,7 +33,7 @@ pub(crate) async fn correct(
         return Ok(());
     }
     let settled = settle::endings(client, queue, &gone).await?;
-    for (ended, ending) in part.iter().zip(endings) {
+    for (ended, ending) in batch.iter().zip(endings) {
         if is_gone(ending)
             && let Some((_, how)) = settled.iter().find(|(id, _)| *id == ended.lease.id)
         {
@@ -50,12 +50,12 @@ pub(crate) async fn correct(
 
 /// Outcomes of messages that another transaction has locked.
 #[derive(Debug, Default)]
-pub(crate) struct Aside {
+pub(crate) struct Locked {
     ended: Vec<Ended>,
     look_at: Option<Instant>,
 }
 
-impl Aside {
+impl Locked {
     pub(crate) fn is_empty(&self) -> bool {
         self.ended.is_empty()
     }

@@ -5,11 +5,11 @@ use chrono::{DateTime, Utc};
 use crate::connect::NamingClient;
 use crate::error::Result;
 use crate::worker::event::{Ending, WorkerEvent};
-use crate::worker::settle::{elsewhere, rest};
+use crate::worker::settle::{breaker, elsewhere};
 use crate::worker::shared::ended::Ended;
 use crate::worker::shared::flight::Flight;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::tally::count;
 use crate::worker::shared::wake::News;
 
@@ -17,49 +17,49 @@ use crate::worker::shared::wake::News;
 pub(super) type Answer = (Ending, Option<DateTime<Utc>>);
 
 /// Applies the database's answers: reports failures, then removes the flights.
-pub(super) async fn conclude(
-    plan: &Plan,
+pub(super) async fn apply_answers(
+    shared: &Shared,
     client: &NamingClient,
-    part: &[&Ended],
+    batch: &[&Ended],
     answers: Vec<Answer>,
 ) -> Result<()> {
-    let Some(first) = part.first() else { return Ok(()) };
+    let Some(first) = batch.first() else { return Ok(()) };
     let (mut endings, due): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
-    elsewhere::correct(client, &plan.queues[first.queue].name, part, &mut endings).await?;
-    for ((ended, ending), visible_at) in part.iter().zip(&endings).zip(due) {
-        rest::recorded(plan, ended, visible_at);
-        plan.tell_failure(ended, *ending, visible_at);
+    elsewhere::correct(client, &shared.queues[first.queue].name, batch, &mut endings).await?;
+    for ((ended, ending), visible_at) in batch.iter().zip(&endings).zip(due) {
+        breaker::on_recorded(shared, ended, visible_at);
+        shared.emit_failure(ended, *ending, visible_at);
     }
-    finish(plan, part, endings);
+    finish(shared, batch, endings);
     Ok(())
 }
 
 /// Takes deliveries out of the flights, and counts them.
-pub(super) fn finish(plan: &Plan, part: &[&Ended], endings: Vec<Ending>) {
+pub(super) fn finish(shared: &Shared, batch: &[&Ended], endings: Vec<Ending>) {
     let removed: Vec<Option<Flight>> = {
-        let mut flights = plan.flights();
-        part.iter().map(|ended| flights.remove(ended.queue, ended.lease)).collect()
+        let mut flights = shared.flights();
+        batch.iter().map(|ended| flights.remove(ended.queue, ended.lease)).collect()
     };
-    for ((ended, flight), ending) in part.iter().zip(removed).zip(endings) {
-        tell(plan, ended, flight.as_ref(), ending);
+    for ((ended, flight), ending) in batch.iter().zip(removed).zip(endings) {
+        count_and_emit(shared, ended, flight.as_ref(), ending);
     }
 }
 
 /// Counts a delivery that has left the flights, and tells how it ended. If it was not among them any more, its lease
 /// was lost before it ended, and it was counted then.
-fn tell(plan: &Plan, ended: &Ended, flight: Option<&Flight>, ending: Ending) {
+fn count_and_emit(shared: &Shared, ended: &Ended, flight: Option<&Flight>, ending: Ending) {
     if ending == Ending::LeaseLost {
-        plan.record_late(ended.queue, ended.lease, &ended.verdict);
+        shared.record_late(ended.queue, ended.lease, &ended.verdict);
     }
     let Some(flight) = flight else { return };
     if flight.has_lane || ending == Ending::Retried {
-        plan.wake_for(ended.queue, News::Unblocked);
+        shared.wake_for(ended.queue, News::Unblocked);
     }
     if let Some(waited) = flight.waited {
-        lock(&plan.figures).count(ended.queue, ending, waited, ended.ran);
+        lock(&shared.figures).count(ended.queue, ending, waited, ended.ran);
     }
-    count(&plan.queues[ended.queue].ended_ct);
-    let tally = &plan.tally;
+    count(&shared.queues[ended.queue].ended_ct);
+    let tally = &shared.tally;
     match ending {
         Ending::Done => count(&tally.done),
         Ending::Retried => count(&tally.retried),
@@ -68,11 +68,11 @@ fn tell(plan: &Plan, ended: &Ended, flight: Option<&Flight>, ending: Ending) {
         Ending::Dead => count(&tally.dead),
         Ending::LeaseLost | Ending::Unknown => count(&tally.lost),
     }
-    let queue = &plan.queues[ended.queue].name;
+    let queue = &shared.queues[ended.queue].name;
     if ending == Ending::LeaseLost {
-        plan.events.tell(WorkerEvent::LeaseLost { queue: queue.clone(), id: ended.lease.id });
+        shared.events.emit(WorkerEvent::LeaseLost { queue: queue.clone(), id: ended.lease.id });
     }
-    plan.events.tell_of(|| WorkerEvent::Settled {
+    shared.events.emit_with(|| WorkerEvent::Settled {
         queue: queue.clone(),
         lease: ended.lease,
         attempt: ended.attempt,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::worker::settle::record::BATCH;
 use crate::worker::shared::ended::{Report, Verdict};
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// How long the first of a few successes waits for those that end soon after it.
 const WAIT: Duration = Duration::from_millis(5);
@@ -22,19 +22,19 @@ const EAGER: usize = 100;
 /// collected when it is over, or every 5 ms, since one may be among them that cannot wait. `recorded_at` is when outcomes
 /// were last recorded.
 pub(crate) async fn gather(
-    plan: &Plan,
+    shared: &Shared,
     received: &mut Vec<Report>,
     reports: &mut UnboundedReceiver<Report>,
     recorded_at: Option<Instant>,
 ) {
     let next_at = recorded_at.map(|at| at + LEAST_BETWEEN);
     let mut is_first = true;
-    while can_wait(plan, received, reports.len())
+    while can_wait(shared, received, reports.len())
         && (next_at.is_some_and(|at| at > Instant::now())
-            || is_first && received.len() + reports.len() < plan.flights().len())
+            || is_first && received.len() + reports.len() < shared.flights().len())
     {
         is_first = false;
-        let waited = plan.close.run_until_cancelled(tokio::time::sleep(WAIT)).await;
+        let waited = shared.close.run_until_cancelled(tokio::time::sleep(WAIT)).await;
         received.extend(std::iter::from_fn(|| reports.try_recv().ok()).take(BATCH));
         if waited.is_none() {
             return;
@@ -44,17 +44,17 @@ pub(crate) async fn gather(
 
 /// Whether these outcomes may wait for more. `others` is how many have come beside them already. Failures do not wait, nor
 /// what other messages wait for.
-fn can_wait(plan: &Plan, received: &[Report], others: usize) -> bool {
+fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
     let is_free = |report: &Report| match report {
         Report::Ended(ended) => {
-            matches!(ended.verdict, Verdict::Done) && !lock(&plan.queues[ended.queue].setting).is_capped
+            matches!(ended.verdict, Verdict::Done) && !lock(&shared.queues[ended.queue].setting).is_capped
         }
         Report::Starting(_) => false,
     };
     if received.is_empty() || received.len() + others >= EAGER || !received.iter().all(is_free) {
         return false;
     }
-    let flights = plan.flights();
+    let flights = shared.flights();
     let has_lane = |report: &Report| match report {
         Report::Ended(ended) => flights.get(ended.queue, ended.lease).is_some_and(|flight| flight.has_lane),
         Report::Starting(_) => false,
@@ -74,18 +74,18 @@ mod tests {
         Report::Ended(Ended { queue: 0, lease, attempt: 1, ran: Duration::ZERO, verdict })
     }
 
-    /// A plan with `count` messages in flight. With `has_lane` the first of them is in a lane.
-    fn plan(count: i64, has_lane: bool) -> std::sync::Arc<Plan> {
-        let (plan, _) = Plan::example();
+    /// An engine with `count` messages in flight. With `has_lane` the first of them is in a lane.
+    fn shared(count: i64, has_lane: bool) -> std::sync::Arc<Shared> {
+        let (shared, _) = Shared::example();
         for id in 1..=count {
             let flight = Flight { has_lane: has_lane && id == 1, ..Flight::example(id, Phase::Ending) };
-            plan.flights().begin(0, flight);
+            shared.flights().begin(0, flight);
         }
-        plan
+        shared
     }
 
     /// Gathers with the first of these outcomes, and tells how many were recorded together.
-    async fn gathered(plan: &Plan, outcomes: Vec<Report>, recorded_at: Option<Instant>) -> usize {
+    async fn gathered(shared: &Shared, outcomes: Vec<Report>, recorded_at: Option<Instant>) -> usize {
         let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
         let mut outcomes = outcomes.into_iter();
         let mut received: Vec<Report> = outcomes.next().into_iter().collect();
@@ -96,7 +96,7 @@ mod tests {
                 let _ = sender.send(outcome);
             });
         }
-        gather(plan, &mut received, &mut reports, recorded_at).await;
+        gather(shared, &mut received, &mut reports, recorded_at).await;
         received.len()
     }
 
@@ -106,16 +106,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_success_waits_for_others_in_flight() {
-        assert_eq!(gathered(&plan(2, false), done(2), None).await, 2);
-        assert_eq!(gathered(&plan(1, false), done(2), None).await, 1);
+        assert_eq!(gathered(&shared(2, false), done(2), None).await, 2);
+        assert_eq!(gathered(&shared(1, false), done(2), None).await, 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_success_soon_after_a_record_waits_though_nothing_else_is_in_flight() {
-        assert_eq!(gathered(&plan(1, false), done(4), Some(Instant::now())).await, 4);
+        assert_eq!(gathered(&shared(1, false), done(4), Some(Instant::now())).await, 4);
 
         let long_ago = Instant::now().checked_sub(LEAST_BETWEEN);
-        assert_eq!(gathered(&plan(1, false), done(4), long_ago).await, 1);
+        assert_eq!(gathered(&shared(1, false), done(4), long_ago).await, 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -124,24 +124,24 @@ mod tests {
         outcomes.push(ended(3, Verdict::Release(String::new())));
         outcomes.push(ended(4, Verdict::Done));
 
-        assert_eq!(gathered(&plan(4, false), outcomes, Some(Instant::now())).await, 3);
+        assert_eq!(gathered(&shared(4, false), outcomes, Some(Instant::now())).await, 3);
     }
 
     #[tokio::test]
     async fn enough_do_not_wait() {
-        assert!(can_wait(&plan(200, false), &[ended(1, Verdict::Done)], EAGER - 2));
-        assert!(!can_wait(&plan(200, false), &[ended(1, Verdict::Done)], EAGER - 1));
+        assert!(can_wait(&shared(200, false), &[ended(1, Verdict::Done)], EAGER - 2));
+        assert!(!can_wait(&shared(200, false), &[ended(1, Verdict::Done)], EAGER - 1));
         // Nothing was received before this, as after a heartbeat.
-        assert!(!can_wait(&plan(3, false), &[], 1));
+        assert!(!can_wait(&shared(3, false), &[], 1));
     }
 
     #[tokio::test]
     async fn what_others_wait_for_does_not_wait() {
-        let capped = plan(2, false);
+        let capped = shared(2, false);
         lock(&capped.queues[0].setting).is_capped = true;
 
-        assert!(!can_wait(&plan(2, true), &[ended(1, Verdict::Done)], 0));
+        assert!(!can_wait(&shared(2, true), &[ended(1, Verdict::Done)], 0));
         assert!(!can_wait(&capped, &[ended(1, Verdict::Done)], 0));
-        assert!(!can_wait(&plan(2, false), &[ended(1, Verdict::Release(String::new()))], 0));
+        assert!(!can_wait(&shared(2, false), &[ended(1, Verdict::Release(String::new()))], 0));
     }
 }

@@ -5,45 +5,45 @@ use std::time::{Duration, Instant};
 
 use crate::message::Lease;
 use crate::queue::settle;
-use crate::worker::connection::Connected;
+use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::CancelCause;
 use crate::worker::run::execute::timed_out;
 use crate::worker::shared::ended::{Ended, Starting, Verdict};
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::tally::count;
 
 /// How long a run goes on before the database is told that it has started, should no heartbeat have said so. A run
 /// that dies sooner counts as one that never started.
-const MARK_AFTER: Duration = Duration::from_secs(1);
+const RECORD_START_AFTER: Duration = Duration::from_secs(1);
 
 /// When this process last lengthened its leases.
 #[derive(Debug, Default)]
-pub(crate) struct Heart {
+pub(crate) struct Heartbeat {
     last_beat: Option<Moment>,
 }
 
-impl Heart {
+impl Heartbeat {
     /// How often to look whether something is due.
-    pub(crate) fn interval(plan: &Plan) -> Duration {
-        plan.heartbeat().min(MARK_AFTER)
+    pub(crate) fn interval(shared: &Shared) -> Duration {
+        shared.heartbeat().min(RECORD_START_AFTER)
     }
 
     /// Does what is due: lengthens every lease, or only marks runs that have started.
-    pub(crate) async fn tick(&mut self, plan: &Arc<Plan>, connected: &mut Connected) {
-        end_overdue(plan);
+    pub(crate) async fn tick(&mut self, shared: &Arc<Shared>, session: &mut Session) {
+        end_overdue(shared);
         // A heartbeat that is due within half a tick is sent now. At the next tick it would be late.
-        let early = Self::interval(plan) / 2;
-        let is_beat = self.last_beat.is_none_or(|last| last.elapsed() + early >= plan.heartbeat());
+        let early = Self::interval(shared) / 2;
+        let is_beat = self.last_beat.is_none_or(|last| last.elapsed() + early >= shared.heartbeat());
         let mut all_went_through = true;
-        for queue in 0..plan.queues.len() {
+        for queue in 0..shared.queues.len() {
             let leases = if is_beat {
-                plan.flights().leases(queue)
+                shared.flights().leases(queue)
             } else {
-                plan.flights().unmarked(queue, MARK_AFTER)
+                shared.flights().unrecorded_starts(queue, RECORD_START_AFTER)
             };
-            all_went_through &= leases.is_empty() || extend(plan, connected, queue, &leases).await;
+            all_went_through &= leases.is_empty() || extend(shared, session, queue, &leases).await;
         }
         if is_beat && all_went_through {
             self.last_beat = Some(Moment::now());
@@ -52,13 +52,13 @@ impl Heart {
 }
 
 /// Lengthens leases; what is missing from the answer is lost. False when the database did not answer.
-async fn extend(plan: &Arc<Plan>, connected: &mut Connected, queue: usize, leases: &[(Lease, bool)]) -> bool {
-    let length = plan.visibility_timeout(queue);
-    let Some(client) = connected.client(&plan.close).await else { return false };
+async fn extend(shared: &Arc<Shared>, session: &mut Session, queue: usize, leases: &[(Lease, bool)]) -> bool {
+    let length = shared.visibility_timeout(queue);
+    let Some(client) = session.client(&shared.close).await else { return false };
     let asked_at = Moment::now();
-    let name = &plan.queues[queue].name;
+    let name = &shared.queues[queue].name;
     let extended = async {
-        let held = settle::beat(&*client, name, leases, length, plan.number()).await?;
+        let held = settle::beat(&*client, name, leases, length, shared.holder()).await?;
         // A lease may be gone because the handler has settled its message itself. Such a run goes on.
         let is_gone =
             |(lease, has_started): &&(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
@@ -69,19 +69,19 @@ async fn extend(plan: &Arc<Plan>, connected: &mut Connected, queue: usize, lease
         };
         Ok((held, settled.into_iter().map(|(id, _)| id).collect::<Vec<_>>()))
     };
-    match connected.bounded("extend leases", extended).await {
+    match session.bounded("extend leases", extended).await {
         Ok((held, settled)) => {
-            connected.worked();
-            let lost = plan.flights().extended(queue, leases, &held, &settled, asked_at, length);
+            session.worked();
+            let lost = shared.flights().extended(queue, leases, &held, &settled, asked_at, length);
             for flight in lost {
                 flight.cancel.give(CancelCause::LeaseLost);
-                count(&plan.tally.lost);
-                plan.events.tell(WorkerEvent::LeaseLost { queue: name.clone(), id: flight.lease.id });
+                count(&shared.tally.lost);
+                shared.events.emit(WorkerEvent::LeaseLost { queue: name.clone(), id: flight.lease.id });
             }
             true
         }
         Err(error) => {
-            connected.failed(&error);
+            session.failed(&error);
             false
         }
     }
@@ -89,37 +89,33 @@ async fn extend(plan: &Arc<Plan>, connected: &mut Connected, queue: usize, lease
 
 /// Tells the database of suspects that are about to start, and gives the signal that their start waits for. Those that
 /// it could not be told of stay in the list.
-pub(crate) async fn tell_of_starts(
-    plan: &Arc<Plan>,
-    connected: &mut Connected,
-    starting: &mut Vec<Starting>,
-) {
+pub(crate) async fn record_starts(shared: &Arc<Shared>, session: &mut Session, starting: &mut Vec<Starting>) {
     for one in std::mem::take(starting) {
         // A heartbeat passes over messages that are locked, but this start must be written down.
-        if !is_locked(plan, connected, &one).await
-            && extend(plan, connected, one.queue, &[(one.lease, true)]).await
+        if !is_locked(shared, session, &one).await
+            && extend(shared, session, one.queue, &[(one.lease, true)]).await
         {
-            one.is_known.cancel();
+            one.is_recorded.cancel();
         } else {
             starting.push(one);
         }
     }
 }
 
-async fn is_locked(plan: &Arc<Plan>, connected: &mut Connected, one: &Starting) -> bool {
-    let Some(client) = connected.client(&plan.close).await else { return true };
-    let (name, ids) = (&plan.queues[one.queue].name, [one.lease.id]);
-    let locked = connected.bounded("look up locks", settle::locked(&*client, name, &ids)).await;
+async fn is_locked(shared: &Arc<Shared>, session: &mut Session, one: &Starting) -> bool {
+    let Some(client) = session.client(&shared.close).await else { return true };
+    let (name, ids) = (&shared.queues[one.queue].name, [one.lease.id]);
+    let locked = session.bounded("look up locks", settle::locked(&*client, name, &ids)).await;
     locked.is_ok_and(|locked| !locked.is_empty())
 }
 
 /// Ends runs whose handlers do not react to being cancelled, so that their leases are not renewed for ever.
-fn end_overdue(plan: &Plan) {
-    let overdue = plan.flights().overdue(Instant::now());
+fn end_overdue(shared: &Shared) {
+    let overdue = shared.flights().overdue(Instant::now());
     for (queue, lease, ran) in overdue {
-        let attempt = plan.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
-        let verdict = Verdict::Fail(timed_out(plan, None));
+        let attempt = shared.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
+        let verdict = Verdict::Fail(timed_out(shared, None));
         // A run that has ended meanwhile was in time, and stays as it is.
-        let _ = plan.try_end(Ended { queue, lease, attempt, ran, verdict });
+        let _ = shared.try_end(Ended { queue, lease, attempt, ran, verdict });
     }
 }

@@ -7,10 +7,10 @@ use crate::error::Result;
 use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::event::Ending;
-use crate::worker::settle::finish::{Answer, conclude, finish};
-use crate::worker::settle::{one_by_one, rest};
+use crate::worker::settle::finish::{Answer, apply_answers, finish};
+use crate::worker::settle::{breaker, failures};
 use crate::worker::shared::ended::{Ended, Verdict};
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 
 /// The most outcomes in one batch: the locks of a batch are held until its commit.
@@ -25,11 +25,11 @@ struct Sorted<'a> {
     /// By their reason.
     released: BTreeMap<&'a str, Vec<&'a Ended>>,
     late: Vec<(Lease, bool)>,
-    one_by_one: Vec<&'a Ended>,
+    failures: Vec<&'a Ended>,
 }
 
-fn sort<'a>(plan: &Plan, batch: &'a [Ended]) -> Sorted<'a> {
-    let (flights, mut sorted) = (plan.flights(), Sorted::default());
+fn sort<'a>(shared: &Shared, batch: &'a [Ended]) -> Sorted<'a> {
+    let (flights, mut sorted) = (shared.flights(), Sorted::default());
     for ended in batch {
         let is_settled =
             flights.get(ended.queue, ended.lease).is_some_and(|flight| flight.cancel.is_settled());
@@ -38,7 +38,7 @@ fn sort<'a>(plan: &Plan, batch: &'a [Ended]) -> Sorted<'a> {
             Verdict::Done => sorted.done.push(ended),
             Verdict::Release(reason) => sorted.released.entry(reason).or_default().push(ended),
             Verdict::Late(is_success) => sorted.late.push((ended.lease, *is_success)),
-            Verdict::Fail(_) | Verdict::Defer(..) => sorted.one_by_one.push(ended),
+            Verdict::Fail(_) | Verdict::Defer(..) => sorted.failures.push(ended),
         }
     }
     sorted
@@ -46,46 +46,47 @@ fn sort<'a>(plan: &Plan, batch: &'a [Ended]) -> Sorted<'a> {
 
 /// Records one queue's outcomes: acks and releases as batches, the rest one by one, many at a time.
 pub(super) async fn record(
-    plan: &Plan,
+    shared: &Shared,
     client: &NamingClient,
     queue: usize,
     batch: &[Ended],
     is_repeat: bool,
 ) -> Result<()> {
-    let name = &plan.queues[queue].name;
-    let holder = Some(plan.number());
-    let Sorted { settled, done, released, late, one_by_one } = sort(plan, batch);
+    let name = &shared.queues[queue].name;
+    let holder = Some(shared.holder());
+    let Sorted { settled, done, released, late, failures } = sort(shared, batch);
     if !settled.is_empty() {
-        rest::succeeded(plan, queue);
+        breaker::on_success(shared, queue);
     }
     for ended in &settled {
-        plan.tell_failure(ended, Ending::Done, None);
+        shared.emit_failure(ended, Ending::Done, None);
     }
-    finish(plan, &settled, vec![Ending::Done; settled.len()]);
-    for part in done.chunks(BATCH) {
-        let settled = settle::ack(client, name, &leases(part), holder).await?;
-        conclude(plan, client, part, answers(part, &settled, Ending::Done, is_repeat)).await?;
+    finish(shared, &settled, vec![Ending::Done; settled.len()]);
+    for chunk in done.chunks(BATCH) {
+        let settled = settle::ack(client, name, &leases(chunk), holder).await?;
+        apply_answers(shared, client, chunk, answers(chunk, &settled, Ending::Done, is_repeat)).await?;
     }
-    for (reason, part) in released {
+    for (reason, chunk) in released {
         let reason = Some(reason).filter(|reason| !reason.is_empty());
-        let settled = settle::release(client, name, &leases(&part), reason, holder).await?;
+        let settled = settle::release(client, name, &leases(&chunk), reason, holder).await?;
         // What was given back lies before the fetcher's read position.
-        plan.wake_for(queue, News::Behind);
-        conclude(plan, client, &part, answers(&part, &settled, Ending::GivenBack, is_repeat)).await?;
+        shared.wake_for(queue, News::Behind);
+        apply_answers(shared, client, &chunk, answers(&chunk, &settled, Ending::GivenBack, is_repeat))
+            .await?;
     }
     if !late.is_empty() {
         settle::late(client, name, &late).await?;
     }
-    one_by_one::record(plan, client, &one_by_one, holder).await
+    failures::record(shared, client, &failures, holder).await
 }
 
-fn leases(part: &[&Ended]) -> Vec<Lease> {
-    part.iter().map(|ended| ended.lease).collect()
+fn leases(chunk: &[&Ended]) -> Vec<Lease> {
+    chunk.iter().map(|ended| ended.lease).collect()
 }
 
 /// Tells the endings of a batch: of those that were settled, and of those that were not.
-fn answers(part: &[&Ended], settled: &[i64], ending: Ending, is_repeat: bool) -> Vec<Answer> {
+fn answers(chunk: &[&Ended], settled: &[i64], ending: Ending, is_repeat: bool) -> Vec<Answer> {
     let otherwise = if is_repeat { Ending::Unknown } else { Ending::LeaseLost };
     let is_settled = |ended: &&Ended| settled.binary_search(&ended.lease.id).is_ok();
-    part.iter().map(|ended| (if is_settled(ended) { ending } else { otherwise }, None)).collect()
+    chunk.iter().map(|ended| (if is_settled(ended) { ending } else { otherwise }, None)).collect()
 }

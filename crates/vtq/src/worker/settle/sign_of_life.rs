@@ -9,10 +9,10 @@ use crate::error::Result;
 use crate::sql;
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::Interval;
-use crate::worker::connection::Connected;
+use crate::worker::connection::Session;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::Plan;
 use crate::worker::shared::served::{Pause, QueueSetting};
+use crate::worker::shared::state::Shared;
 
 /// How often a process says in `vtq._worker` that it lives.
 const SIGN_EVERY: Duration = Duration::from_secs(15);
@@ -33,49 +33,49 @@ pub(super) struct SignOfLife {
 
 impl SignOfLife {
     /// Says that the process lives when it is time, and takes note of what the queues are set to.
-    pub(super) async fn tick(&mut self, plan: &Arc<Plan>, connected: &mut Connected) {
+    pub(super) async fn tick(&mut self, shared: &Arc<Shared>, session: &mut Session) {
         let every = match self.last_sign {
             Some(_) if !self.is_known => SECOND_SIGN_AFTER,
-            _ if plan.flights().len() == 0 => SIGN_EVERY_WHEN_IDLE,
+            _ if shared.flights().len() == 0 => SIGN_EVERY_WHEN_IDLE,
             _ => SIGN_EVERY,
         };
-        let wake_up = plan.wake_up();
+        let wake_up = shared.wake_up();
         if self.last_wake_up == wake_up && self.last_sign.is_some_and(|last| last.elapsed() < every) {
             return;
         }
-        let Some(client) = connected.client(&plan.close).await else { return };
-        match connected.bounded("give a sign of life", sign(plan, &*client)).await {
+        let Some(client) = session.client(&shared.close).await else { return };
+        match session.bounded("give a sign of life", sign(shared, &*client)).await {
             Ok(settings) => {
-                connected.worked();
+                session.worked();
                 self.is_known = self.last_sign.replace(Instant::now()).is_some();
                 self.last_wake_up = wake_up;
-                for served in &plan.queues {
+                for served in &shared.queues {
                     if let Some((_, setting)) = settings.iter().find(|(name, _)| name == served.name.as_str())
                     {
                         let before = std::mem::replace(&mut *lock(&served.setting), setting.clone());
                         self.is_known &= setting.workers <= before.workers;
-                        served.tell_of_pause(before.pause, &plan.events);
+                        served.emit_pause(before.pause, &shared.events);
                     }
                 }
             }
             Err(error) => {
-                connected.failed(&error);
+                session.failed(&error);
             }
         }
     }
 }
 
 /// Says that this process lives. Answers what its queues are set to; a queue that is gone is missing.
-pub(crate) async fn sign<C: Caller>(plan: &Plan, client: &C) -> Result<Vec<(String, QueueSetting)>> {
+pub(crate) async fn sign<C: Caller>(shared: &Shared, client: &C) -> Result<Vec<(String, QueueSetting)>> {
     let what = "give a sign of life";
-    let host = host(&plan.worker_id);
+    let host = host(&shared.worker_id);
     let pid = std::process::id() as i32;
-    let queues = plan.queue_names();
-    let last_claim = lock(&plan.last_claim).map(|at| Interval(at.elapsed()));
-    let in_flight = plan.flights().len() as i32;
-    let wake_up = plan.wake_up();
+    let queues = shared.queue_names();
+    let last_claim = lock(&shared.last_claim).map(|at| Interval(at.elapsed()));
+    let in_flight = shared.flights().len() as i32;
+    let wake_up = shared.wake_up();
     let params: [Param<'_>; 8] = [
-        (&&*plan.worker_id, Type::TEXT),
+        (&&*shared.worker_id, Type::TEXT),
         (&host, Type::TEXT),
         (&pid, Type::INT4),
         (&env!("CARGO_PKG_VERSION"), Type::TEXT),
@@ -86,7 +86,7 @@ pub(crate) async fn sign<C: Caller>(plan: &Plan, client: &C) -> Result<Vec<(Stri
     ];
     let rows = call::rows(client, what, sql::SIGN_OF_LIFE, &params).await?;
     if let Some(row) = rows.first() {
-        plan.set_number(call::column(row, 3, what)?);
+        shared.set_holder(call::column(row, 3, what)?);
     }
     let setting = |row: &tokio_postgres::Row| {
         let visibility_timeout = call::column::<Interval>(row, 1, what)?.0;
@@ -107,16 +107,16 @@ fn host(worker_id: &str) -> &str {
 }
 
 /// Takes this process's rows out of the database. A failure leaves them to their expiry.
-pub(crate) async fn leave(plan: &Arc<Plan>, connected: &mut Connected) {
-    let Some(client) = connected.client(&plan.close).await else { return };
-    if let Err(error) = connected.bounded("leave", sign_off(plan, &*client)).await {
+pub(crate) async fn leave(shared: &Arc<Shared>, session: &mut Session) {
+    let Some(client) = session.client(&shared.close).await else { return };
+    if let Err(error) = session.bounded("leave", sign_off(shared, &*client)).await {
         tracing::debug!(%error, "could not take the worker's row out");
     }
 }
 
 /// Takes back what [`sign`] has written.
-pub(crate) async fn sign_off(plan: &Plan, client: &impl Caller) -> Result<()> {
-    strike_off(client, &plan.worker_id).await
+pub(crate) async fn sign_off(shared: &Shared, client: &impl Caller) -> Result<()> {
+    strike_off(client, &shared.worker_id).await
 }
 
 async fn strike_off(client: &impl Caller, worker_id: &str) -> Result<()> {

@@ -19,7 +19,7 @@ const ENOUGH: u32 = 10;
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
 /// Where many workers serve it, each of them waits for so many times that at the most: it has to notice a success by
 /// itself.
-const MOST_TURNS: u32 = 4;
+const MOST_POLLERS: u32 = 4;
 /// No message waits longer than this for its first run because its queue rests. Past that, first runs are as many as
 /// ever: so a queue goes on in which one message in a thousand succeeds, and that one stands behind all the others.
 const LONGEST_HELD: TimeDelta = TimeDelta::minutes(10);
@@ -80,7 +80,7 @@ impl Breaker {
 
     /// Takes note of a run that says nothing about what lies outside, such as one that was put off. Tells whether another
     /// message is to be tried in its place.
-    pub(crate) fn said_nothing(&mut self, now: Instant) -> bool {
+    pub(crate) fn inconclusive(&mut self, now: Instant) -> bool {
         if let Some(rest) = &mut self.rest {
             rest.next_try = now;
         }
@@ -107,7 +107,7 @@ impl Breaker {
     }
 
     /// Takes note of what was read to be tried, if anything, by one of so many workers that take turns.
-    pub(crate) fn tried(&mut self, first: Option<&Message>, turns: u32, now: Instant) {
+    pub(crate) fn tried(&mut self, first: Option<&Message>, pollers: u32, now: Instant) {
         let Some(rest) = &mut self.rest else { return };
         // Both instants are of the database's clock.
         let waited = |message: &Message| message.last_read_at.map(|read_at| read_at - message.ready_at);
@@ -115,7 +115,8 @@ impl Breaker {
             .filter(|message| message.attempt == 1)
             .and_then(waited)
             .is_some_and(|waited| waited >= LONGEST_HELD);
-        rest.next_try = if rest.is_behind { now } else { now + BETWEEN_TRIES * turns.clamp(1, MOST_TURNS) };
+        rest.next_try =
+            if rest.is_behind { now } else { now + BETWEEN_TRIES * pollers.clamp(1, MOST_POLLERS) };
     }
 }
 
@@ -204,13 +205,13 @@ mod tests {
         breaker.fails(at(5), now);
         assert_eq!(breaker.next_try(), Some(now + Duration::from_secs(1)));
 
-        for (turns, seconds) in [(1, 1), (2, 2), (8, 4)] {
-            breaker.tried(None, turns, now);
+        for (pollers, seconds) in [(1, 1), (2, 2), (8, 4)] {
+            breaker.tried(None, pollers, now);
             assert_eq!(breaker.next_try(), Some(now + Duration::from_secs(seconds)));
         }
 
         assert_eq!(breaker.tries(50), 1);
-        assert!(breaker.said_nothing(now));
+        assert!(breaker.inconclusive(now));
         assert_eq!(breaker.next_try(), Some(now));
     }
 

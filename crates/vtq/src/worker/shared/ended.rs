@@ -20,7 +20,7 @@ pub(crate) struct Starting {
     pub(crate) queue: usize,
     pub(crate) lease: Lease,
     /// Cancelled when the database knows.
-    pub(crate) is_known: CancellationToken,
+    pub(crate) is_recorded: CancellationToken,
 }
 
 /// A delivery that ended, and what is to be recorded.
@@ -46,7 +46,7 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// Names the outcome as the attempts do, and the class of the error if there was one.
-    pub(crate) fn told(&self) -> (&'static str, Option<&str>) {
+    pub(crate) fn outcome(&self) -> (&'static str, Option<&str>) {
         match self {
             Self::Done => ("done", None),
             Self::Fail(failure) => {

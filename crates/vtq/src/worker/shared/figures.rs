@@ -16,7 +16,7 @@ const BUCKETS: usize = 133;
 /// began.
 const EVERY: u64 = 15;
 /// How many of them a worker lets pass that was refused: an hour.
-const REST: u32 = 240;
+const SKIPPED_AFTER_REFUSAL: u32 = 240;
 
 /// Lengths of time, counted by the bucket that they fall into.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -51,7 +51,7 @@ pub(crate) struct Figure {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct HandIn {
     /// Counts up, so that the database knows a repeat.
-    pub(crate) turn: i32,
+    pub(crate) sequence: i32,
     pub(crate) began: Instant,
     pub(crate) figures: Vec<Figure>,
 }
@@ -59,17 +59,17 @@ pub(crate) struct HandIn {
 /// The figures of all queues.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
-    /// By the queue's place in the plan.
+    /// By the queue's index in `Shared::queues`.
     counting: Vec<Figure>,
     /// When the first of them was counted; nothing while there is none.
     began: Option<Instant>,
     /// What was sent, and whose answer has not come.
     sent: Option<HandIn>,
-    turn: i32,
+    sequence: i32,
     /// The quarter of a minute in which the last try was.
     tried_in: Option<u64>,
     /// How many quarters pass before the next try.
-    rests_for: u32,
+    skip_ct: u32,
     was_refused: bool,
 }
 
@@ -103,20 +103,20 @@ impl Figures {
         if self.tried_in.replace(quarter) == Some(quarter) && !is_end {
             return None;
         }
-        if !is_end && self.rests_for > 0 {
-            self.rests_for -= 1;
+        if !is_end && self.skip_ct > 0 {
+            self.skip_ct -= 1;
             return None;
         }
         if self.sent.is_none()
             && let Some(began) = self.began.take()
         {
-            self.turn += 1;
+            self.sequence += 1;
             let all = self.counting.iter_mut();
             let figures = all.filter(|figure| !figure.ran.0.is_empty()).map(|figure| {
                 let next = Figure { queue: figure.queue.clone(), ..Figure::default() };
                 std::mem::replace(figure, next)
             });
-            self.sent = Some(HandIn { turn: self.turn, began, figures: figures.collect() });
+            self.sent = Some(HandIn { sequence: self.sequence, began, figures: figures.collect() });
         }
         self.sent.clone()
     }
@@ -128,7 +128,7 @@ impl Figures {
 
     /// Takes note that the database refuses this worker's figures, and answers whether that is new.
     pub(crate) fn refused(&mut self) -> bool {
-        self.rests_for = REST;
+        self.skip_ct = SKIPPED_AFTER_REFUSAL;
         !std::mem::replace(&mut self.was_refused, true)
     }
 }
@@ -171,7 +171,7 @@ mod tests {
         figures.arrived();
         let second = figures.due(true).unwrap();
 
-        assert_eq!((first.turn, second.turn), (1, 2));
+        assert_eq!((first.sequence, second.sequence), (1, 2));
         assert_eq!((first.figures.len(), first.figures[0].done_ct, first.figures[0].dead_ct), (1, 1, 0));
         assert_eq!((second.figures[0].done_ct, second.figures[0].dead_ct), (0, 1));
         figures.arrived();

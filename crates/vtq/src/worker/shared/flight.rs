@@ -24,7 +24,7 @@ pub(crate) struct Flight {
     pub(crate) cancel: Cancel,
     pub(crate) phase: Phase,
     /// Whether the database knows that the run has started.
-    pub(crate) is_marked: bool,
+    pub(crate) is_start_recorded: bool,
     /// Whether other messages may wait for its end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
     /// The last time that the database was asked for the lease.
@@ -56,7 +56,7 @@ impl Flight {
             attempt: 1,
             cancel: Cancel::default(),
             phase,
-            is_marked: false,
+            is_start_recorded: false,
             has_lane: false,
             leased_at: Moment::now(),
             leased_for: Duration::from_secs(3600),
@@ -90,7 +90,7 @@ pub(crate) enum Begun {
     ReusedLease,
 }
 
-/// All messages that this process holds, by queue (its place in the plan) and id.
+/// All messages that this process holds, by queue (its index in `Shared::queues`) and id.
 #[derive(Debug)]
 pub(crate) struct Flights {
     queues: Vec<HashMap<MessageId, Flight, BuildHasherDefault<IdHasher>>>,
@@ -225,10 +225,10 @@ impl Flights {
     }
 
     /// Returns those runs of a queue that have gone on for `least` and that the database does not know of.
-    pub(crate) fn unmarked(&self, queue: usize, least: Duration) -> Vec<(Lease, bool)> {
+    pub(crate) fn unrecorded_starts(&self, queue: usize, least: Duration) -> Vec<(Lease, bool)> {
         let is_due = |flight: &Flight| match flight.phase {
             Phase::Running { since, .. } => {
-                !flight.is_marked && !flight.cancel.is_settled() && since.elapsed() >= least
+                !flight.is_start_recorded && !flight.cancel.is_settled() && since.elapsed() >= least
             }
             _ => false,
         };
@@ -257,7 +257,7 @@ impl Flights {
                 }
             } else if let Some(flight) = self.held(queue, *lease) {
                 (flight.leased_at, flight.leased_for) = (asked_at, length);
-                flight.is_marked |= has_started;
+                flight.is_start_recorded |= has_started;
             }
         }
         lost

@@ -15,7 +15,7 @@ use crate::worker::shared::wake::News;
 
 /// A queue that is served, and what it is set to.
 #[derive(Debug)]
-pub(crate) struct Served {
+pub(crate) struct ServedQueue {
     pub(crate) name: QueueName,
     /// The channel on which its senders notify.
     pub(crate) channel: String,
@@ -46,7 +46,7 @@ pub(crate) struct Pause {
     pub(crate) reason: Option<String>,
 }
 
-impl Served {
+impl ServedQueue {
     pub(crate) fn new(name: QueueName) -> Self {
         Self {
             channel: name.channel(),
@@ -68,13 +68,13 @@ impl Served {
     }
 
     /// Tells of a pause that began, was changed or has ended since it was like this.
-    pub(crate) fn tell_of_pause(&self, before: Option<Pause>, events: &Events) {
+    pub(crate) fn emit_pause(&self, before: Option<Pause>, events: &Events) {
         let now = lock(&self.setting).pause.clone();
         if now == before {
             return;
         }
         let queue = self.name.clone();
-        events.tell(match now {
+        events.emit(match now {
             Some(Pause { until, reason }) => WorkerEvent::QueuePaused { queue, until, reason },
             None => WorkerEvent::QueueResumed { queue },
         });

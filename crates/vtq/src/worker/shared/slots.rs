@@ -8,25 +8,25 @@ use tokio::sync::SemaphorePermit;
 
 use crate::message::Message;
 use crate::worker::handler::AnyHandler;
-use crate::worker::shared::budget::Budget;
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::permits::Permits;
 
-/// How far ahead of the handlers messages are fetched, for each worker that takes turns: as many as they handle in this
-/// time. Slow handlers get nothing ahead, so that what waits stays visible to other workers.
-const AHEAD: Duration = Duration::from_millis(30);
-const MOST_AHEAD: usize = 1000;
+/// How far ahead of the handlers messages are fetched, for each worker that polls the queue: as many as they handle in
+/// this time. Slow handlers get nothing ahead, so that what waits stays visible to other workers.
+const PREFETCH: Duration = Duration::from_millis(30);
+const MOST_PREFETCHED: usize = 1000;
 /// How many outcomes may wait to be recorded before fetching pauses.
 const MOST_UNSETTLED: usize = 2000;
 
 /// A capsule at work: its slots, and the messages that wait for one.
 #[derive(Debug)]
 pub(crate) struct Slots {
-    /// The queues, by their place in the plan, the one served first in front.
+    /// The queues, by their index in `Shared::queues`, the one served first in front.
     pub(crate) queues: Vec<usize>,
     pub(crate) concurrency: usize,
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// What the capsule shares with the engines of other shards, if there are any.
-    pub(crate) budget: Option<Arc<Budget>>,
+    pub(crate) permits: Option<Arc<Permits>>,
     state: Mutex<SlotState>,
 }
 
@@ -34,9 +34,9 @@ pub(crate) struct Slots {
 struct SlotState {
     waiting: VecDeque<Delivery>,
     /// Up to this many messages may wait while more are fetched.
-    enough: usize,
+    low_water: usize,
     running: usize,
-    /// How many of those that count as running still wait for the budget.
+    /// How many of those that count as running still wait for a permit.
     unpermitted: usize,
     ended: u64,
     /// Runs a second, smoothed.
@@ -56,7 +56,7 @@ impl Slots {
     pub(crate) fn new(queues: Vec<usize>, concurrency: usize, handler: Arc<dyn AnyHandler>) -> Self {
         let state = SlotState {
             waiting: VecDeque::new(),
-            enough: 0,
+            low_water: 0,
             running: 0,
             unpermitted: 0,
             ended: 0,
@@ -64,24 +64,25 @@ impl Slots {
             measured_at: Instant::now(),
             measured_ended: 0,
         };
-        Self { queues, concurrency, handler, budget: None, state: Mutex::new(state) }
+        Self { queues, concurrency, handler, permits: None, state: Mutex::new(state) }
     }
 
     /// How many messages it is worth to fetch now: none while more than half of what is fetched ahead still waits, so
-    /// that reads are few and large. Where workers take turns, what is fetched ahead lasts until the next turn.
-    pub(crate) fn room(&self, held: usize, turns: u32) -> usize {
+    /// that reads are few and large. Workers that share a queue poll less often, and fetch further ahead.
+    pub(crate) fn room(&self, held: usize, prefetch_factor: u32) -> usize {
         let mut state = lock(&self.state);
         state.measure();
-        let ahead = ((state.rate * (AHEAD * turns).as_secs_f64()) as usize).min(MOST_AHEAD);
-        state.enough = ahead / 2;
-        if state.unstarted() > state.enough {
+        let prefetch =
+            ((state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize).min(MOST_PREFETCHED);
+        state.low_water = prefetch / 2;
+        if state.unstarted() > state.low_water {
             return 0;
         }
-        let mut slots = (self.concurrency + ahead).saturating_sub(state.running + state.waiting.len());
-        if let Some(budget) = &self.budget {
-            slots = slots.min((budget.share() + ahead).saturating_sub(state.unstarted()));
+        let mut slots = (self.concurrency + prefetch).saturating_sub(state.running + state.waiting.len());
+        if let Some(permits) = &self.permits {
+            slots = slots.min((permits.share() + prefetch).saturating_sub(state.unstarted()));
         }
-        slots.min((self.concurrency + ahead + MOST_UNSETTLED).saturating_sub(held))
+        slots.min((self.concurrency + prefetch + MOST_UNSETTLED).saturating_sub(held))
     }
 
     /// Takes messages in, in their order.
@@ -97,17 +98,17 @@ impl Slots {
         }
         let delivery = state.waiting.pop_front()?;
         state.running += 1;
-        state.unpermitted += usize::from(self.budget.is_some());
+        state.unpermitted += usize::from(self.permits.is_some());
         Some(delivery)
     }
 
-    /// Waits until the budget lets the message of a slot run; says whether it may be worth to fetch more.
+    /// With shards, waits for a permit to run; says whether it may be worth to fetch more.
     pub(crate) async fn permit(&self) -> (Option<SemaphorePermit<'_>>, bool) {
-        let Some(budget) = &self.budget else { return (None, false) };
-        let permit = budget.take().await;
+        let Some(permits) = &self.permits else { return (None, false) };
+        let permit = permits.take().await;
         let mut state = lock(&self.state);
         state.unpermitted -= 1;
-        (Some(permit), state.unstarted() <= state.enough)
+        (Some(permit), state.unstarted() <= state.low_water)
     }
 
     /// Gives the slot of a run that ended to the next message, or back; says whether it may be worth to fetch more.
@@ -116,10 +117,10 @@ impl Slots {
         state.ended += 1;
         let next = state.waiting.pop_front();
         match next {
-            Some(_) => state.unpermitted += usize::from(self.budget.is_some()),
+            Some(_) => state.unpermitted += usize::from(self.permits.is_some()),
             None => state.running -= 1,
         }
-        (next, state.unstarted() <= state.enough)
+        (next, state.unstarted() <= state.low_water)
     }
 
     /// Forgets what waits for a slot.
@@ -169,11 +170,11 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_ahead_lasts_until_the_next_turn() {
+    fn what_is_prefetched_lasts_until_the_next_poll() {
         assert_eq!(slots(1000.0).room(0, 1), 4 + 30);
         assert_eq!(slots(1000.0).room(0, 8), 4 + 240);
-        assert_eq!(slots(1e9).room(0, 8), 4 + MOST_AHEAD);
-        // No turns are given for a queue with a limit on what is in flight.
+        assert_eq!(slots(1e9).room(0, 8), 4 + MOST_PREFETCHED);
+        // Nothing is fetched ahead for a queue with a limit on what is in flight.
         assert_eq!(slots(1000.0).room(0, 0), 4);
     }
 

@@ -26,7 +26,7 @@ impl Default for Standstills {
 
 impl Standstills {
     /// Takes note that the process is awake, and of a standstill if the last time was `limit` ago.
-    pub(crate) fn look(&self, limit: Duration) {
+    pub(crate) fn check(&self, limit: Duration) {
         let mut state = lock(&self.state);
         let before = std::mem::replace(&mut state.seen_at, Moment::now());
         if before.elapsed() >= limit {
@@ -36,7 +36,7 @@ impl Standstills {
 
     /// Tells once since when the process stood still, if it did so for `limit`.
     pub(crate) fn take(&self, limit: Duration) -> Option<Moment> {
-        self.look(limit);
+        self.check(limit);
         lock(&self.state).asleep_since.take()
     }
 }
@@ -53,8 +53,8 @@ mod tests {
 
         let seen_at = Moment::now().before_a_sleep_of(limit);
         lock(&standstills.state).seen_at = seen_at;
-        standstills.look(limit);
-        standstills.look(limit);
+        standstills.check(limit);
+        standstills.check(limit);
 
         assert!(standstills.take(limit).is_some_and(|since| since.elapsed() >= limit));
         assert!(standstills.take(limit).is_none());

@@ -8,43 +8,43 @@ use crate::error::{Error, Result, chain};
 use crate::sql;
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::{Interval, Json};
-use crate::worker::connection::Connected;
+use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::figures::HandIn;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// How often it is tried at the worker's end. The database keeps the first of them that arrives.
 const TRIES_AT_END: usize = 3;
 
 /// Hands in what is due.
-pub(crate) async fn hand_in(plan: &Arc<Plan>, connected: &mut Connected) {
-    let due = lock(&plan.figures).due(false);
+pub(crate) async fn hand_in(shared: &Arc<Shared>, session: &mut Session) {
+    let due = lock(&shared.figures).due(false);
     if let Some(due) = due {
-        send(plan, connected, &due).await;
+        send(shared, session, &due).await;
     }
 }
 
 /// Hands in all that is left.
-pub(crate) async fn hand_in_last(plan: &Arc<Plan>, connected: &mut Connected) {
+pub(crate) async fn hand_in_last(shared: &Arc<Shared>, session: &mut Session) {
     for _ in 0..TRIES_AT_END {
-        let due = lock(&plan.figures).due(true);
+        let due = lock(&shared.figures).due(true);
         let Some(due) = due else { return };
-        send(plan, connected, &due).await;
+        send(shared, session, &due).await;
     }
 }
 
-async fn send(plan: &Arc<Plan>, connected: &mut Connected, due: &HandIn) {
-    let Some(client) = connected.client(&plan.close).await else { return };
+async fn send(shared: &Arc<Shared>, session: &mut Session, due: &HandIn) {
+    let Some(client) = session.client(&shared.close).await else { return };
     let client = client.with(sql::SHORT_LOCK_WAIT);
-    match connected.bounded("hand in figures", add(&plan.worker_id, &client, due)).await {
+    match session.bounded("hand in figures", add(&shared.worker_id, &client, due)).await {
         Ok(()) => {
-            connected.worked();
-            lock(&plan.figures).arrived();
+            session.worked();
+            lock(&shared.figures).arrived();
         }
         Err(error) => {
-            if connected.failed(&error).is_none() && !error.is_retryable() && lock(&plan.figures).refused() {
-                plan.events.tell(WorkerEvent::FiguresRefused { error: chain(&error) });
+            if session.failed(&error).is_none() && !error.is_retryable() && lock(&shared.figures).refused() {
+                shared.events.emit(WorkerEvent::FiguresRefused { error: chain(&error) });
             }
         }
     }
@@ -55,7 +55,7 @@ async fn add<C: Caller>(worker_id: &str, client: &C, due: &HandIn) -> Result<()>
     let figures = serde_json::to_string(&due.figures).map_err(|error| Error::payload(error.to_string()))?;
     let params: [Param<'_>; 4] = [
         (&worker_id, Type::TEXT),
-        (&due.turn, Type::INT4),
+        (&due.sequence, Type::INT4),
         (&Interval(due.began.elapsed()), Type::INTERVAL),
         (&Json(&figures), Type::JSONB),
     ];

@@ -4,23 +4,23 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The engines of all shards take a permit here for each run. The message that has waited longest gets the next one.
 #[derive(Debug)]
-pub(crate) struct Budget {
-    permits: Semaphore,
+pub(crate) struct Permits {
+    semaphore: Semaphore,
     shards: usize,
 }
 
-impl Budget {
+impl Permits {
     pub(crate) fn new(concurrency: usize, shards: usize) -> Self {
-        Self { permits: Semaphore::new(concurrency), shards }
+        Self { semaphore: Semaphore::new(concurrency), shards }
     }
 
     pub(crate) async fn take(&self) -> SemaphorePermit<'_> {
-        self.permits.acquire().await.expect("the semaphore is never closed")
+        self.semaphore.acquire().await.expect("the semaphore is never closed")
     }
 
     /// How many messages one shard may fetch at a time: its part of what is free. It is one even if nothing is, or a busy
     /// shard would keep the others out for good.
     pub(crate) fn share(&self) -> usize {
-        self.permits.available_permits().div_ceil(self.shards).max(1)
+        self.semaphore.available_permits().div_ceil(self.shards).max(1)
     }
 }

@@ -12,7 +12,7 @@ use crate::worker::shared::mutex::lock;
 
 /// The parts that miss the database, and since when.
 #[derive(Debug)]
-pub(crate) struct Health {
+pub(crate) struct Connectivity {
     events: Events,
     state: Mutex<State>,
 }
@@ -25,7 +25,7 @@ struct State {
     primary: Option<Primary>,
 }
 
-impl Health {
+impl Connectivity {
     pub(crate) fn new(events: Events) -> Self {
         Self { events, state: Mutex::default() }
     }
@@ -42,7 +42,7 @@ impl Health {
         if was_up {
             state.since = Some(Instant::now());
             drop(state);
-            self.events.tell(WorkerEvent::DatabaseLost { part, error: chain(error) });
+            self.events.emit(WorkerEvent::DatabaseLost { part, error: chain(error) });
         }
     }
 
@@ -50,7 +50,7 @@ impl Health {
     /// minute.
     pub(crate) fn cut(&self, part: &'static str, error: &Error) {
         if !std::mem::replace(&mut lock(&self.state).was_cut, true) {
-            self.events.tell(WorkerEvent::ConnectionCut { part, error: chain(error) });
+            self.events.emit(WorkerEvent::ConnectionCut { part, error: chain(error) });
         }
     }
 
@@ -59,7 +59,7 @@ impl Health {
         let before = lock(&self.state).primary.replace(primary.clone());
         if let Some(before) = before.filter(|before| before.timeline != primary.timeline) {
             let (from, to) = (before.address, primary.address.clone());
-            self.events.tell(WorkerEvent::PrimaryChanged { from, to, timeline: primary.timeline.number });
+            self.events.emit(WorkerEvent::PrimaryChanged { from, to, timeline: primary.timeline.number });
         }
     }
 
@@ -72,7 +72,7 @@ impl Health {
             && let Some(since) = state.since.take()
         {
             drop(state);
-            self.events.tell(WorkerEvent::DatabaseBack { part, after: since.elapsed() });
+            self.events.emit(WorkerEvent::DatabaseBack { part, after: since.elapsed() });
         }
     }
 }

@@ -11,28 +11,33 @@ use crate::queue::dead_letter;
 use crate::queue::settle::{self, Fate, Holder, Settled};
 use crate::sql::call::Caller;
 use crate::worker::event::{Ending, WorkerEvent};
-use crate::worker::settle::finish::{Answer, conclude, finish};
-use crate::worker::settle::rest;
+use crate::worker::settle::breaker;
+use crate::worker::settle::finish::{Answer, apply_answers, finish};
 use crate::worker::shared::ended::{Ended, Verdict};
-use crate::worker::shared::plan::Plan;
+use crate::worker::shared::state::Shared;
 
 /// How many are under way at once.
 const PIPELINE: usize = 64;
 
 /// Records them all, or as many as the database takes before it fails.
-pub(crate) async fn record(plan: &Plan, client: &NamingClient, all: &[&Ended], holder: Holder) -> Result<()> {
-    for part in all.chunks(PIPELINE) {
-        if let Some(answers) = together(plan, client, part, holder).await? {
-            conclude(plan, client, part, answers).await?;
+pub(crate) async fn record(
+    shared: &Shared,
+    client: &NamingClient,
+    all: &[&Ended],
+    holder: Holder,
+) -> Result<()> {
+    for batch in all.chunks(PIPELINE) {
+        if let Some(answers) = together(shared, client, batch, holder).await? {
+            apply_answers(shared, client, batch, answers).await?;
             continue;
         }
-        let results = join_all(part.iter().map(|ended| record_one(plan, client, ended, holder))).await;
+        let results = join_all(batch.iter().map(|ended| record_one(shared, client, ended, holder))).await;
         let mut first_error = None;
-        for (ended, result) in part.iter().zip(results) {
+        for (ended, result) in batch.iter().zip(results) {
             match result {
-                Ok(answer) => conclude(plan, client, &[ended], vec![answer]).await?,
+                Ok(answer) => apply_answers(shared, client, &[ended], vec![answer]).await?,
                 Err(error) if error.kind() == ErrorKind::TableMissing => {
-                    keep_without_dlq(plan, client, ended, &error, holder).await;
+                    keep_without_dlq(shared, client, ended, &error, holder).await;
                 }
                 Err(error) => first_error = first_error.or(Some(error)),
             }
@@ -51,12 +56,12 @@ pub(crate) async fn record(plan: &Plan, client: &NamingClient, all: &[&Ended], h
 /// All statements are sent before the first answer comes. On a slow network the heartbeats wait for no more than one
 /// round trip, and a worker that is cut off leaves no transaction open, whose rows others would pass over.
 async fn together(
-    plan: &Plan,
+    shared: &Shared,
     client: &NamingClient,
-    part: &[&Ended],
+    batch: &[&Ended],
     holder: Holder,
 ) -> Result<Option<Vec<Answer>>> {
-    if part.len() < 2 {
+    if batch.len() < 2 {
         return Ok(None);
     }
     let what = "record outcomes together";
@@ -64,7 +69,7 @@ async fn together(
     let (begin, transaction) = client.transaction().await.map_err(db)?;
     let (begun, answers, ended) = join3(
         client.batch_execute(begin),
-        join_all(part.iter().map(|ended| record_one(plan, &transaction, ended, holder))),
+        join_all(batch.iter().map(|ended| record_one(shared, &transaction, ended, holder))),
         // After an error, this rolls back.
         client.batch_execute("COMMIT"),
     )
@@ -77,12 +82,12 @@ async fn together(
     }
 }
 
-async fn record_one(plan: &Plan, client: &impl Caller, ended: &Ended, holder: Holder) -> Result<Answer> {
-    let queue = &plan.queues[ended.queue].name;
+async fn record_one(shared: &Shared, client: &impl Caller, ended: &Ended, holder: Holder) -> Result<Answer> {
+    let queue = &shared.queues[ended.queue].name;
     let (lease, is_failure) = (ended.lease, matches!(ended.verdict, Verdict::Fail(_)));
     let fate = match &ended.verdict {
         Verdict::Fail(failure) => match failure.0.wish {
-            Wish::Retry(wait) if rest::is_spared(plan, ended, failure) => {
+            Wish::Retry(wait) if breaker::is_spared(shared, ended, failure) => {
                 settle::fail_resting(client, queue, lease, &failure.0.error, wait, holder).await?
             }
             _ => fail(client, queue, lease, failure, holder).await?,
@@ -121,22 +126,28 @@ async fn fail(
 
 /// Keeps a message in its queue that should be dead, because the table of dead letters is missing. Its error is on
 /// record, and the sweep holds it back.
-async fn keep_without_dlq(plan: &Plan, client: &NamingClient, ended: &Ended, error: &Error, holder: Holder) {
-    let queue = &plan.queues[ended.queue].name;
+async fn keep_without_dlq(
+    shared: &Shared,
+    client: &NamingClient,
+    ended: &Ended,
+    error: &Error,
+    holder: Holder,
+) {
+    let queue = &shared.queues[ended.queue].name;
     let error = crate::error::chain(error);
-    plan.events.tell(WorkerEvent::Unburied { queue: queue.clone(), id: ended.lease.id, error });
-    plan.tell_failure(ended, Ending::Dead, None);
+    shared.events.emit(WorkerEvent::Unburied { queue: queue.clone(), id: ended.lease.id, error });
+    shared.emit_failure(ended, Ending::Dead, None);
     if let Verdict::Fail(failure) = &ended.verdict {
         let reason = match failure.0.wish {
             Wish::Retry(_) => None,
             Wish::Die(reason) => Some(reason),
         };
         match settle::keep_dead(client, queue, ended.lease, reason, &failure.0.error, holder).await {
-            Ok(Settled::Done) => return finish(plan, &[ended], vec![Ending::Retried]),
-            Ok(Settled::LeaseLost) => return finish(plan, &[ended], vec![Ending::LeaseLost]),
+            Ok(Settled::Done) => return finish(shared, &[ended], vec![Ending::Retried]),
+            Ok(Settled::LeaseLost) => return finish(shared, &[ended], vec![Ending::LeaseLost]),
             // The lease will lapse, and that is what will be on record instead of the failure.
             Err(_) => {}
         }
     }
-    plan.flights().remove(ended.queue, ended.lease);
+    shared.flights().remove(ended.queue, ended.lease);
 }

@@ -16,29 +16,29 @@ use crate::name::QueueName;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::log::Events;
+use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::figures::Figures;
 use crate::worker::shared::flight::Flights;
-use crate::worker::shared::health::Health;
+use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::mutex::lock;
-use crate::worker::shared::served::Served;
+use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::suspend::Standstills;
 use crate::worker::shared::tally::{Tally, count};
-use crate::worker::shared::turn::Turns;
 use crate::worker::shared::wake::{News, Wake, WakeReason};
 
 /// With n workers on a queue each of them polls 1/n as often, but at least 1/8.
-const MOST_WHO_TAKE_TURNS: u32 = 8;
+const MOST_POLLERS: u32 = 8;
 
 /// The engine's shared state.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct Shared {
     pub(crate) vtq: Vtq,
     pub(crate) worker_id: Arc<str>,
     pub(crate) settings: Settings,
     pub(crate) events: Events,
-    pub(crate) queues: Vec<Served>,
+    pub(crate) queues: Vec<ServedQueue>,
     pub(crate) capsules: Vec<Slots>,
     /// Where handlers run.
     pub(crate) handlers: Handle,
@@ -55,8 +55,8 @@ pub(crate) struct Plan {
     /// Cancelled when all runs have ended or were given back. Then the settler records the last outcomes, and it and
     /// the listener end.
     pub(crate) close: CancellationToken,
-    pub(crate) health: Health,
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) connectivity: Connectivity,
+    pub(crate) gate: Arc<SuspectGate>,
     /// Which shard this engine serves, where the worker has several.
     pub(crate) shard: Option<Shard>,
     /// Held by the part of the worker that waits to connect again. Only one does so at a time, so that a server that is
@@ -70,15 +70,15 @@ pub(crate) struct Plan {
     pub(crate) last_claim: Mutex<Option<Instant>>,
     pub(crate) standstills: Standstills,
     /// This worker's number in the database.
-    number: AtomicI32,
+    holder: AtomicI32,
     /// Whether the listener hears; nothing until that is known.
     hearing: Mutex<Option<bool>>,
     /// How many notifications of queues the listener has heard.
     notified_ct: AtomicU64,
 }
 
-/// The plans of all engines of a worker, once it runs: one for each shard.
-pub(crate) type Plans = Arc<OnceLock<Vec<Weak<Plan>>>>;
+/// All engines of a worker, once it runs: one for each shard.
+pub(crate) type Engines = Arc<OnceLock<Vec<Weak<Shared>>>>;
 
 /// The place of an engine among those of a worker.
 #[derive(Debug)]
@@ -86,10 +86,10 @@ pub(crate) struct Shard {
     pub(crate) place: usize,
     /// The handle on all shards.
     pub(crate) all: Vtq,
-    pub(crate) plans: Plans,
+    pub(crate) engines: Engines,
 }
 
-impl Plan {
+impl Shared {
     pub(crate) fn new(
         builder: WorkerBuilder,
         handlers: Handle,
@@ -97,21 +97,21 @@ impl Plan {
         stop: CancellationToken,
     ) -> Result<Self> {
         let WorkerBuilder { vtq, capsules, settings } = builder;
-        let mut queues: Vec<Served> = Vec::new();
+        let mut queues: Vec<ServedQueue> = Vec::new();
         let mut slots: Vec<Slots> = Vec::new();
         for capsule in capsules {
             let mut places = Vec::new();
             for queue in &capsule.queues {
                 places.push(queues.len());
-                queues.push(Served::new(QueueName::new(queue)?));
+                queues.push(ServedQueue::new(QueueName::new(queue)?));
             }
             slots.push(Slots::new(places, capsule.concurrency, capsule.handler));
         }
         let events = settings.events.clone();
         Ok(Self {
             vtq,
-            worker_id: identity().into(),
-            health: Health::new(events.clone()),
+            worker_id: worker_id().into(),
+            connectivity: Connectivity::new(events.clone()),
             events,
             settings,
             flights: Mutex::new(Flights::new(queues.len())),
@@ -124,20 +124,20 @@ impl Plan {
             schedules_changed: Notify::new(),
             stop,
             close: CancellationToken::new(),
-            turns: Arc::default(),
+            gate: Arc::default(),
             shard: None,
             connecting: tokio::sync::Mutex::default(),
             claiming: tokio::sync::Mutex::default(),
             tally: Tally::default(),
             last_claim: Mutex::default(),
             standstills: Standstills::default(),
-            number: AtomicI32::new(0),
+            holder: AtomicI32::new(0),
             hearing: Mutex::default(),
             notified_ct: AtomicU64::default(),
         })
     }
 
-    /// A plan of one queue and one slot, which needs no database yet.
+    /// An engine of one queue and one slot, which needs no database yet.
     #[cfg(test)]
     pub(crate) fn example() -> (Arc<Self>, mpsc::UnboundedReceiver<Report>) {
         use crate::worker::{Capsule, Worker, handler_fn};
@@ -146,23 +146,23 @@ impl Plan {
         let capsule = Capsule::new(["q"], handler_fn(|_, _| async {})).concurrency(1);
         let (sender, reports) = mpsc::unbounded_channel();
         let builder = Worker::builder(&vtq).capsule(capsule);
-        let plan = Self::new(builder, Handle::current(), sender, CancellationToken::new()).unwrap();
-        (Arc::new(plan), reports)
+        let shared = Self::new(builder, Handle::current(), sender, CancellationToken::new()).unwrap();
+        (Arc::new(shared), reports)
     }
 
-    /// The plans of the worker's other engines.
+    /// The worker's other engines.
     pub(crate) fn of_other_shards(&self) -> Vec<Arc<Self>> {
-        let plans = self.shard.iter().filter_map(|shard| shard.plans.get()).flatten();
-        plans.filter_map(Weak::upgrade).filter(|plan| !std::ptr::eq(&**plan, self)).collect()
+        let engines = self.shard.iter().filter_map(|shard| shard.engines.get()).flatten();
+        engines.filter_map(Weak::upgrade).filter(|shared| !std::ptr::eq(&**shared, self)).collect()
     }
 
     /// Takes note of the number that the database gives this worker.
-    pub(crate) fn set_number(&self, number: i32) {
-        self.number.store(number, Ordering::Release);
+    pub(crate) fn set_holder(&self, holder: i32) {
+        self.holder.store(holder, Ordering::Release);
     }
 
-    pub(crate) fn number(&self) -> i32 {
-        self.number.load(Ordering::Acquire)
+    pub(crate) fn holder(&self) -> i32 {
+        self.holder.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_hearing(&self, hears: bool) {
@@ -214,28 +214,23 @@ impl Plan {
         lock(&self.queues[queue].setting).workers
     }
 
-    /// How many workers take turns at reading this queue.
-    pub(crate) fn turns_of(&self, queue: usize) -> u32 {
-        self.workers_of(queue).clamp(1, MOST_WHO_TAKE_TURNS)
+    /// Among how many workers the polls of this queue are shared.
+    pub(crate) fn pollers_of(&self, queue: usize) -> u32 {
+        self.workers_of(queue).clamp(1, MOST_POLLERS)
     }
 
     /// The factor, 1 to 10, by which polls and maintenance of quiet queues slow down: a hundred cost no more than ten.
-    pub(crate) fn stretch(&self) -> f64 {
+    pub(crate) fn slowdown(&self) -> f64 {
         self.queues.len().clamp(10, 100) as f64 / 10.0
     }
 
-    /// For how many turns a capsule of these queues fetches ahead. None where a queue has a `max_in_flight`: messages
+    /// For how many polls a capsule of these queues fetches ahead. None where a queue has a `max_in_flight`: messages
     /// that wait here would keep other workers from running theirs.
-    pub(crate) fn turns_ahead(&self, queues: &[usize]) -> u32 {
+    pub(crate) fn prefetch_factor(&self, queues: &[usize]) -> u32 {
         if queues.iter().any(|&queue| lock(&self.queues[queue].setting).is_capped) {
             return 0;
         }
-        self.most_turns(queues.iter().copied())
-    }
-
-    /// How many workers take turns at the one of these queues that has the most.
-    pub(crate) fn most_turns(&self, queues: impl Iterator<Item = usize>) -> u32 {
-        queues.map(|queue| self.turns_of(queue)).max().unwrap_or(1)
+        queues.iter().map(|&queue| self.pollers_of(queue)).max().unwrap_or(1)
     }
 
     /// How long a lease of this queue lasts from a read or a heartbeat on.
@@ -264,12 +259,12 @@ impl Plan {
 }
 
 /// Host, pid and a random part: a process that takes the place of another is not taken for it.
-fn identity() -> String {
+fn worker_id() -> String {
     let host = whoami::hostname().unwrap_or_else(|_| "unknown".into());
     format!("{host}:{}:{:08x}", std::process::id(), rand::random::<u32>())
 }
 
-impl Plan {
+impl Shared {
     /// Hands an ended delivery to the settler, unless its lease is lost.
     pub(crate) fn finish_run(
         &self,
@@ -282,7 +277,7 @@ impl Plan {
         if let Err(ended) = self.try_end(Ended { queue, lease, attempt, ran, verdict }) {
             // If the delivery is still held, another part of the worker has ended it, and has told of it.
             if self.flights().get(queue, lease).is_none() {
-                self.tell_failure(&ended, Ending::LeaseLost, None);
+                self.emit_failure(&ended, Ending::LeaseLost, None);
             }
             self.record_late(queue, lease, &ended.verdict);
         }
@@ -304,7 +299,7 @@ impl Plan {
     }
 
     /// Tells why a run failed, or why a message that was deferred is dead.
-    pub(crate) fn tell_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
+    pub(crate) fn emit_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
         let (error, class) = match &ended.verdict {
             Verdict::Fail(failure) => (failure.told(), failure.0.error.class.clone()),
             Verdict::Defer(..) if ending == Ending::Dead => {
@@ -314,7 +309,7 @@ impl Plan {
         };
         let queue = self.queues[ended.queue].name.clone();
         let Ended { lease, attempt, .. } = *ended;
-        self.events.tell(WorkerEvent::Failed { queue, lease, attempt, error, class, ending, visible_at });
+        self.events.emit(WorkerEvent::Failed { queue, lease, attempt, error, class, ending, visible_at });
     }
 
     /// Has the database write down a run whose lease was lost before it ended: the sign that a visibility timeout is

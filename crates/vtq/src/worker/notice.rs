@@ -3,19 +3,19 @@
 
 use tokio_postgres::error::DbError;
 
-use super::event::WorkerEvent;
-use super::log::Events;
 use crate::name::QueueName;
+use crate::worker::event::WorkerEvent;
+use crate::worker::log::Events;
 
 /// Tells of dead letters, if the server's notice is about them.
-pub(super) fn tell(remark: &DbError, events: &Events) {
-    let table = remark.table().filter(|_| remark.schema() == Some("vtq"));
+pub(super) fn emit(notice: &DbError, events: &Events) {
+    let table = notice.table().filter(|_| notice.schema() == Some("vtq"));
     let Some(queue) = table.and_then(|table| table.strip_suffix("_dlq")) else { return };
-    let (Ok(queue), Some(detail)) = (QueueName::new(queue), remark.detail()) else { return };
+    let (Ok(queue), Some(detail)) = (QueueName::new(queue), notice.detail()) else { return };
     // `expired 1: 3; worker_died 2: 7, 8`
     for (head, ids) in detail.split("; ").filter_map(|part| part.split_once(": ")) {
         let Some((reason, dead)) = head.split_once(' ') else { continue };
-        events.tell(WorkerEvent::FoundDead {
+        events.emit(WorkerEvent::FoundDead {
             queue: queue.clone(),
             reason: reason.to_owned(),
             dead: dead.parse().unwrap_or_default(),
