@@ -1,69 +1,66 @@
-//! The fetcher: when to read, how many, from which place in the line, and how long to wait.
+//! The fetcher: a loop that reads the queues in rounds, and waits in between.
 //!
-//! It goes in rounds. A round reads each queue whose time has come (`claim.rs`), as far as its capsule has room. How the
-//! round went puts the fetcher into a [`State`], which says what it waits for before the next.
+//! This file decides *when* the next round comes. The outcome of a round puts the fetcher into a [`State`], which says what
+//! it waits for. The files below it each answer one more question:
 //!
-//! Senders notify only while the fetcher has announced that it wants them to (`announce.rs`).
+//! | file | question |
+//! |---|---|
+//! | `announce.rs` | Should senders notify this worker, or is polling cheaper? |
+//! | `round.rs` | Which queues are read in a round, and for how many messages? |
+//! | `reader.rs` | Which statements does a read of one queue take? |
+//! | `position.rs` | Where in the line does that read begin? |
+//! | `pace.rs` | When is the queue polled again? |
+//! | `take_in.rs` | How do the messages get to the slots? |
 
-pub(crate) mod announce;
-pub(crate) mod claim;
-pub(crate) mod once;
-pub(crate) mod pace;
-pub(crate) mod position;
-pub(crate) mod reads;
-pub(crate) mod rest;
-pub(crate) mod sleep;
-pub(crate) mod take_in;
+mod announce;
+mod pace;
+mod position;
+mod reader;
+mod round;
+mod take_in;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use crate::error::{Error, Result};
-use crate::worker::connection::Session;
-use crate::worker::fetch::announce::Announcement;
-use crate::worker::fetch::claim::Fetched;
-use crate::worker::fetch::pace::Pace;
-use crate::worker::fetch::reads::QueueReads;
-use crate::worker::run::feed;
+use crate::error::Result;
+use crate::worker::event::WorkerEvent;
+use crate::worker::fetch::announce::{Announced, Announcement, DEAF_POLL, HEARING_POLL};
+use crate::worker::fetch::pace::Polling;
+use crate::worker::fetch::round::{Readers, Round};
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::wake::{News, WakeReason};
+use crate::worker::shared::wake::WakeReason;
 
 /// How long nothing must have come before the worker sleeps.
 const LINGER: Duration = Duration::from_secs(1);
-/// The most messages in one read: a bigger one would make the first of them wait.
-const MOST_AT_ONCE: usize = 1000;
-
-/// How a round of reads went.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Round {
-    pub(crate) found: usize,
-    /// Whether some capsule had room for more than it was given.
-    any_has_room: bool,
-    /// Whether every capsule had.
-    all_have_room: bool,
-    /// When the next queue is to be read, among those whose capsule has room.
-    due: Option<Instant>,
-    /// Whether every queue was read from its start, and none had as many messages as were asked for.
-    is_drained: bool,
-}
+/// How long it sleeps while a transaction that has written to a queue is open: what that sent earlier brings no notification.
+const OPEN_SEND_POLL: Duration = Duration::from_millis(50);
+const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
+/// A worker that runs once waits for a message that is due within this time.
+const ONCE_DUE_WITHIN: Duration = Duration::from_millis(100);
+/// How long it waits for such messages at the most. One that is due and yet not handed out is locked by another session.
+const ONCE_LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 /// What the fetcher waits for between two rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     /// No capsule has room. It waits for a run that ends, or for outcomes that are recorded.
     Full,
-    /// Some capsule has room. It waits for a notification, or for the next poll of a queue (`pace.rs`).
+    /// Some capsule has room. It waits for a notification, or for the next poll of a queue.
     Awake,
-    /// All have room, and nothing has come for a while. It waits for a notification, or for the next message that is
-    /// due (`sleep.rs`).
+    /// All have room, and nothing has come for a while. It waits for a notification, or for the next message that is due.
     Asleep,
 }
 
-/// The fetcher's loop. Ends when the worker stops; a worker that runs once has its own in `once.rs`.
+/// The fetcher's loop. Ends when the worker stops.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<()> {
-    let mut fetcher = Fetcher::new(shared.clone());
+    let mut fetcher = Fetcher {
+        shared: &shared,
+        readers: Readers::new(&shared),
+        announcement: Announcement::new(&shared),
+        idle_since: None,
+    };
     if shared.settings.is_once {
         return fetcher.run_once().await;
     }
@@ -74,151 +71,43 @@ pub(crate) async fn run(shared: Arc<Shared>) -> Result<()> {
     Ok(())
 }
 
-pub(crate) struct Fetcher {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) session: Session,
-    queues: Vec<QueueReads>,
-    pub(crate) idle_since: Option<Instant>,
-    pub(crate) announcement: Announcement,
-    /// The error that a worker that runs once ends with.
-    refusal: Option<Error>,
+struct Fetcher<'a> {
+    shared: &'a Shared,
+    readers: Readers<'a>,
+    announcement: Announcement<'a>,
+    /// Since when rounds have had room and found nothing.
+    idle_since: Option<Instant>,
 }
 
-impl Fetcher {
-    fn new(shared: Arc<Shared>) -> Self {
-        let reads = |_| QueueReads { pace: Pace::new(shared.slowdown()), ..QueueReads::default() };
-        Self {
-            session: Session::new(shared.clone(), "fetch"),
-            queues: shared.queues.iter().map(reads).collect(),
-            idle_since: None,
-            announcement: Announcement::default(),
-            refusal: None,
-            shared,
-        }
-    }
-
-    /// Reads for every capsule that has room.
-    pub(crate) async fn round(&mut self) -> Round {
-        let shared = self.shared.clone();
-        if shared.gate.has_suspect() {
-            // A suspect runs alone now. Its end wakes this loop.
-            return Round::default();
-        }
-        self.take_news();
-        let mut round = Round { is_drained: true, all_have_room: true, ..Round::default() };
-        for (place, capsule) in shared.capsules.iter().enumerate() {
-            let held = shared.flights().of(&capsule.queues);
-            let mut room = capsule.room(held, shared.prefetch_factor(&capsule.queues)).min(MOST_AT_ONCE);
-            if room == 0 {
-                (round.is_drained, round.all_have_room) = (false, false);
-                continue;
-            }
-            for &queue in &capsule.queues {
-                if self.queues[queue].read_due.is_some_and(|due| due > Instant::now()) {
-                    round.is_drained = false;
-                    continue;
-                }
-                let Fetched { found, is_drained } = self.read(queue, room).await;
-                round.found += found;
-                round.is_drained &= is_drained;
-                room -= found.min(room);
-                if found > 0 {
-                    feed(&shared, place);
-                }
-                if room == 0 || shared.stop.is_cancelled() {
-                    break;
-                }
-            }
-            round.all_have_room &= room > 0;
-            if room > 0 {
-                round.any_has_room = true;
-                let now = Instant::now();
-                let due = capsule.queues.iter().map(|&queue| self.queues[queue].read_due.unwrap_or(now));
-                round.due = due.chain(round.due).min();
-            }
-        }
-        self.announcement.found_ct += round.found as u64;
+impl Fetcher<'_> {
+    async fn round(&mut self) -> Round {
+        let round = self.readers.round(self.polling()).await;
+        self.announcement.count_messages(round.found);
         if round.found > 0 {
             self.idle_since = None;
         }
         round
     }
 
-    /// Brings forward the reads that the reasons to wake call for.
-    fn take_news(&mut self) {
-        if self.shared.wake.take(&[WakeReason::Missed, WakeReason::HasNews]) == Some(WakeReason::Missed) {
-            self.read_all_from_start();
-        }
-        for (queue, (served, reads)) in self.shared.queues.iter().zip(&mut self.queues).enumerate() {
-            if served.take(News::Behind) {
-                reads.rewind();
-            }
-            if served.take(News::Unblocked) {
-                reads.read_due = None;
-            }
-            if served.take(News::Notified) {
-                let due = Instant::now() + reads.pace.notified(self.shared.pollers_of(queue));
-                reads.read_due = reads.read_due.map(|read_due| read_due.min(due));
-            }
-        }
-    }
-
-    /// Has the next round read every queue.
-    fn read_all(&mut self) {
-        for reads in &mut self.queues {
-            reads.read_due = None;
-        }
-    }
-
-    /// Has the next round read every queue, and from its start.
-    pub(crate) fn read_all_from_start(&mut self) {
-        self.queues.iter_mut().for_each(QueueReads::rewind);
-    }
-
-    /// How seldom a queue in which nothing is found may be polled, while the worker is awake.
-    fn slowest_poll(&self) -> Duration {
-        let slowest = if self.announcement.stands() { pace::NOTIFIED } else { pace::POLLING };
-        slowest.mul_f64(self.shared.slowdown()).max(if self.is_idle() {
-            pace::CROWDED
-        } else {
-            Duration::ZERO
-        })
+    fn polling(&self) -> Polling {
+        Polling::new(self.announcement.stands(), self.is_idle(), self.shared.slowdown())
     }
 
     fn is_idle(&self) -> bool {
         self.idle_since.is_some_and(|since| since.elapsed() >= LINGER)
     }
 
-    /// Waits a while if it is the database that is in trouble; tells whether it is.
-    pub(crate) async fn waits_out(&mut self, error: &Error) -> bool {
-        let Some(wait) = self.session.failed(error) else { return false };
-        // A server that crashed may have undone claims, and these messages lie before the read position.
-        self.read_all_from_start();
-        let _ = self.shared.stop.run_until_cancelled(tokio::time::sleep(wait)).await;
-        true
-    }
-
-    /// The queues that can be served.
-    pub(crate) fn servable(&self) -> Vec<&str> {
-        let all = self.shared.queues.iter().zip(&self.queues);
-        all.filter(|(_, reads)| !reads.trouble.is_reported).map(|(served, _)| served.name.as_str()).collect()
-    }
-
-    /// How long until the first queue whose last read failed is tried again.
-    pub(crate) fn retry_in(&self) -> Option<Duration> {
-        self.queues.iter().filter_map(QueueReads::retry_in).min()
-    }
-
     /// Waits until a read is worth while.
     async fn wait(&mut self, round: Round) {
         // The announcement comes after the round, so that it does not delay the messages that woke the worker.
-        if self.keep_announcement(round.all_have_room).await {
-            return self.read_all();
+        if self.announcement.review(&mut self.readers, round.all_have_room).await {
+            return self.readers.make_due();
         }
         match self.state_after(round) {
             State::Full => self.wait_for_room().await,
             State::Awake => self.wait_for_poll(round).await,
-            State::Asleep => self.sleep().await,
+            // One sleep follows the other at once, so that an idle worker runs few statements.
+            State::Asleep => while self.sleep().await == State::Asleep {},
         }
     }
 
@@ -229,7 +118,7 @@ impl Fetcher {
         if round.found == 0 {
             self.idle_since.get_or_insert_with(Instant::now);
         }
-        if self.is_idle() && round.all_have_room && self.may_announce() {
+        if self.is_idle() && round.all_have_room && self.announcement.is_allowed() {
             State::Asleep
         } else {
             State::Awake
@@ -250,7 +139,76 @@ impl Fetcher {
         }
         let reasons = if round.all_have_room { WakeReason::TO_READ_WITH_ROOM } else { WakeReason::TO_READ };
         if timeout(wait, self.shared.wake.wait(reasons)).await == Ok(WakeReason::Missed) {
-            self.read_all_from_start();
+            self.readers.rewind();
         }
+    }
+
+    /// Announces the sleep, reads once more, and sleeps until a notification, the next due time, or the slowest poll.
+    /// Returns the state that follows.
+    async fn sleep(&mut self) -> State {
+        let shared = self.shared;
+        let default_poll = if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL };
+        let slowest = shared.settings.slowest_poll.unwrap_or(default_poll);
+        let announced_ct = self.readers.servable().len();
+        let announced = self.announcement.make(&mut self.readers, slowest).await;
+        let Some(Announced { due_in, is_written }) = announced else { return State::Awake };
+
+        // This round finds what was sent before the announcement, and what the outcomes recorded so far have made due.
+        let _ = shared.wake.take(&[WakeReason::Recorded]);
+        self.readers.rewind();
+        if self.round().await.found > 0 {
+            return State::Awake;
+        }
+        if self.readers.servable().len() > announced_ct {
+            // A queue has recovered, and the announcement does not name it yet.
+            return State::Asleep;
+        }
+
+        shared.events.emit(WorkerEvent::Asleep);
+        let poll = if is_written { OPEN_SEND_POLL } else { slowest };
+        let due = [due_in, self.readers.retry_in()].into_iter().flatten().min();
+        let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
+        let reason = timeout(length, shared.wake.wait(WakeReason::TO_WAKE_UP)).await.ok();
+        self.readers.rewind();
+        if reason.is_none() && due_in.is_none_or(|due| due > length) {
+            return State::Asleep;
+        }
+        self.idle_since = None;
+        match reason {
+            // The queue that has news is not to wait for reads of all the others.
+            Some(WakeReason::HasNews) => self.readers.spread_polls(self.polling()),
+            _ => self.readers.reset_pace(),
+        }
+        State::Awake
+    }
+
+    /// The loop of a worker that runs once: until nothing is left, a queue cannot be read, or the worker stops.
+    async fn run_once(&mut self) -> Result<()> {
+        let mut empty_since = None;
+        while !self.shared.stop.is_cancelled() {
+            // A run that ends may make another message due. So the last round is one that began when nothing was running.
+            let may_be_last = self.shared.flights().len() == 0;
+            if may_be_last {
+                // Otherwise each queue waits for its own time, and they are seldom due together.
+                self.readers.rewind();
+            }
+            let round = self.round().await;
+            self.readers.check()?;
+            match empty_since {
+                _ if !may_be_last || round.found > 0 || !round.is_drained => empty_since = None,
+                None => empty_since = Some(Instant::now()),
+                Some(since) if since.elapsed() >= ONCE_LONGEST_WAIT || self.is_nothing_due().await => break,
+                Some(_) => {}
+            }
+            self.shared.stop.run_until_cancelled(self.wait(round)).await;
+        }
+        Ok(())
+    }
+
+    /// Asks the database whether a message is due. An empty round does not prove that none is: it may have swept away what
+    /// other messages waited for, or met another session's read of a limited queue; and one read does not admit to every lane.
+    async fn is_nothing_due(&mut self) -> bool {
+        let answer = self.announcement.make(&mut self.readers, Duration::ZERO).await;
+        answer.is_some_and(|answer| answer.due_in.is_none_or(|due| due > ONCE_DUE_WITHIN))
     }
 }

@@ -11,17 +11,33 @@ const QUICKEST: Duration = Duration::from_millis(4);
 /// The poll where nothing is known yet of how often messages come.
 const FIRST: Duration = Duration::from_millis(10);
 /// The slowest poll of a worker that is not notified, while messages come.
-pub(super) const POLLING: Duration = Duration::from_millis(30);
+const POLLING: Duration = Duration::from_millis(30);
 /// The poll of a worker that is notified.
-pub(super) const NOTIFIED: Duration = Duration::from_millis(100);
-/// The slowest poll of a worker that takes turns with others, or that cannot sleep though nothing comes.
-pub(super) const CROWDED: Duration = Duration::from_millis(200);
+const NOTIFIED: Duration = Duration::from_millis(100);
+/// The slowest poll of a worker that shares its queue with others, or that cannot sleep though nothing comes.
+const CROWDED: Duration = Duration::from_millis(200);
 /// From so many messages a second on, polls get slower.
 const FLOOD: f64 = 4000.0;
 
+/// What the pace of all queues depends on, while the worker is awake.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Polling {
+    /// Whether senders notify this worker.
+    pub(super) is_announced: bool,
+    /// How seldom a queue in which nothing is found may be polled.
+    pub(super) slowest: Duration,
+}
+
+impl Polling {
+    pub(super) fn new(is_announced: bool, is_idle: bool, slowdown: f64) -> Self {
+        let slowest = if is_announced { NOTIFIED } else { POLLING }.mul_f64(slowdown);
+        Self { is_announced, slowest: if is_idle { slowest.max(CROWDED) } else { slowest } }
+    }
+}
+
 /// The pace of one queue.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(super) struct Pace {
     poll: Duration,
     /// How many times as slow the slower polls are, for a worker with many queues.
     slowdown: f64,
@@ -29,12 +45,6 @@ pub(crate) struct Pace {
     is_notified: bool,
     /// How often in a row the read after a notification has found nothing.
     misses: u32,
-}
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self::new(1.0)
-    }
 }
 
 impl Pace {
@@ -83,7 +93,7 @@ impl Pace {
         is_surprise
     }
 
-    /// How long until the next poll. The workers of a queue take turns at it, and chance decides on the order. It
+    /// How long until the next poll. The workers of a queue share the polls, and chance decides on the order. It
     /// also spreads the slow polls of many queues, which would otherwise hold up a notified read together.
     pub(super) fn poll(&self, pollers: u32) -> Duration {
         match pollers {
@@ -103,7 +113,7 @@ mod tests {
 
     /// The poll that a worker without notifications comes to, where so many messages are sent each second.
     fn poll_at(rate: f64) -> Duration {
-        let (mut pace, mut waiting) = (Pace::default(), 0.0);
+        let (mut pace, mut waiting) = (Pace::new(1.0), 0.0);
         for _ in 0..100 {
             waiting += rate * pace.poll(1).as_secs_f64();
             match waiting as usize {
@@ -138,7 +148,7 @@ mod tests {
 
     #[test]
     fn notifications_that_bring_messages_are_followed_at_once_and_spare_the_polls() {
-        let mut pace = Pace::default();
+        let mut pace = Pace::new(1.0);
 
         assert_eq!(pace.notified(1), Duration::ZERO);
         pace.found(1, true, true);
@@ -148,7 +158,7 @@ mod tests {
 
     #[test]
     fn worker_that_is_notified_in_vain_twice_lets_others_go_first_until_it_finds_something() {
-        let mut pace = Pace::default();
+        let mut pace = Pace::new(1.0);
         for is_surprise in [true, false] {
             assert_eq!(pace.notified(2), Duration::ZERO);
             assert_eq!(pace.found_nothing(NOTIFIED), is_surprise);

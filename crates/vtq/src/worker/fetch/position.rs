@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::queue::read::{Position, Positions};
+use crate::queue::read::{Claimed, Position, Positions};
 
 /// Reads from a moment before the position may take a tenth of the time.
 const RECENT_SHARE: u32 = 10;
@@ -20,7 +20,7 @@ const MOMENT: chrono::TimeDelta = chrono::TimeDelta::seconds(1);
 
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReadFrom {
+pub(super) enum ReadFrom {
     /// Behind what this worker was given, and behind what the other workers were given.
     Position,
     /// A moment before what this worker was given.
@@ -29,26 +29,59 @@ pub(crate) enum ReadFrom {
     Start,
 }
 
-impl ReadFrom {
-    /// The positions to pass on with such a read; none for the start.
-    pub(crate) fn positions(self, given: &[Option<Position>]) -> Option<Positions> {
-        let recent = |place: &Position| (Some(place.0 - MOMENT), None);
-        let position = |place: &Position| (Some(place.0), Some(place.1));
-        // Where this worker was given nothing yet, the read begins behind what the other workers were given.
-        let nothing = (None, Some(0));
-        match self {
-            Self::Position => {
-                Some(given.iter().map(|place| place.as_ref().map_or(nothing, position)).collect())
-            }
-            Self::Recent => Some(given.iter().map(|place| place.as_ref().map_or(nothing, recent)).collect()),
-            Self::Start => None,
+/// The read position of each priority level: the last place in the line that was handed to this worker.
+#[derive(Debug, Default)]
+pub(super) struct Cursor {
+    levels: Vec<i16>,
+    last: Vec<Option<Position>>,
+}
+
+impl Cursor {
+    /// Starts anew if the queue has other levels than before; returns whether it has.
+    pub(super) fn set_levels(&mut self, levels: &[i16]) -> bool {
+        let have_changed = self.levels != levels;
+        if have_changed {
+            *self = Self { levels: levels.to_vec(), last: vec![None; levels.len()] };
         }
+        have_changed
+    }
+
+    /// The positions to pass on with a read; none for the start.
+    pub(super) fn positions(&self, from: ReadFrom) -> Option<Positions> {
+        let position = |last: &Option<Position>| match *last {
+            Some((ready_at, _)) if from == ReadFrom::Recent => (Some(ready_at - MOMENT), None),
+            Some((ready_at, id)) => (Some(ready_at), Some(id)),
+            // Where this worker was given nothing yet, the read begins behind what the other workers were given.
+            None => (None, Some(0)),
+        };
+        (from != ReadFrom::Start).then(|| self.last.iter().map(position).collect())
+    }
+
+    /// Moves on behind these messages.
+    pub(super) fn advance(&mut self, claimed: &[Claimed]) {
+        for one in claimed {
+            if let Some((level, place)) = self.locate(one) {
+                self.last[level] = self.last[level].max(Some(place));
+            }
+        }
+    }
+
+    /// Whether the last of these messages lies before the read position. Then more messages may be left before it, for
+    /// a read brings them in the order of the line.
+    pub(super) fn is_past(&self, claimed: &[Claimed]) -> bool {
+        let last = claimed.last().and_then(|one| self.locate(one));
+        last.is_some_and(|(level, place)| Some(place) < self.last[level])
+    }
+
+    fn locate(&self, Claimed { message, .. }: &Claimed) -> Option<(usize, Position)> {
+        let level = self.levels.iter().position(|level| *level == message.priority)?;
+        Some((level, (message.ready_at, message.lease.id)))
     }
 }
 
 /// How many messages a read has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReadResult {
+pub(super) enum ReadResult {
     /// Fewer messages than it asked for.
     Short,
     /// As many.
@@ -59,7 +92,7 @@ pub(crate) enum ReadResult {
 
 /// When a queue is next read from further back.
 #[derive(Debug, Default)]
-pub(crate) struct Lookback {
+pub(super) struct Lookback {
     recent_due: Option<Instant>,
     start_due: Option<Instant>,
     /// How long the last read of each kind took.
@@ -71,7 +104,7 @@ pub(crate) struct Lookback {
 
 impl Lookback {
     /// Where the next read begins.
-    pub(crate) fn next(&self, now: Instant) -> ReadFrom {
+    pub(super) fn next(&self, now: Instant) -> ReadFrom {
         let is_due = |due: Option<Instant>| due.is_none_or(|due| due <= now);
         if is_due(self.start_due) {
             ReadFrom::Start
@@ -90,7 +123,7 @@ impl Lookback {
     ///
     /// If a read left messages behind, the next one follows at once where no read from the position would find them, or
     /// where there is nothing else to do.
-    pub(crate) fn note(&mut self, read_from: ReadFrom, result: ReadResult, now: Instant, took: Duration) {
+    pub(super) fn note(&mut self, read_from: ReadFrom, result: ReadResult, now: Instant, took: Duration) {
         let before = match read_from {
             ReadFrom::Position => {
                 if self.is_unfinished && result == ReadResult::Short {
@@ -111,12 +144,12 @@ impl Lookback {
     }
 
     /// Has the next read begin a moment before the position, or further back.
-    pub(crate) fn step_back(&mut self) {
+    pub(super) fn step_back(&mut self) {
         self.recent_due = None;
     }
 
     /// Has the next read begin at the start.
-    pub(crate) fn rewind(&mut self) {
+    pub(super) fn rewind(&mut self) {
         *self = Self { recent_took: self.recent_took, start_took: self.start_took, ..Self::default() };
     }
 }
@@ -208,15 +241,16 @@ mod tests {
     #[test]
     fn a_worker_that_was_given_nothing_goes_by_what_the_others_were() {
         let place = (chrono::DateTime::UNIX_EPOCH, 7);
+        let cursor = Cursor { levels: vec![1, 0], last: vec![Some(place), None] };
 
-        let positions = ReadFrom::Position.positions(&[Some(place), None]).unwrap();
+        let positions = cursor.positions(ReadFrom::Position).unwrap();
         assert_eq!(positions.msg_id, [Some(7), Some(0)]);
         assert_eq!(positions.ready_at, [Some(place.0), None]);
 
-        let recent = ReadFrom::Recent.positions(&[Some(place), None]).unwrap();
+        let recent = cursor.positions(ReadFrom::Recent).unwrap();
         assert_eq!(recent.msg_id, [None, Some(0)]);
         assert_eq!(recent.ready_at, [Some(place.0 - MOMENT), None]);
 
-        assert!(ReadFrom::Start.positions(&[Some(place)]).is_none());
+        assert!(cursor.positions(ReadFrom::Start).is_none());
     }
 }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use crate::message::Message;
 use crate::queue::read::Claimed;
 use crate::worker::event::WorkerEvent;
-use crate::worker::fetch::Fetcher;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::flight::{Begun, Flight, Phase};
@@ -14,17 +13,11 @@ use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::tally::count;
 
-impl Fetcher {
-    /// Takes in the messages that a read brought: from here on they wait for a slot.
-    pub(crate) fn take_in(&mut self, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
-        let shared = self.shared.clone();
-        let reads = &mut self.queues[queue];
-        reads.was_given(&claimed);
-        reads.trouble.end(&shared, queue);
-        let begun = begin(&shared, queue, claimed, leased_at);
-        if let Some(capsule) = shared.capsules.iter().find(|capsule| capsule.queues.contains(&queue)) {
-            capsule.accept(begun);
-        }
+/// Takes in the messages that a read brought: from here on they wait for a slot.
+pub(super) fn take_in(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
+    let begun = begin(shared, queue, claimed, leased_at);
+    if let Some(capsule) = shared.capsules.iter().find(|capsule| capsule.queues.contains(&queue)) {
+        capsule.accept(begun);
     }
 }
 

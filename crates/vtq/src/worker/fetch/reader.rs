@@ -1,0 +1,284 @@
+//! The reads of one queue: what has to be done before one, the claim, and what follows from its answer.
+
+use std::time::{Duration, Instant};
+
+use crate::connect::NamingClient;
+use crate::error::{Error, Result};
+use crate::queue::read::{self, Claimed, Positions, ReadOptions};
+use crate::queue::{dead_letter, settle};
+use crate::worker::connection::Session;
+use crate::worker::event::WorkerEvent;
+use crate::worker::fetch::pace::{Pace, Polling};
+use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom, ReadResult};
+use crate::worker::fetch::take_in::take_in;
+use crate::worker::shared::moment::Moment;
+use crate::worker::shared::mutex::lock;
+use crate::worker::shared::served::ServedQueue;
+use crate::worker::shared::state::Shared;
+use crate::worker::shared::wake::News;
+use crate::worker::trouble::Trouble;
+
+const LEAST_BETWEEN_SWEEPS: Duration = Duration::from_secs(1);
+const MOST_BETWEEN_SWEEPS: Duration = Duration::from_secs(10);
+/// The least time between two sweeps that will most likely find nothing.
+const BETWEEN_SPARE_SWEEPS: Duration = Duration::from_secs(120);
+/// How long a quick claim waits for a row. Most claims are quick, which costs the server less: see `sql/read.sql`.
+const SHORT_LOCK_WAIT: &str = "50ms";
+/// Half of the time that `vtq._renew_lapsed` gives to a lease.
+const SLOW_RENEWAL: Duration = Duration::from_secs(5);
+
+/// What a read brought.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Fetched {
+    pub(super) found: usize,
+    /// Whether the queue was read from its start, and had fewer messages than were asked for.
+    pub(super) is_drained: bool,
+}
+
+/// What a claim asks for.
+struct Request {
+    positions: Option<Positions>,
+    qty: usize,
+    /// How the positions were chosen. `None` for a probe, by which the circuit breaker tries a queue that rests.
+    from: Option<ReadFrom>,
+}
+
+/// Reads one queue.
+pub(super) struct Reader<'a> {
+    shared: &'a Shared,
+    queue: usize,
+    served: &'a ServedQueue,
+    cursor: Cursor,
+    lookback: Lookback,
+    pace: Pace,
+    poll_due: Instant,
+    sweep_due: Option<Instant>,
+    trouble: Trouble,
+    /// Whether the next claim waits for locks, because the last one gave up on one.
+    waits_for_locks: bool,
+    /// When an outage or a standstill began in which leases may have lapsed. They are renewed before the next claim.
+    away_since: Option<Moment>,
+    /// Whether the last claim brought a suspect. They run one by one, so more than one a read would only be given back.
+    has_suspects: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(shared: &'a Shared, queue: usize) -> Self {
+        Self {
+            shared,
+            queue,
+            served: &shared.queues[queue],
+            cursor: Cursor::default(),
+            lookback: Lookback::default(),
+            pace: Pace::new(shared.slowdown()),
+            poll_due: Instant::now(),
+            sweep_due: None,
+            trouble: Trouble::default(),
+            waits_for_locks: false,
+            away_since: None,
+            has_suspects: false,
+        }
+    }
+
+    /// When the queue is to be read: at its next poll, unless an error or the circuit breaker holds it back for longer.
+    pub(super) fn due(&self) -> Instant {
+        let held_until = [self.trouble.retry_at, lock(&self.served.breaker).next_try()];
+        held_until.into_iter().flatten().fold(self.poll_due, Instant::max)
+    }
+
+    /// Claims up to `room` messages and takes them in. `None`: a suspect or a lock was in the way, and the read is still due.
+    pub(super) async fn read(
+        &mut self,
+        session: &Session,
+        client: &NamingClient,
+        room: usize,
+        polling: Polling,
+    ) -> Result<Option<Fetched>> {
+        self.renew_lapsed(session, client).await?;
+        let request = self.request(session, client, room).await?;
+        let _claiming = self.shared.claiming.lock().await;
+        // A suspect may have closed the gate since the round began. It does not wait for a claim that begins now.
+        if self.shared.gate.has_suspect() {
+            return Ok(None);
+        }
+        let (asked_at, leased_at) = (Instant::now(), Moment::now());
+        *lock(&self.shared.last_claim) = Some(asked_at);
+        let Some(claimed) = self.claim(session, client, &request).await? else { return Ok(None) };
+
+        self.plan_next(&request, &claimed, asked_at.elapsed(), polling);
+        self.cursor.advance(&claimed);
+        self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
+        self.trouble.end(self.shared, self.queue);
+        let found = claimed.len();
+        take_in(self.shared, self.queue, claimed, leased_at);
+        Ok(Some(Fetched { found, is_drained: request.from == Some(ReadFrom::Start) && found < request.qty }))
+    }
+
+    /// After an outage, lengthens the leases that lapsed meanwhile, so that workers have time to come back for what
+    /// they hold: see `sql/settle/late.sql`.
+    async fn renew_lapsed(&mut self, session: &Session, client: &NamingClient) -> Result<()> {
+        let Some(since) = self.lapsed_since() else { return Ok(()) };
+        // If the commit waited long for a standby, the renewed leases may be about to lapse: they are renewed once more.
+        for _ in 0..2 {
+            let began = Instant::now();
+            let renewal =
+                settle::renew_lapsed(client, &self.served.name, since.elapsed(), self.shared.holder());
+            session.bounded("renew leases", renewal).await?;
+            if began.elapsed() < SLOW_RENEWAL {
+                break;
+            }
+        }
+        self.away_since = None;
+        self.trouble.since = self.trouble.since.map(|_| Moment::now());
+        Ok(())
+    }
+
+    /// Since when leases may have lapsed: workers could not lengthen them for half of their length at least.
+    fn lapsed_since(&self) -> Option<Moment> {
+        self.away_since.or(self.trouble.since.filter(|since| since.elapsed() >= self.shared.half_lease()))
+    }
+
+    /// Decides where to read and how much. A queue that rests is probed, if possible with a message that has never run.
+    async fn request(&mut self, session: &Session, client: &NamingClient, room: usize) -> Result<Request> {
+        if self.cursor.set_levels(&lock(&self.served.setting).priorities) {
+            self.lookback.rewind();
+        }
+        let room = if self.has_suspects { 1 } else { room };
+        if lock(&self.served.breaker).is_resting() {
+            let qty = lock(&self.served.breaker).tries(room);
+            let untried = read::untried(client, &self.served.name);
+            let positions = session.bounded("look for what has never run", untried).await?;
+            return Ok(Request { positions, qty, from: None });
+        }
+        let from = self.lookback.next(Instant::now());
+        Ok(Request { positions: self.cursor.positions(from), qty: room, from: Some(from) })
+    }
+
+    /// Runs the statement. `None`: it was a quick claim, and gave up on a lock.
+    async fn claim(
+        &mut self,
+        session: &Session,
+        client: &NamingClient,
+        request: &Request,
+    ) -> Result<Option<Vec<Claimed>>> {
+        let is_quick = !std::mem::take(&mut self.waits_for_locks);
+        let lease = self.shared.visibility_timeout(self.queue);
+        let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
+        let (positions, lock_timeout) = (request.positions.as_ref(), is_quick.then_some(SHORT_LOCK_WAIT));
+        let claim =
+            read::claim(client, &self.served.name, &options, positions, self.shared.holder(), lock_timeout);
+        match session.bounded("read", claim).await {
+            Err(error) if is_quick && error.is_lock_timeout() => {
+                // The claim was rolled back, and other workers may have moved the front past its messages.
+                self.rewind();
+                self.waits_for_locks = true;
+                Ok(None)
+            }
+            claimed => claimed.map(Some),
+        }
+    }
+
+    /// Works out from the answer to a claim when the next one comes, and where it begins.
+    fn plan_next(&mut self, request: &Request, claimed: &[Claimed], took: Duration, polling: Polling) {
+        let (now, pollers) = (Instant::now(), self.shared.pollers_of(self.queue));
+        let Some(from) = request.from else {
+            return lock(&self.served.breaker).tried(claimed.first().map(|one| &one.message), pollers, now);
+        };
+        let is_full = claimed.len() == request.qty;
+        let result = match is_full {
+            false => ReadResult::Short,
+            true if self.cursor.is_past(claimed) => ReadResult::Behind,
+            true => ReadResult::Full,
+        };
+        // The upper bound keeps a wrong number in the database from causing an overflow.
+        self.lookback.note(from, result, now, took * self.shared.workers_of(self.queue).clamp(1, 1000));
+        if !claimed.is_empty() {
+            self.pace.found(claimed.len(), is_full, polling.is_announced);
+        } else if self.pace.found_nothing(polling.slowest) && from == ReadFrom::Position {
+            // A sender has notified, so a message may have committed after a later one and lie before the position.
+            return self.lookback.step_back();
+        }
+        if !is_full {
+            self.poll_due = now + self.pace.poll(pollers);
+        }
+    }
+
+    /// Whether to sweep after this read. One that drained the queue has mostly swept already, in SQL.
+    pub(super) fn is_sweep_due(&self, fetched: Fetched) -> bool {
+        let later = if fetched.is_drained { BETWEEN_SPARE_SWEEPS } else { Duration::ZERO };
+        self.sweep_due.is_none_or(|due| due + later <= Instant::now())
+    }
+
+    /// Moves what can no longer run to the dead letters.
+    pub(super) async fn sweep(&mut self, session: &Session, client: &NamingClient) -> Result<()> {
+        if self.lapsed_since().is_some() {
+            // Leases that lapsed in an outage still belong to their workers: the next read renews them first.
+            return Ok(());
+        }
+        let began = Instant::now();
+        let swept = session.bounded("sweep", dead_letter::sweep(client, &self.served.name, 1000)).await;
+        // All workers together may spend a hundredth of the time on the sweeps of all queues.
+        let pollers = self.shared.pollers_of(self.queue);
+        let wait = began.elapsed() * 100 * pollers * self.shared.queues.len() as u32;
+        self.sweep_due =
+            Some(Instant::now() + wait.clamp(LEAST_BETWEEN_SWEEPS * pollers, MOST_BETWEEN_SWEEPS));
+        let dead = swept?.dead;
+        if dead > 0 {
+            self.shared.events.emit(WorkerEvent::Swept { queue: self.served.name.clone(), dead });
+        }
+        Ok(())
+    }
+
+    /// Brings the next read forward, if the listener or the settler has news of the queue.
+    pub(super) fn take_news(&mut self) {
+        if self.served.take(News::Behind) {
+            self.rewind();
+        }
+        if self.served.take(News::Unblocked) {
+            self.make_due();
+        }
+        if self.served.take(News::Notified) {
+            let wait = self.pace.notified(self.shared.pollers_of(self.queue));
+            self.poll_due = self.poll_due.min(Instant::now() + wait);
+        }
+    }
+
+    pub(super) fn make_due(&mut self) {
+        self.poll_due = Instant::now();
+    }
+
+    pub(super) fn rewind(&mut self) {
+        self.make_due();
+        self.lookback.rewind();
+    }
+
+    pub(super) fn reset_pace(&mut self) {
+        self.pace = Pace::new(self.shared.slowdown());
+    }
+
+    pub(super) fn poll_slowly(&mut self, polling: Polling) {
+        self.pace = Pace::idle(self.shared.slowdown(), polling.slowest);
+        self.poll_due = Instant::now() + polling.slowest.mul_f64(rand::random());
+    }
+
+    pub(super) fn note_absence(&mut self, since: Moment) {
+        self.away_since.get_or_insert(since);
+    }
+
+    /// Puts the next read off after an error, and returns whether the trouble lasts.
+    pub(super) fn note_error(&mut self, error: &Error) -> bool {
+        self.trouble.note(self.shared, self.queue, error)
+    }
+
+    pub(super) fn name_if_servable(&self) -> Option<&'a str> {
+        (!self.trouble.is_reported).then(|| self.served.name.as_str())
+    }
+
+    /// How long until a read that failed is tried again.
+    pub(super) fn retry_in(&self) -> Option<Duration> {
+        if self.waits_for_locks {
+            return Some(Duration::ZERO);
+        }
+        Some(self.trouble.retry_at?.saturating_duration_since(Instant::now()))
+    }
+}
