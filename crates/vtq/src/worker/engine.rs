@@ -1,7 +1,6 @@
 //! The engine: its own thread and runtime, so that a handler that blocks cannot stop the heartbeat.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
@@ -22,11 +21,11 @@ use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::CancelCause;
 use crate::worker::settle::sign_of_life;
-use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::report::Report;
 use crate::worker::shared::served::QueueSetting;
 use crate::worker::shared::state::{Shard, Shared};
-use crate::worker::shared::tally::{Stopped, count};
+use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::wake::WakeReason;
 use crate::worker::{fetch, listen, maintain, schedule, settle};
 
@@ -67,7 +66,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Re
 
 async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
     if !prepare(&shared).await? {
-        return Ok(shared.tally.stopped());
+        return Ok(*shared.tally());
     }
     shared.events.emit(WorkerEvent::Started { worker_id: shared.worker_id.clone() });
     for served in &shared.queues {
@@ -85,7 +84,8 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
     shared.close.cancel();
     let left = drained_by.saturating_duration_since(Instant::now()).max(FINAL_SETTLE_LIMIT);
     if timeout(left, settler).await.is_err() {
-        shared.tally.unrecorded.store(shared.flights().len() as u64, Ordering::Relaxed);
+        let unrecorded = shared.flights().len();
+        shared.tally().unrecorded = unrecorded as u64;
     }
     for task in [&listener, &maintainer, &scheduler, &watch] {
         task.abort();
@@ -94,7 +94,7 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
     // The statements that these tasks gave up are still to be cancelled in the server, which works only while this
     // runtime lives.
     Vtq::all_cancelled().await;
-    fetched.map(|()| shared.tally.stopped())
+    fetched.map(|()| *shared.tally())
 }
 
 /// Looks all the time whether this process, or its machine, stood still. It runs no SQL, so that a slow database is not
@@ -204,13 +204,7 @@ fn check_queues(shared: &Shared, settings: &[(String, QueueSetting)]) -> Result<
 
 /// Gives back what has not started, waits for what runs, and cancels what runs too long. The heartbeat goes on.
 async fn drain(shared: &Arc<Shared>) {
-    for capsule in &shared.capsules {
-        capsule.clear();
-    }
-    let waiting = shared.flights().waiting();
-    for (queue, lease, attempt) in waiting {
-        give_back(shared, queue, lease, attempt, "not started before shutdown");
-    }
+    shared.give_back_waiting(None, "not started before shutdown");
     let running = shared.flights().running().len();
     shared.events.emit(WorkerEvent::Stopping { running });
     wait_for_runs(shared, shared.settings.drain_timeout).await;
@@ -228,9 +222,8 @@ async fn drain(shared: &Arc<Shared>) {
     // A handler that blocks its thread cannot be dropped; its message is given back all the same.
     let blocking = shared.flights().running();
     for (queue, lease, _) in blocking {
-        count(&shared.tally.interrupted);
-        let attempt = shared.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
-        give_back(shared, queue, lease, attempt, "interrupted by shutdown");
+        shared.tally().interrupted += 1;
+        shared.give_back(queue, lease, "interrupted by shutdown");
     }
 }
 
@@ -241,10 +234,4 @@ async fn wait_for_runs(shared: &Shared, limit: Duration) {
         let _ =
             timeout(left.min(Duration::from_millis(100)), shared.wake.wait(&[WakeReason::SlotFree])).await;
     }
-}
-
-fn give_back(shared: &Shared, queue: usize, lease: crate::message::Lease, attempt: i32, why: &str) {
-    let verdict = Verdict::Release(why.into());
-    // A delivery that has ended meanwhile is not given back.
-    let _ = shared.try_end(Ended { queue, lease, attempt, ran: Duration::ZERO, verdict });
 }

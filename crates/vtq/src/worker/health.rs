@@ -6,7 +6,7 @@ use std::sync::Weak;
 use crate::queue::inspect::SILENCE;
 use crate::worker::shared::mutex::lock;
 use crate::worker::shared::state::{Engines, Shared};
-use crate::worker::shared::tally::Stopped;
+use crate::worker::shared::stopped::Stopped;
 
 /// Tells how a worker does, without asking the database: for probes, and for whoever counts. Made by
 /// [`Worker::health`](crate::Worker::health).
@@ -46,7 +46,7 @@ impl WorkerHealth {
     /// Returns what the worker has done so far; nothing once it has ended, which [`Worker::run`](crate::Worker::run) tells.
     pub fn so_far(&self) -> Stopped {
         let engines = self.0.get().into_iter().flatten().filter_map(Weak::upgrade);
-        engines.map(|shared| shared.tally.stopped()).fold(Stopped::default(), Stopped::plus)
+        engines.map(|shared| *shared.tally()).fold(Stopped::default(), Stopped::plus)
     }
 }
 

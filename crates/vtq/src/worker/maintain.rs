@@ -96,7 +96,7 @@ mod tests {
         let (shared, _) = Shared::example();
         let last = Last::now(&shared, 0);
 
-        shared.tally.done.store(MANY, Ordering::Relaxed);
+        shared.tally().done = MANY;
         assert!(last.due_in(&shared, 0) >= IDLE / 2);
 
         shared.queues[0].ended_ct.store(1, Ordering::Relaxed);

@@ -30,7 +30,7 @@ pub(crate) use handler::typed;
 pub use handler::{Handler, handler_fn, json};
 pub use health::{Condition, WorkerHealth};
 pub(crate) use listen::hears;
-pub use shared::tally::Stopped;
+pub use shared::stopped::Stopped;
 
 use std::future::Future;
 

@@ -20,7 +20,7 @@ use crate::worker::health::WorkerHealth;
 use crate::worker::shared::mutex::lock;
 use crate::worker::shared::permits::Permits;
 use crate::worker::shared::state::{Engines, Shard, Shared};
-use crate::worker::shared::tally::Stopped;
+use crate::worker::shared::stopped::Stopped;
 
 /// Runs all engines until `shutdown` has ended, or one of them has met what no waiting can mend.
 pub(super) async fn run(

@@ -4,14 +4,12 @@ use std::time::{Duration, Instant};
 
 use crate::message::Message;
 use crate::queue::read::Claimed;
-use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Cancel;
-use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::flight::{Begun, Flight, Phase};
 use crate::worker::shared::moment::Moment;
+use crate::worker::shared::report::{Ended, Report, Verdict};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::tally::count;
 
 /// Takes in the messages that a read brought: from here on they wait for a slot.
 pub(super) fn take_in(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
@@ -51,9 +49,7 @@ fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment
     let mut begun = Vec::with_capacity(claimed.len());
     for (Claimed { message, .. }, how) in claimed.into_iter().zip(hows) {
         if matches!(how, Begun::Overtook | Begun::ReusedLease) {
-            count(&shared.tally.lost);
-            let name = shared.queues[queue].name.clone();
-            shared.events.emit(WorkerEvent::LeaseLost { queue: name, id: message.lease.id });
+            shared.lease_lost(queue, message.lease.id);
         }
         match how {
             Begun::New | Begun::Overtook => begun.push(Delivery { queue, message }),

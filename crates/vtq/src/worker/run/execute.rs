@@ -16,10 +16,9 @@ use crate::worker::handler::cancel::{Cancel, CancelCause};
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::{Outcome, panic_text};
 use crate::worker::log;
-use crate::worker::shared::ended::Verdict;
+use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::tally::count;
 
 /// Runs the handler for a message, and hands the verdict to the settler.
 pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
@@ -29,16 +28,8 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     let started = Instant::now();
     let cancel = shared.flights().start(queue, lease, started, overdue);
     let Some(cancel) = cancel else {
-        // The message waited too long, or its lease is lost; either way it never ran. Releasing a lost lease changes
-        // nothing.
-        shared.finish_run(
-            queue,
-            lease,
-            attempt,
-            Duration::ZERO,
-            Verdict::Release("not started in time".into()),
-        );
-        return;
+        // The message waited too long, or its lease is lost; either way it never ran.
+        return shared.give_back(queue, lease, "not started in time");
     };
     let name = &shared.queues[queue].name;
     shared.events.emit_with(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
@@ -65,7 +56,7 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     // What a handler returns after it has settled the message itself changes nothing.
     let (outcome, error) = if cancel.is_settled() { ("done", None) } else { verdict.outcome() };
     traced.end(outcome, error);
-    shared.finish_run(queue, lease, attempt, started.elapsed(), verdict);
+    shared.finish_run(Ended { queue, lease, attempt, ran: started.elapsed(), verdict });
 }
 
 /// How a handler's future came to its end.
@@ -126,7 +117,7 @@ fn verdict(
         Returned::Outcome(Outcome::Done) => Verdict::Done,
         // The handler was told to stop, and did so. An error that it returns then is no failure of the message.
         Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
-            count(&shared.tally.interrupted);
+            shared.tally().interrupted += 1;
             Verdict::Release("interrupted by shutdown".into())
         }
         Returned::Outcome(Outcome::Failed(failure)) => Verdict::Fail(signed(shared, failure)),

@@ -69,8 +69,8 @@ mod tests {
     use super::*;
     use crate::message::Lease;
     use crate::message::Message;
-    use crate::worker::shared::ended::{Report, Verdict};
     use crate::worker::shared::flight::{Flight, Phase};
+    use crate::worker::shared::report::{Ended, Report, Verdict};
 
     /// An engine whose slot has begun with a thousand messages.
     async fn busy() -> (Arc<Shared>, mpsc::UnboundedReceiver<Report>) {
@@ -110,8 +110,9 @@ mod tests {
             shared
                 .flights()
                 .begin(0, Flight::example(id, Phase::Running { since: Instant::now(), overdue: None }));
+            let ended = Ended { queue: 0, lease, attempt: 1, ran: Duration::ZERO, verdict: Verdict::Done };
             std::thread::scope(|scope| {
-                scope.spawn(|| shared.finish_run(0, lease, 1, Duration::ZERO, Verdict::Done));
+                scope.spawn(|| shared.finish_run(ended));
                 while !shared.flights().running().is_empty() {}
                 assert!(outcomes.try_recv().is_ok(), "the {id}th run has ended, and its outcome is nowhere");
             });

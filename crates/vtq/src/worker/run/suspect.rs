@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 use crate::message::Lease;
 use crate::worker::event::WorkerEvent;
 use crate::worker::run::execute::execute;
-use crate::worker::shared::ended::{Report, Starting, Verdict};
 use crate::worker::shared::flight::Phase;
 use crate::worker::shared::gate::ALONE_FOR;
+use crate::worker::shared::report::{Report, Starting};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
@@ -27,15 +27,13 @@ const OTHER_SHARDS: Duration = Duration::from_secs(1);
 
 /// Runs a suspect: alone at first, and then beside others.
 pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
-    let (queue, lease, attempt) = (delivery.queue, delivery.message.lease, delivery.message.attempt);
+    let (queue, lease) = (delivery.queue, delivery.message.lease);
     let is_waiting =
         || shared.flights().get(queue, lease).is_some_and(|flight| matches!(flight.phase, Phase::Waiting));
     let Some(pass) = shared.gate.enter_alone(is_waiting).await else { return };
     if timeout(ALONE_FOR, make_way(shared, queue, lease)).await.is_err() {
         // The suspect's queue may be locked. It is given back, so that the other messages go on.
-        let verdict = Verdict::Release("its start could not be recorded".into());
-        shared.finish_run(queue, lease, attempt, Duration::ZERO, verdict);
-        return;
+        return shared.give_back(queue, lease, "its start could not be recorded");
     }
     shared.events.emit(WorkerEvent::RunsAlone { queue: shared.queues[queue].name.clone(), id: lease.id });
     let mut running = pin!(execute(shared, capsule, delivery));
@@ -67,7 +65,7 @@ async fn make_way(shared: &Arc<Shared>, queue: usize, lease: Lease) {
 
 /// Gives back what waits of another shard, and returns when that is in its database.
 async fn make_way_on(other: &Shared) {
-    for (queue, lease, _) in give_back_waiting(other, None).await {
+    for (queue, lease) in give_back_waiting(other, None).await {
         while other.flights().get(queue, lease).is_some() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -75,26 +73,11 @@ async fn make_way_on(other: &Shared) {
 }
 
 /// Gives back all that waits but the suspect. Returns what waited.
-async fn give_back_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease, i32)> {
+async fn give_back_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease)> {
     // Waits for the claim that is under way: the messages that it brings are given back too. The next claim begins
     // when the gate is open again.
     drop(shared.claiming.lock().await);
-    for capsule in &shared.capsules {
-        capsule.clear();
-    }
-    let waiting = shared.flights().waiting();
-    for &(of, other, attempt) in &waiting {
-        if Some((of, other)) != suspect {
-            shared.finish_run(
-                of,
-                other,
-                attempt,
-                Duration::ZERO,
-                Verdict::Release("made way for a suspect".into()),
-            );
-        }
-    }
-    waiting
+    shared.give_back_waiting(suspect, "made way for a suspect")
 }
 
 /// The fetchers of the other shards, too, read nothing while a suspect runs alone.
@@ -108,6 +91,7 @@ pub(crate) fn wake_other_shards(shared: &Shared) {
 mod tests {
     use super::*;
     use crate::worker::shared::flight::Flight;
+    use crate::worker::shared::report::Verdict;
 
     #[tokio::test]
     async fn what_a_claim_under_way_brings_is_given_back_before_a_suspect_starts() {

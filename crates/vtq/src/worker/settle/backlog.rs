@@ -8,7 +8,7 @@ use crate::worker::event::Ending;
 use crate::worker::settle::elsewhere::{self, Locked};
 use crate::worker::settle::finish::finish;
 use crate::worker::settle::record::record;
-use crate::worker::shared::ended::{Ended, Verdict};
+use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 use crate::worker::trouble::Trouble;
@@ -112,7 +112,7 @@ impl Backlog {
     fn forget_recorded(&mut self, shared: &Shared) {
         let flights = shared.flights();
         self.waiting.retain(|ended| {
-            matches!(ended.verdict, Verdict::Late(_)) || flights.get(ended.queue, ended.lease).is_some()
+            matches!(ended.verdict, Verdict::Late { .. }) || flights.get(ended.queue, ended.lease).is_some()
         });
     }
 }

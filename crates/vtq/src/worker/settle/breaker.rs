@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 
 use crate::failure::Failure;
 use crate::worker::event::WorkerEvent;
-use crate::worker::shared::ended::{Ended, Verdict};
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 
@@ -15,7 +15,7 @@ use crate::worker::shared::wake::News;
 pub(crate) fn on_end(shared: &Shared, ended: &Ended) {
     match &ended.verdict {
         // Whatever has become of its lease.
-        Verdict::Done | Verdict::Late(true) => on_success(shared, ended.queue),
+        Verdict::Done | Verdict::Late { is_success: true } => on_success(shared, ended.queue),
         Verdict::Fail(failure) if ended.attempt == 1 && !failure.is_permanent() => {
             if let Some(began) = Instant::now().checked_sub(ended.ran) {
                 lock(&shared.queues[ended.queue].breaker).failed_first(began);
@@ -58,7 +58,7 @@ pub(crate) fn is_spared(shared: &Shared, ended: &Ended, failure: &Failure) -> bo
 pub(crate) fn on_recorded(shared: &Shared, ended: &Ended, due_again: Option<DateTime<Utc>>) {
     let breaker = || lock(&shared.queues[ended.queue].breaker);
     let is_inconclusive = match &ended.verdict {
-        Verdict::Done | Verdict::Late(_) => false,
+        Verdict::Done | Verdict::Late { .. } => false,
         Verdict::Fail(failure) => failure.is_permanent(),
         Verdict::Defer(..) | Verdict::Release(_) => true,
     };

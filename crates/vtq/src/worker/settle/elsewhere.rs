@@ -9,7 +9,7 @@ use crate::name::QueueName;
 use crate::queue::settle;
 use crate::sql::call::Caller;
 use crate::worker::event::Ending;
-use crate::worker::shared::ended::Ended;
+use crate::worker::shared::report::Ended;
 
 /// How long until the settler looks again whether a message is still locked.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use crate::sql::call::Caller;
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::settle::breaker;
 use crate::worker::settle::finish::{Answer, apply_answers, finish};
-use crate::worker::shared::ended::{Ended, Verdict};
+use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::state::Shared;
 
 /// How many are under way at once.
@@ -95,7 +95,7 @@ async fn record_one(shared: &Shared, client: &impl Caller, ended: &Ended, holder
         Verdict::Defer(delay, reason) => {
             settle::defer(client, queue, lease, *delay, reason.as_deref(), holder).await?
         }
-        Verdict::Done | Verdict::Release(_) | Verdict::Late(_) => Fate::LeaseLost,
+        Verdict::Done | Verdict::Release(_) | Verdict::Late { .. } => Fate::LeaseLost,
     };
     Ok(match fate {
         Fate::Again { visible_at } if is_failure => (Ending::Retried, Some(visible_at)),

@@ -1,7 +1,5 @@
 //! The worker's figures go into the database: every quarter of a minute, and at the worker's end.
 
-use std::sync::Arc;
-
 use tokio_postgres::types::Type;
 
 use crate::error::{Error, Result, chain};
@@ -18,7 +16,7 @@ use crate::worker::shared::state::Shared;
 const TRIES_AT_END: usize = 3;
 
 /// Hands in what is due.
-pub(crate) async fn hand_in(shared: &Arc<Shared>, session: &mut Session) {
+pub(crate) async fn hand_in(shared: &Shared, session: &mut Session) {
     let due = lock(&shared.figures).due(false);
     if let Some(due) = due {
         send(shared, session, &due).await;
@@ -26,7 +24,7 @@ pub(crate) async fn hand_in(shared: &Arc<Shared>, session: &mut Session) {
 }
 
 /// Hands in all that is left.
-pub(crate) async fn hand_in_last(shared: &Arc<Shared>, session: &mut Session) {
+pub(crate) async fn hand_in_last(shared: &Shared, session: &mut Session) {
     for _ in 0..TRIES_AT_END {
         let due = lock(&shared.figures).due(true);
         let Some(due) = due else { return };
@@ -34,7 +32,7 @@ pub(crate) async fn hand_in_last(shared: &Arc<Shared>, session: &mut Session) {
     }
 }
 
-async fn send(shared: &Arc<Shared>, session: &mut Session, due: &HandIn) {
+async fn send(shared: &Shared, session: &mut Session, due: &HandIn) {
     let Some(client) = session.client(&shared.close).await else { return };
     let client = client.with(sql::SHORT_LOCK_WAIT);
     match session.bounded("hand in figures", add(&shared.worker_id, &client, due)).await {

@@ -1,4 +1,6 @@
-//! The database has answered: a delivery is counted, told of and forgotten.
+//! The database has answered: a delivery is counted, reported and forgotten.
+
+use std::sync::atomic::Ordering;
 
 use chrono::{DateTime, Utc};
 
@@ -6,11 +8,10 @@ use crate::connect::NamingClient;
 use crate::error::Result;
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::settle::{breaker, elsewhere};
-use crate::worker::shared::ended::Ended;
 use crate::worker::shared::flight::Flight;
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::tally::count;
 use crate::worker::shared::wake::News;
 
 /// How a delivery ended, and when its message is due again, if it failed.
@@ -49,7 +50,7 @@ pub(super) fn finish(shared: &Shared, batch: &[&Ended], endings: Vec<Ending>) {
 /// was lost before it ended, and it was counted then.
 fn count_and_emit(shared: &Shared, ended: &Ended, flight: Option<&Flight>, ending: Ending) {
     if ending == Ending::LeaseLost {
-        shared.record_late(ended.queue, ended.lease, &ended.verdict);
+        shared.record_late(ended);
     }
     let Some(flight) = flight else { return };
     if flight.has_lane || ending == Ending::Retried {
@@ -58,15 +59,14 @@ fn count_and_emit(shared: &Shared, ended: &Ended, flight: Option<&Flight>, endin
     if let Some(waited) = flight.waited {
         lock(&shared.figures).count(ended.queue, ending, waited, ended.ran);
     }
-    count(&shared.queues[ended.queue].ended_ct);
-    let tally = &shared.tally;
+    shared.queues[ended.queue].ended_ct.fetch_add(1, Ordering::Relaxed);
     match ending {
-        Ending::Done => count(&tally.done),
-        Ending::Retried => count(&tally.retried),
+        Ending::Done => shared.tally().done += 1,
+        Ending::Retried => shared.tally().retried += 1,
         // A newer message stands for a superseded one: it is as if that had been given back.
-        Ending::GivenBack | Ending::Superseded => count(&tally.given_back),
-        Ending::Dead => count(&tally.dead),
-        Ending::LeaseLost | Ending::Unknown => count(&tally.lost),
+        Ending::GivenBack | Ending::Superseded => shared.tally().given_back += 1,
+        Ending::Dead => shared.tally().dead += 1,
+        Ending::LeaseLost | Ending::Unknown => shared.tally().lost += 1,
     }
     let queue = &shared.queues[ended.queue].name;
     if ending == Ending::LeaseLost {

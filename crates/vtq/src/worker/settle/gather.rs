@@ -6,8 +6,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
 
 use crate::worker::settle::record::BATCH;
-use crate::worker::shared::ended::{Report, Verdict};
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::report::{Report, Verdict};
 use crate::worker::shared::state::Shared;
 
 /// How long the first of a few successes waits for those that end soon after it.
@@ -66,8 +66,8 @@ fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
 mod tests {
     use super::*;
     use crate::message::Lease;
-    use crate::worker::shared::ended::Ended;
     use crate::worker::shared::flight::{Flight, Phase};
+    use crate::worker::shared::report::Ended;
 
     fn ended(id: i64, verdict: Verdict) -> Report {
         let lease = Lease { id, read_ct: 1 };

@@ -1,18 +1,15 @@
 //! Heartbeats: lengthening every lease that this process holds.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::connection::Session;
-use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::CancelCause;
 use crate::worker::run::execute::timed_out;
-use crate::worker::shared::ended::{Ended, Starting, Verdict};
 use crate::worker::shared::moment::Moment;
+use crate::worker::shared::report::{Starting, Verdict};
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::tally::count;
 
 /// How long a run goes on before the database is told that it has started, should no heartbeat have said so. A run
 /// that dies sooner counts as one that never started.
@@ -31,7 +28,7 @@ impl Heartbeat {
     }
 
     /// Does what is due: lengthens every lease, or only marks runs that have started.
-    pub(crate) async fn tick(&mut self, shared: &Arc<Shared>, session: &mut Session) {
+    pub(crate) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
         end_overdue(shared);
         // A heartbeat that is due within half a tick is sent now. At the next tick it would be late.
         let early = Self::interval(shared) / 2;
@@ -52,7 +49,7 @@ impl Heartbeat {
 }
 
 /// Lengthens leases; what is missing from the answer is lost. False when the database did not answer.
-async fn extend(shared: &Arc<Shared>, session: &mut Session, queue: usize, leases: &[(Lease, bool)]) -> bool {
+async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[(Lease, bool)]) -> bool {
     let length = shared.visibility_timeout(queue);
     let Some(client) = session.client(&shared.close).await else { return false };
     let asked_at = Moment::now();
@@ -75,8 +72,7 @@ async fn extend(shared: &Arc<Shared>, session: &mut Session, queue: usize, lease
             let lost = shared.flights().extended(queue, leases, &held, &settled, asked_at, length);
             for flight in lost {
                 flight.cancel.give(CancelCause::LeaseLost);
-                count(&shared.tally.lost);
-                shared.events.emit(WorkerEvent::LeaseLost { queue: name.clone(), id: flight.lease.id });
+                shared.lease_lost(queue, flight.lease.id);
             }
             true
         }
@@ -89,7 +85,7 @@ async fn extend(shared: &Arc<Shared>, session: &mut Session, queue: usize, lease
 
 /// Tells the database of suspects that are about to start, and gives the signal that their start waits for. Those that
 /// it could not be told of stay in the list.
-pub(crate) async fn record_starts(shared: &Arc<Shared>, session: &mut Session, starting: &mut Vec<Starting>) {
+pub(crate) async fn record_starts(shared: &Shared, session: &mut Session, starting: &mut Vec<Starting>) {
     for one in std::mem::take(starting) {
         // A heartbeat passes over messages that are locked, but this start must be written down.
         if !is_locked(shared, session, &one).await
@@ -102,7 +98,7 @@ pub(crate) async fn record_starts(shared: &Arc<Shared>, session: &mut Session, s
     }
 }
 
-async fn is_locked(shared: &Arc<Shared>, session: &mut Session, one: &Starting) -> bool {
+async fn is_locked(shared: &Shared, session: &mut Session, one: &Starting) -> bool {
     let Some(client) = session.client(&shared.close).await else { return true };
     let (name, ids) = (&shared.queues[one.queue].name, [one.lease.id]);
     let locked = session.bounded("look up locks", settle::locked(&*client, name, &ids)).await;
@@ -113,9 +109,6 @@ async fn is_locked(shared: &Arc<Shared>, session: &mut Session, one: &Starting) 
 fn end_overdue(shared: &Shared) {
     let overdue = shared.flights().overdue(Instant::now());
     for (queue, lease, ran) in overdue {
-        let attempt = shared.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
-        let verdict = Verdict::Fail(timed_out(shared, None));
-        // A run that has ended meanwhile was in time, and stays as it is.
-        let _ = shared.try_end(Ended { queue, lease, attempt, ran, verdict });
+        shared.end(queue, lease, ran, Verdict::Fail(timed_out(shared, None)));
     }
 }

@@ -9,7 +9,7 @@ use crate::queue::settle;
 use crate::worker::event::Ending;
 use crate::worker::settle::finish::{Answer, apply_answers, finish};
 use crate::worker::settle::{breaker, failures};
-use crate::worker::shared::ended::{Ended, Verdict};
+use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 
@@ -37,7 +37,7 @@ fn sort<'a>(shared: &Shared, batch: &'a [Ended]) -> Sorted<'a> {
             _ if is_settled => sorted.settled.push(ended),
             Verdict::Done => sorted.done.push(ended),
             Verdict::Release(reason) => sorted.released.entry(reason).or_default().push(ended),
-            Verdict::Late(is_success) => sorted.late.push((ended.lease, *is_success)),
+            Verdict::Late { is_success } => sorted.late.push((ended.lease, *is_success)),
             Verdict::Fail(_) | Verdict::Defer(..) => sorted.failures.push(ended),
         }
     }

@@ -1,6 +1,5 @@
 //! The worker's row in `vtq._worker`, by which `vtq status` knows that it lives. The answer brings the queues' settings.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio_postgres::types::Type;
@@ -33,7 +32,7 @@ pub(super) struct SignOfLife {
 
 impl SignOfLife {
     /// Says that the process lives when it is time, and takes note of what the queues are set to.
-    pub(super) async fn tick(&mut self, shared: &Arc<Shared>, session: &mut Session) {
+    pub(super) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
         let every = match self.last_sign {
             Some(_) if !self.is_known => SECOND_SIGN_AFTER,
             _ if shared.flights().len() == 0 => SIGN_EVERY_WHEN_IDLE,
@@ -107,7 +106,7 @@ fn host(worker_id: &str) -> &str {
 }
 
 /// Takes this process's rows out of the database. A failure leaves them to their expiry.
-pub(crate) async fn leave(shared: &Arc<Shared>, session: &mut Session) {
+pub(crate) async fn leave(shared: &Shared, session: &mut Session) {
     let Some(client) = session.client(&shared.close).await else { return };
     if let Err(error) = session.bounded("leave", sign_off(shared, &*client)).await {
         tracing::debug!(%error, "could not take the worker's row out");

@@ -281,10 +281,10 @@ impl Flights {
     }
 
     /// Returns those that have not started.
-    pub(crate) fn waiting(&self) -> Vec<(usize, Lease, i32)> {
+    pub(crate) fn waiting(&self) -> Vec<(usize, Lease)> {
         self.all()
             .filter(|(_, flight)| matches!(flight.phase, Phase::Waiting))
-            .map(|(queue, flight)| (queue, flight.lease, flight.attempt))
+            .map(|(queue, flight)| (queue, flight.lease))
             .collect()
     }
 

@@ -2,16 +2,17 @@
 
 pub(crate) mod breaker;
 pub(crate) mod connectivity;
-pub(crate) mod ended;
+mod end;
 pub(crate) mod figures;
 pub(crate) mod flight;
 pub(crate) mod gate;
 pub(crate) mod moment;
 pub(crate) mod mutex;
 pub(crate) mod permits;
+pub(crate) mod report;
 pub(crate) mod served;
 pub(crate) mod slots;
 pub(crate) mod state;
+pub(crate) mod stopped;
 pub(crate) mod suspend;
-pub(crate) mod tally;
 pub(crate) mod wake;

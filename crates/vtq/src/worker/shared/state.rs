@@ -4,28 +4,25 @@ use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use chrono::{DateTime, Utc};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::connect::Vtq;
 use crate::error::Result;
-use crate::message::Lease;
 use crate::name::QueueName;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
-use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::log::Events;
 use crate::worker::shared::connectivity::Connectivity;
-use crate::worker::shared::ended::{Ended, Report, Verdict};
 use crate::worker::shared::figures::Figures;
 use crate::worker::shared::flight::Flights;
 use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::mutex::lock;
+use crate::worker::shared::report::Report;
 use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::slots::Slots;
+use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::suspend::Standstills;
-use crate::worker::shared::tally::{Tally, count};
 use crate::worker::shared::wake::{News, Wake, WakeReason};
 
 /// With n workers on a queue each of them polls 1/n as often, but at least 1/8.
@@ -64,7 +61,8 @@ pub(crate) struct Shared {
     pub(crate) connecting: tokio::sync::Mutex<()>,
     /// Held by the fetcher from a claim until what it brought is in the flights.
     pub(crate) claiming: tokio::sync::Mutex<()>,
-    pub(crate) tally: Tally,
+    /// What the engine has done so far.
+    tally: Mutex<Stopped>,
     /// What is yet to be handed in.
     pub(crate) figures: Mutex<Figures>,
     pub(crate) last_claim: Mutex<Option<Instant>>,
@@ -128,7 +126,7 @@ impl Shared {
             shard: None,
             connecting: tokio::sync::Mutex::default(),
             claiming: tokio::sync::Mutex::default(),
-            tally: Tally::default(),
+            tally: Mutex::default(),
             last_claim: Mutex::default(),
             standstills: Standstills::default(),
             holder: AtomicI32::new(0),
@@ -175,7 +173,7 @@ impl Shared {
 
     /// Takes note that a sender has notified on this channel, and wakes the fetcher.
     pub(crate) fn notified(&self, channel: &str) {
-        count(&self.notified_ct);
+        self.notified_ct.fetch_add(1, Ordering::Relaxed);
         for queue in (0..self.queues.len()).filter(|&queue| self.queues[queue].channel == channel) {
             self.wake_for(queue, News::Notified);
         }
@@ -203,6 +201,10 @@ impl Shared {
 
     pub(crate) fn flights(&self) -> MutexGuard<'_, Flights> {
         lock(&self.flights)
+    }
+
+    pub(crate) fn tally(&self) -> MutexGuard<'_, Stopped> {
+        lock(&self.tally)
     }
 
     pub(crate) fn queue_names(&self) -> Vec<&str> {
@@ -262,67 +264,4 @@ impl Shared {
 fn worker_id() -> String {
     let host = whoami::hostname().unwrap_or_else(|_| "unknown".into());
     format!("{host}:{}:{:08x}", std::process::id(), rand::random::<u32>())
-}
-
-impl Shared {
-    /// Hands an ended delivery to the settler, unless its lease is lost.
-    pub(crate) fn finish_run(
-        &self,
-        queue: usize,
-        lease: Lease,
-        attempt: i32,
-        ran: Duration,
-        verdict: Verdict,
-    ) {
-        if let Err(ended) = self.try_end(Ended { queue, lease, attempt, ran, verdict }) {
-            // If the delivery is still held, another part of the worker has ended it, and has told of it.
-            if self.flights().get(queue, lease).is_none() {
-                self.emit_failure(&ended, Ending::LeaseLost, None);
-            }
-            self.record_late(queue, lease, &ended.verdict);
-        }
-    }
-
-    /// Ends a delivery and hands it to the settler; gives it back when its lease is lost or something else has ended
-    /// it.
-    ///
-    /// Both happen under one lock. The settler ends when no run is left and no outcome waits for it, so the outcome
-    /// must be there before the run counts as ended.
-    pub(crate) fn try_end(&self, ended: Ended) -> Result<(), Ended> {
-        let mut flights = self.flights();
-        if !flights.end(ended.queue, ended.lease) {
-            return Err(ended);
-        }
-        // This fails only when the settler has ended, after the last run. A later outcome is dropped.
-        let _ = self.reports.send(Report::Ended(ended));
-        Ok(())
-    }
-
-    /// Tells why a run failed, or why a message that was deferred is dead.
-    pub(crate) fn emit_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
-        let (error, class) = match &ended.verdict {
-            Verdict::Fail(failure) => (failure.told(), failure.0.error.class.clone()),
-            Verdict::Defer(..) if ending == Ending::Dead => {
-                ("it was put off until after its deadline".to_owned(), None)
-            }
-            _ => return,
-        };
-        let queue = self.queues[ended.queue].name.clone();
-        let Ended { lease, attempt, .. } = *ended;
-        self.events.emit(WorkerEvent::Failed { queue, lease, attempt, error, class, ending, visible_at });
-    }
-
-    /// Has the database write down a run whose lease was lost before it ended: the sign that a visibility timeout is
-    /// too short.
-    pub(crate) fn record_late(&self, queue: usize, lease: Lease, verdict: &Verdict) {
-        let is_success = match verdict {
-            Verdict::Done => true,
-            Verdict::Fail(_) => false,
-            Verdict::Defer(..) | Verdict::Release(_) | Verdict::Late(_) => return,
-        };
-        count(&self.tally.late);
-        let verdict = Verdict::Late(is_success);
-        let ended = Ended { queue, lease, attempt: 0, ran: Duration::ZERO, verdict };
-        let _ = self.reports.send(Report::Ended(ended));
-    }
 }

@@ -40,8 +40,10 @@ pub(crate) enum Verdict {
     Fail(Failure),
     Defer(Duration, Option<String>),
     Release(String),
-    /// The run ended after its lease was lost; whether it was a success.
-    Late(bool),
+    /// The run ended after its lease was lost.
+    Late {
+        is_success: bool,
+    },
 }
 
 impl Verdict {
@@ -54,8 +56,8 @@ impl Verdict {
             }
             Self::Defer(..) => ("deferred", None),
             Self::Release(_) => ("released", None),
-            Self::Late(true) => ("late_success", None),
-            Self::Late(false) => ("late_failure", None),
+            Self::Late { is_success: true } => ("late_success", None),
+            Self::Late { is_success: false } => ("late_failure", None),
         }
     }
 }

@@ -1,7 +1,5 @@
 //! What a worker has done, in numbers.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 /// How a worker came to its end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,38 +36,4 @@ impl Stopped {
             unrecorded: self.unrecorded + other.unrecorded,
         }
     }
-}
-
-/// The counters of a running engine, from which [`Stopped`] is made.
-#[derive(Debug, Default)]
-pub(crate) struct Tally {
-    pub(crate) done: AtomicU64,
-    pub(crate) retried: AtomicU64,
-    pub(crate) given_back: AtomicU64,
-    pub(crate) dead: AtomicU64,
-    pub(crate) lost: AtomicU64,
-    pub(crate) interrupted: AtomicU64,
-    pub(crate) late: AtomicU64,
-    pub(crate) unrecorded: AtomicU64,
-}
-
-impl Tally {
-    pub(crate) fn stopped(&self) -> Stopped {
-        let read = |number: &AtomicU64| number.load(Ordering::Relaxed);
-        Stopped {
-            done: read(&self.done),
-            retried: read(&self.retried),
-            given_back: read(&self.given_back),
-            dead: read(&self.dead),
-            lost: read(&self.lost),
-            interrupted: read(&self.interrupted),
-            late: read(&self.late),
-            unrecorded: read(&self.unrecorded),
-        }
-    }
-}
-
-/// Counts one.
-pub(crate) fn count(number: &AtomicU64) {
-    number.fetch_add(1, Ordering::Relaxed);
 }

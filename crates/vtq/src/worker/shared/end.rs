@@ -1,0 +1,93 @@
+//! The ways in which a delivery ends in this process, and gets to the settler.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
+use crate::message::{Lease, MessageId};
+use crate::worker::event::{Ending, WorkerEvent};
+use crate::worker::shared::report::{Ended, Report, Verdict};
+use crate::worker::shared::slots::Slots;
+use crate::worker::shared::state::Shared;
+
+impl Shared {
+    /// Hands an ended run to the settler; as a late one if its lease is lost.
+    pub(crate) fn finish_run(&self, ended: Ended) {
+        if let Err(ended) = self.try_end(ended) {
+            // If the delivery is still held, another part of the worker has ended it, and has told of it.
+            if self.flights().get(ended.queue, ended.lease).is_none() {
+                self.emit_failure(&ended, Ending::LeaseLost, None);
+            }
+            self.record_late(&ended);
+        }
+    }
+
+    /// Ends a delivery from outside of its run. Nothing changes if it has ended meanwhile.
+    pub(crate) fn end(&self, queue: usize, lease: Lease, ran: Duration, verdict: Verdict) {
+        let attempt = self.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
+        let _ = self.try_end(Ended { queue, lease, attempt, ran, verdict });
+    }
+
+    /// Ends a delivery without costing its message an attempt.
+    pub(crate) fn give_back(&self, queue: usize, lease: Lease, why: &str) {
+        self.end(queue, lease, Duration::ZERO, Verdict::Release(why.into()));
+    }
+
+    /// Gives back all deliveries that have not started, but for one, and returns them.
+    pub(crate) fn give_back_waiting(&self, except: Option<(usize, Lease)>, why: &str) -> Vec<(usize, Lease)> {
+        self.capsules.iter().for_each(Slots::clear);
+        let mut waiting = self.flights().waiting();
+        waiting.retain(|one| Some(*one) != except);
+        for &(queue, lease) in &waiting {
+            self.give_back(queue, lease, why);
+        }
+        waiting
+    }
+
+    /// Ends a delivery and hands it to the settler; returns it when its lease is lost or something else has ended it.
+    ///
+    /// Both happen under one lock. The settler ends when no run is left and no outcome waits for it, so the outcome
+    /// must be there before the run counts as ended.
+    fn try_end(&self, ended: Ended) -> Result<(), Ended> {
+        let mut flights = self.flights();
+        if !flights.end(ended.queue, ended.lease) {
+            return Err(ended);
+        }
+        // This fails only when the settler has ended, after the last run. A later outcome is dropped.
+        let _ = self.reports.send(Report::Ended(ended));
+        Ok(())
+    }
+
+    /// Tells why a run failed, or why a message that was deferred is dead.
+    pub(crate) fn emit_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
+        let (error, class) = match &ended.verdict {
+            Verdict::Fail(failure) => (failure.told(), failure.0.error.class.clone()),
+            Verdict::Defer(..) if ending == Ending::Dead => {
+                ("it was put off until after its deadline".to_owned(), None)
+            }
+            _ => return,
+        };
+        let queue = self.queues[ended.queue].name.clone();
+        let Ended { lease, attempt, .. } = *ended;
+        self.events.emit(WorkerEvent::Failed { queue, lease, attempt, error, class, ending, visible_at });
+    }
+
+    /// Has the database write down a run whose lease was lost before it ended: the sign that a visibility timeout is
+    /// too short.
+    pub(crate) fn record_late(&self, ended: &Ended) {
+        let is_success = match ended.verdict {
+            Verdict::Done => true,
+            Verdict::Fail(_) => false,
+            Verdict::Defer(..) | Verdict::Release(_) | Verdict::Late { .. } => return,
+        };
+        self.tally().late += 1;
+        let late = Ended { verdict: Verdict::Late { is_success }, ..*ended };
+        let _ = self.reports.send(Report::Ended(late));
+    }
+
+    /// Counts and reports a lease that was lost before its run had ended.
+    pub(crate) fn lease_lost(&self, queue: usize, id: MessageId) {
+        self.tally().lost += 1;
+        self.events.emit(WorkerEvent::LeaseLost { queue: self.queues[queue].name.clone(), id });
+    }
+}
