@@ -72,20 +72,18 @@ COMMENT ON FUNCTION vtq.read(text, interval, integer, timestamptz[], bigint[], i
 --   writes   the function vtq."_<queue>.read"; its arguments and its answer are those of vtq.read, and has_lane:
 --            whether other messages may wait for the end of this one, and max_attempts: the limit for attempt
 -- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
--- A read looks up the queue's settings, admits messages to their lanes, and asks the limits how many it may hand out. Then it
--- picks and leases messages, level by level, and tidies up. Its long statements stand before it, each with a name.
--- A read writes the lease into each row. One record for the whole batch would be less work, but every other function
--- would have to look there too, and vtq.<queue> would show running messages as ready.
--- A worker's read begins at its read position, or at the front that all workers share, if that is further on: see
--- vtq._create_front. A queue has one front, so only a queue of one level uses it. It moves in steps of 10 ms, so
--- that a small read need not write it. Two readers may move it back a little, which does no harm.
--- A read locks the rows that it picks, and leases them by lease_any. A worker's quick claim (vtq._as_worker) takes two
--- short cuts:
+-- Begin at the template after BEGIN. Its long statements stand before it, each with a name. A read
+-- 1. looks up the queue's settings, admits messages to their lanes, and asks the limits how many it may hand out;
+-- 2. for each level, picks rows (next_in_line, FOR UPDATE SKIP LOCKED) and leases them (lease_any);
+-- 3. tidies up, if it began at the start of the line.
+-- A worker's quick claim (vtq._as_worker) takes two short cuts in step 2:
 -- * It leases messages that were never delivered by the smaller lease_new, and leaves it to the worker to sort them.
 -- * Behind read positions it first picks without row locks, because each is written to the WAL. An advisory lock lets
---   one worker at a time do so. lease_new passes over rows that another session has touched, and if any are left the
---   claim picks again, with locks. A row that is locked between that check and the update is waited for, which is why a
---   quick claim has a short lock_timeout. After one that gave up, the worker makes a plain read.
+--   one worker at a time do so. It leases only rows that no other session has touched (xmax = 0), and picks again with
+--   locks if any are left. A row that is locked between that check and the update is waited for, which is why a quick
+--   claim has a short lock_timeout. After one that gave up, the worker makes a plain read.
+-- The lease is written into each row. One record for the whole batch would be less work, but every other function
+-- would have to look there too, and vtq.<queue> would show running messages as ready.
 CREATE OR REPLACE FUNCTION vtq._create_read(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -110,7 +108,7 @@ DECLARE
     $sql$;
 
     -- The columns that a read answers, whichever of its statements leased the message.
-    leased text := $sql$
+    answer text := $sql$
         m.msg_id, m.read_ct, m.read_ct - m.refunded_ct AS attempt, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,
         m.headers, m.message, m.priority,
         CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._own_timeout(m.policy, setting.timeout) END AS timeout,
@@ -142,19 +140,26 @@ DECLARE
         END IF;
     $sql$;
 
+    -- Tells the other workers how far the line is handed out: see vtq._create_front. A queue has one front, so only a queue
+    -- of one level uses it. It moves in steps of 10 ms, so that a small read need not write it. Two readers may move it back
+    -- a little, which does no harm.
+    move_front text := $sql$
+        IF setting.has_front AND picked.last_at > 'epoch' AND (front IS NULL OR picked.last_at >= front + interval '10 ms') THEN
+            ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
+        END IF;
+    $sql$;
+
+    count_leased text := 'GET DIAGNOSTICS got = ROW_COUNT; wanted := wanted - got;';
+
     -- Leases those of the picked messages that were never delivered, which most are.
     lease_new text := $sql$
-        RETURN QUERY
         UPDATE {queue} AS m
         SET vt = hidden_until, last_read_at = started, read_ct = 1, holder = reader
         WHERE m.ctid = ANY (picked.tids) AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
-            AND (is_locking OR m.xmax = 0 AND m.vt <= started)
-        RETURNING {leased};
     $sql$;
 
     -- Leases the picked messages that are left, which must be locked, and records the leases that had lapsed among them.
     lease_any text := $sql$
-        RETURN QUERY
         WITH before AS MATERIALIZED (
             SELECT m.msg_id, m.read_ct, m.refunded_ct, m.last_read_at, m.vt, m.started_read_ct
             FROM {queue} AS m
@@ -177,7 +182,7 @@ DECLARE
                 -- If this changes nothing, the update touches no index (HOT).
                 is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
             WHERE m.ctid = ANY (picked.tids)
-            RETURNING {leased}
+            RETURNING {answer}
         ),
         recorded AS MATERIALIZED (
             -- These leases lapsed and were not settled: the worker died or stalled.
@@ -194,7 +199,7 @@ DECLARE
         FROM leased AS l
         -- Nothing of it is needed here, but a SELECT that nothing refers to is not run.
         LEFT JOIN recorded ON true
-        ORDER BY l.ready_at, l.msg_id;
+        ORDER BY l.ready_at, l.msg_id
     $sql$;
 
     -- With read positions, the line is walked once from there. A read from the start that finds less than it asked for also
@@ -285,13 +290,12 @@ BEGIN
             due_by timestamptz := started;
             -- How far the line is handed out.
             front timestamptz;
-            -- Only takes the result of setval.
-            moved bigint;
+            -- An assignment needs no plan, as PERFORM would.
+            ignored bigint;
             picked record;
             is_quick boolean := reader IS NOT NULL AND coalesce(current_setting('vtq.quick_claim', true) = 'on', false);
             may_pick_unlocked boolean := is_quick AND after_ready_at IS NOT NULL
                 AND pg_try_advisory_xact_lock(hashtextextended('vtq.read.' || {name}, 0));
-            is_locking boolean;
         BEGIN
             SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
                 q.paused_until, num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited,
@@ -345,9 +349,11 @@ BEGIN
 
             {find_aged}
 
-            FOR turn IN 1..aged_ct + cardinality(setting.priorities) LOOP
-                place := CASE WHEN turn <= aged_ct THEN aged[turn] ELSE turn - aged_ct END;
-                due_by := CASE WHEN turn <= aged_ct THEN started - setting.aging ELSE started END;
+            -- One pass for the aged messages of each level that has some, then one for each level.
+            FOR pass IN 1..aged_ct + cardinality(setting.priorities) LOOP
+                EXIT WHEN wanted = 0;
+                place := CASE WHEN pass <= aged_ct THEN aged[pass] ELSE pass - aged_ct END;
+                due_by := CASE WHEN pass <= aged_ct THEN started - setting.aging ELSE started END;
                 level := setting.priorities[place];
                 after_at := coalesce(after_ready_at[place], '-infinity');
                 after_id := coalesce(after_msg_id[place], 0);
@@ -356,42 +362,32 @@ BEGIN
                     after_at := '-infinity';
                 END IF;
                 IF after_msg_id[place] IS NOT NULL AND front > after_at THEN
-                    -- Other messages with the same ready_at may be left.
+                    -- Other workers have been further. Messages with the ready_at of the front may be left.
                     after_at := front;
                     after_id := 0;
                 END IF;
-                -- Messages that waited in a lane were touched when they were admitted, so they are picked with row
-                -- locks.
-                is_locking := NOT may_pick_unlocked OR setting.has_arrivals;
-                LOOP
-                    IF is_locking THEN
-                        SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked
-                        FROM ({next_in_line} FOR UPDATE SKIP LOCKED) AS p;
-                    ELSE
-                        SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked
-                        FROM ({next_in_line}) AS p;
-                    END IF;
-                    EXIT WHEN picked.tids IS NULL;
-                    IF setting.has_front AND picked.last_at > 'epoch'
-                        AND (front IS NULL OR picked.last_at >= front + interval '10 milliseconds')
-                    THEN
-                        moved := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
-                    END IF;
-                    got := 0;
-                    IF is_quick THEN
-                        {lease_new}
-                        GET DIAGNOSTICS got = ROW_COUNT;
-                        wanted := wanted - got;
-                    END IF;
-                    IF is_locking AND got < cardinality(picked.tids) THEN
-                        {lease_any}
-                        GET DIAGNOSTICS got = ROW_COUNT;
-                        wanted := wanted - got;
-                    END IF;
-                    EXIT WHEN is_locking OR got = cardinality(picked.tids);
-                    is_locking := true;
-                END LOOP;
-                EXIT WHEN wanted = 0;
+
+                -- Admission has just touched the messages of lanes, so they are not to be had without row locks.
+                IF may_pick_unlocked AND NOT setting.has_arrivals THEN
+                    SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked FROM ({next_in_line}) AS p;
+                    CONTINUE WHEN picked.tids IS NULL;
+                    {move_front}
+                    RETURN QUERY {lease_new} AND m.xmax = 0 AND m.vt <= started RETURNING {answer};
+                    {count_leased}
+                    CONTINUE WHEN got = cardinality(picked.tids);
+                END IF;
+
+                SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked
+                FROM ({next_in_line} FOR UPDATE SKIP LOCKED) AS p;
+                CONTINUE WHEN picked.tids IS NULL;
+                {move_front}
+                IF is_quick THEN
+                    RETURN QUERY {lease_new} RETURNING {answer};
+                    {count_leased}
+                    CONTINUE WHEN got = cardinality(picked.tids);
+                END IF;
+                RETURN QUERY {lease_any};
+                {count_leased}
             END LOOP;
 
             IF setting.is_limited THEN
@@ -401,8 +397,8 @@ BEGIN
         END;
         $body$
     $template$, jsonb_build_object(
-        'next_in_line', next_in_line, 'leased', leased, 'find_aged', find_aged, 'lease_new', lease_new, 'lease_any', lease_any,
-        'tidy', tidy
+        'next_in_line', next_in_line, 'answer', answer, 'find_aged', find_aged, 'lease_new', lease_new, 'lease_any', lease_any,
+        'move_front', move_front, 'count_leased', count_leased, 'tidy', tidy
     ));
 END;
 $$;

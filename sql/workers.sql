@@ -77,7 +77,7 @@ DECLARE
     is_listening boolean := EXISTS (SELECT FROM pg_listening_channels() AS c WHERE c = 'vtq_' || wait.queue);
     is_announced boolean;
     is_held_back boolean;
-    doze record;
+    sleep record;
 BEGIN
     SELECT num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AND (q.paused_until > at) IS NOT TRUE INTO is_held_back
     FROM vtq._queue AS q
@@ -101,7 +101,7 @@ BEGIN
     is_announced := EXISTS (
         SELECT FROM vtq._sleeper AS s WHERE s.queue = wait.queue AND s.worker_id = session AND s.until > at
     );
-    SELECT d.* INTO doze FROM vtq._worker_sleeps(ARRAY[queue], session, longest + interval '5 s') AS d;
+    SELECT d.* INTO sleep FROM vtq._worker_sleeps(ARRAY[queue], session, longest + interval '5 s') AS d;
     IF NOT is_announced THEN
         -- Removes the announcements of sessions that are gone.
         DELETE FROM vtq._sleeper AS s
@@ -114,7 +114,7 @@ BEGIN
     -- No notification comes when a rate lets the next ready message go.
     is_held_back := is_held_back AND EXISTS (SELECT FROM vtq.peek(queue));
     seconds := extract(epoch FROM greatest(shortest, least(
-        longest, doze.due_in, CASE WHEN doze.is_written THEN shortest WHEN is_held_back THEN interval '1 s' END
+        longest, sleep.due_in, CASE WHEN sleep.is_written THEN shortest WHEN is_held_back THEN interval '1 s' END
     )));
 END;
 $$;
