@@ -6,7 +6,7 @@ use std::time::Duration;
 use vtq::{ErrorKind, ImportReport, Vtq};
 use vtq_tests::pgmq_itself;
 
-use crate::sql::privileges::Role;
+use crate::sql::role::Role;
 use crate::sql::session::Session;
 
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -3,8 +3,7 @@
 use serde_json::json;
 
 use super::{read, send, with_queue};
-use crate::sql::plans::buffers;
-use crate::sql::session::Session;
+use crate::sql::session::{Session, buffers};
 
 #[tokio::test]
 async fn an_answer_has_the_columns_in_their_order() {

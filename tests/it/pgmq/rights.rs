@@ -1,7 +1,7 @@
 //! Roles with the grants that PGMQ needs, and policies on a queue.
 
 use super::{send, with_queue};
-use crate::sql::privileges::Role;
+use crate::sql::role::Role;
 
 #[tokio::test]
 async fn policies_bind_readers_and_senders() {

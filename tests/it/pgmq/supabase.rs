@@ -2,7 +2,7 @@
 
 use vtq::Vtq;
 
-use crate::sql::privileges::Role;
+use crate::sql::role::Role;
 use crate::sql::session::Session;
 
 const WRAPPERS: &str = include_str!("../../../examples/pgmq/supabase.sql");

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio_postgres::types::FromSqlOwned;
 use tokio_postgres::{AsyncMessage, Client, NoTls};
-use vtq_tests::TestDb;
+use vtq_tests::{TestDb, explain};
 
 /// One connection; the database goes with the last of its sessions. SQL is passed as text with its values in it.
 pub(crate) struct Session {
@@ -159,4 +159,13 @@ pub(crate) async fn seed(session: &Session) -> f64 {
     let seed: f64 = session.value("SELECT random()").await;
     eprintln!("seed {seed}");
     seed
+}
+
+/// The buffers that a statement and the functions in it touch, when it runs for the second time in its session.
+pub(crate) async fn buffers(s: &Session, sql: &str) -> u64 {
+    // The first run in a session also reads the catalogue, and compiles the functions.
+    s.run(&format!("BEGIN; {sql}; ROLLBACK")).await;
+    let plan = explain(&s.client, sql, &[]).await;
+    let of = |key: &str| plan["Plan"][key].as_u64().unwrap();
+    of("Shared Hit Blocks") + of("Shared Read Blocks")
 }

@@ -1,0 +1,10 @@
+//! How the SQL does its work: plans, fast paths, and the private functions that vtq's worker calls. These tests may change
+//! with the code.
+
+mod ack;
+mod figures;
+mod front;
+mod plans;
+mod rest;
+mod version;
+mod wake;

@@ -1,0 +1,400 @@
+//! `vtq.doctor` on queues and workers: each trouble is brought about, found, and gone once its remedy has run.
+
+use std::time::Duration;
+
+use vtq_tests::wait_until;
+
+use crate::sql::session::Session;
+
+/// The server counts rows and vacuums a little later than they happen; so long it may take at the most.
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What is found, each as `severity object: says | remedy`. The server of the tests is not durable, and that is left out.
+pub(super) async fn found(s: &Session) -> Vec<String> {
+    s.values(
+        "SELECT format('%s %s: %s | %s', severity, object, says, remedy) FROM vtq.doctor()
+        WHERE object NOT IN ('setting fsync', 'setting full_page_writes')",
+    )
+    .await
+}
+
+/// The one thing that is found.
+#[track_caller]
+pub(super) fn only(found: &[String]) -> &str {
+    assert_eq!(found.len(), 1, "{found:#?}");
+    &found[0]
+}
+
+/// The statement after the bar.
+pub(super) fn remedy(line: &str) -> &str {
+    line.rsplit(" | ").next().unwrap_or_default()
+}
+
+/// A sign of life of a worker on `q`; `changes` are columns that differ from those of a healthy one.
+async fn worker(s: &Session, id: &str, changes: &str) {
+    s.run(&format!(
+        "INSERT INTO vtq._worker (worker_id, host, pid, version, queues, last_claim_at, wake_up, started_at)
+        VALUES ('{id}', 'h', 1, '99.0.0', '{{q}}', now(), 'listening', now() - interval '1 day');
+        UPDATE vtq._worker SET {changes} WHERE worker_id = '{id}'"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn nothing_is_wrong_with_a_queue_at_work() {
+    let s = Session::with_queue("{}").await;
+    worker(&s, "w", "in_flight = 1").await;
+    s.run("SELECT vtq.send_batch('q', '{1,2,3}'); SELECT vtq.read('q', qty => 2); SELECT vtq.ack('q', '{1}', '{1}')")
+        .await;
+
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn missing_tables_are_built_anew_by_their_remedy() {
+    let s = Session::with_queue("{}").await;
+    for (table, what) in [
+        ("q", "nothing can be sent or read"),
+        ("q_dlq", "messages that should die stay in the queue"),
+        ("q_attempts", "nothing can be read"),
+        ("q_archive", "messages that are done run again"),
+    ] {
+        s.run(&format!("DROP TABLE vtq.{table}")).await;
+
+        let found_now = found(&s).await;
+        let line = only(&found_now);
+
+        assert!(
+            line.starts_with(&format!("error table vtq.{table}: it is missing")) && line.contains(what),
+            "{line}"
+        );
+        s.run(remedy(line)).await;
+        assert_eq!(found(&s).await, Vec::<String>::new());
+    }
+}
+
+#[tokio::test]
+async fn missing_functions_and_sequences_are_built_anew_by_their_remedy() {
+    let s = Session::with_queue("{}").await;
+    s.run("DROP FUNCTION vtq.\"_q.ack\"; DROP SEQUENCE vtq._q_front").await;
+
+    let found_now = found(&s).await;
+    let line = only(&found_now);
+
+    assert!(line.starts_with("error queue q: it lacks vtq.\"_q.ack\", vtq._q_front"), "{line}");
+    s.run(remedy(line)).await;
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_missing_index_comes_back_as_it_was() {
+    let s = Session::with_queue("{}").await;
+    let all =
+        "SELECT indexdef FROM pg_indexes WHERE schemaname = 'vtq' AND tablename ~ '^q' ORDER BY indexname";
+    let before: Vec<String> = s.values(all).await;
+    let indexes: Vec<String> = s.values("SELECT index FROM vtq._indexes('q')").await;
+    assert_eq!(indexes.len(), 9);
+
+    for index in indexes {
+        s.run(&format!("DROP INDEX vtq.{index}")).await;
+        let found_now = found(&s).await;
+        let line = only(&found_now);
+        assert!(line.starts_with(&format!("warning index vtq.{index}: it is missing")), "{line}");
+        s.run(remedy(line)).await;
+    }
+
+    assert_eq!(s.values::<String>(all).await, before);
+}
+
+#[tokio::test]
+async fn an_index_whose_build_was_cut_short_is_rebuilt_or_dropped() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "CREATE INDEX _q_line_ccnew ON vtq.q (ready_at);
+        UPDATE pg_index SET indisvalid = false WHERE indexrelid IN ('vtq._q_line'::regclass, 'vtq._q_line_ccnew'::regclass)",
+    )
+    .await;
+
+    let mut remedies: Vec<String> = found(&s).await.iter().map(|line| remedy(line).to_owned()).collect();
+    remedies.sort();
+
+    assert_eq!(
+        remedies,
+        ["DROP INDEX CONCURRENTLY vtq._q_line_ccnew;", "REINDEX INDEX CONCURRENTLY vtq._q_line;"]
+    );
+    for remedy in remedies {
+        s.run(&remedy).await;
+    }
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn an_index_that_is_being_built_is_not_said_to_be_cut_short() {
+    let s = Session::with_queue("{}").await;
+    let (writer, builder) = (s.another().await, s.another().await);
+    writer.run("BEGIN; SELECT vtq.send('q', '1')").await;
+    let building =
+        tokio::spawn(async move { builder.run("CREATE INDEX CONCURRENTLY extra ON vtq.q (ready_at)").await });
+    let exists = "SELECT to_regclass('vtq.extra') IS NOT NULL";
+    wait_until(PATIENCE, "the build to begin", async || s.value(exists).await).await;
+
+    let found = found(&s).await;
+
+    assert!(!found.iter().any(|line| line.contains("index vtq.extra")), "{found:?}");
+    writer.run("COMMIT").await;
+    building.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_pause_is_a_note_until_something_waits_for_its_end() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.pause('q', 'the bank is closed')").await;
+    let idle = found(&s).await;
+    s.send().await;
+
+    let busy = found(&s).await;
+
+    assert!(only(&idle).starts_with("note queue q: paused since "), "{idle:?}");
+    assert!(only(&busy).starts_with("warning queue q: paused since "), "{busy:?}");
+    assert!(busy[0].contains("because of 'the bank is closed': it has 1 message ready"), "{busy:?}");
+    s.run(&format!("{} DELETE FROM vtq.q", remedy(&busy[0]))).await;
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn ready_messages_that_nobody_reads_are_an_error_after_a_minute() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}')").await;
+
+    let early = found(&s).await;
+    s.run("UPDATE vtq.q SET ready_at = now() - interval '2 min', vt = now() - interval '2 min'").await;
+    let late = found(&s).await;
+
+    let sentence = "queue q: no worker serves it, and it has 2 messages ready";
+    assert!(only(&early).starts_with(&format!("note {sentence}")), "{early:?}");
+    assert!(only(&late).starts_with(&format!("error {sentence}")), "{late:?}");
+    // Somebody reads it, with SQL.
+    s.read(1).await;
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn messages_that_wait_for_long_in_spite_of_workers_are_found() {
+    let s = Session::with_queue(r#"{"max_in_flight": 1}"#).await;
+    worker(&s, "w", "in_flight = 1").await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}')").await;
+    s.run("UPDATE vtq.q SET ready_at = now() - interval '1 h', vt = now() - interval '1 h'").await;
+
+    let few = found(&s).await;
+    s.read(1).await;
+    let limited = found(&s).await;
+
+    assert!(only(&few).starts_with("warning queue q: it has 2 messages ready, the first for 1 h"), "{few:?}");
+    assert!(few[0].contains("although 1 worker may read it: they are too few"), "{few:?}");
+    // Whoever has set the limit had a reason: no statement to undo it.
+    assert!(only(&limited).ends_with("its limit of 1 in flight is reached | "), "{limited:?}");
+}
+
+#[tokio::test]
+async fn doomed_messages_that_nobody_sweeps_are_found() {
+    let s = Session::with_queue("{}").await;
+    s.send().await;
+    s.run("UPDATE vtq.q SET expires_at = now()").await;
+
+    let found_now = found(&s).await;
+    let line = only(&found_now);
+
+    assert!(
+        line.starts_with("warning queue q: it has 1 message without a run left or past the expiry"),
+        "{line}"
+    );
+    s.run(remedy(line)).await;
+    assert!(only(&found(&s).await).starts_with("note queue q: 1 message died in the last hour"));
+}
+
+#[tokio::test]
+async fn failing_and_dying_messages_are_found_with_their_cause() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send_batch('q', array_agg('1'::jsonb)) FROM generate_series(1, 110)").await;
+    s.run("SELECT vtq.fail('q', msg_id, 1, '{\"class\": \"Timeout\"}') FROM vtq.read('q', qty => 100)").await;
+    s.run("SELECT vtq.dead_letter('q', msg_id, 1, 'permanent_failure', '{\"class\": \"Boom\"}') FROM vtq.read('q', qty => 10)")
+        .await;
+
+    let found = found(&s).await;
+
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(
+        found[0].starts_with("warning queue q: it has 100 messages waiting for another run after a failure")
+    );
+    assert!(
+        found[1].starts_with(
+            "warning queue q: 10 messages died in the last hour, mostly of Boom; it has 10 dead letters"
+        ),
+        "{found:?}"
+    );
+}
+
+#[tokio::test]
+async fn dead_letters_kept_for_ever_are_found_when_they_are_many() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "INSERT INTO vtq.q_dlq (msg_id, dead_lettered_at, enqueued_at, read_ct, refunded_ct, priority, headers, message)
+        SELECT n, now() - interval '1 day', now(), 1, 0, 0, '{}', '1' FROM generate_series(1, 10000) AS n;
+        ANALYZE vtq.q_dlq; SELECT setval('vtq._q_seq', 10000)",
+    )
+    .await;
+
+    let found_now = found(&s).await;
+    let line = only(&found_now);
+
+    assert!(line.starts_with("warning table vtq.q_dlq: it has 10000 rows in "), "{line}");
+    assert!(
+        line.contains("keeps them for ever: dlq_retention is none. With one, older rows are deleted"),
+        "{line}"
+    );
+    s.run(remedy(line)).await;
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_queue_that_nobody_maintains_is_found() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '1', delay => '1 h'); UPDATE vtq._queue SET created_at = now() - interval '3 days'").await;
+
+    let found_now = found(&s).await;
+
+    assert!(
+        only(&found_now).starts_with("warning queue q: nobody has maintained it for 3 days"),
+        "{found_now:?}"
+    );
+    s.run("SELECT vtq.maintain('q')").await;
+    assert_eq!(found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn dead_rows_that_no_vacuum_removes_are_found() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "ALTER TABLE vtq.q SET (autovacuum_vacuum_threshold = 1000000);
+        UPDATE vtq._queue SET created_at = now() - interval '1 h'",
+    )
+    .await;
+    s.run("INSERT INTO vtq.q (message) SELECT '1' FROM generate_series(1, 50000)").await;
+    s.run("DELETE FROM vtq.q").await;
+    // What a session counts shows a little later to all.
+    let is_counted = async || !found(&s).await.is_empty();
+    wait_until(PATIENCE, "the dead rows to be counted", is_counted).await;
+
+    let found_now = found(&s).await;
+    let line = only(&found_now);
+
+    assert!(line.starts_with("warning table vtq.q: it has 50000 dead rows beside 0 live ones in "), "{line}");
+    s.run(remedy(line)).await;
+    wait_until(PATIENCE, "the vacuum to be counted", async || found(&s).await.is_empty()).await;
+}
+
+#[tokio::test]
+async fn doubtful_settings_are_those_of_lint() {
+    let s = Session::with_queue(r#"{"timeout": null}"#).await;
+
+    let found_now = found(&s).await;
+
+    assert!(
+        only(&found_now).starts_with("warning queue q: timeout is none and visibility_timeout is"),
+        "{found_now:?}"
+    );
+}
+
+#[tokio::test]
+async fn schedule_whose_queue_is_gone_is_found_before_its_next_tick() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.schedule_add('nightly', '0 3 * * *', 'q', '1'), vtq.drop_queue('q')").await;
+
+    let found = found(&s).await;
+
+    let line = only(&found);
+    assert!(
+        line.starts_with("warning schedule nightly: it sends to queue \"q\", which does not exist"),
+        "{line}"
+    );
+    s.run(remedy(line)).await;
+    assert_eq!(self::found(&s).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn schedules_that_cannot_send_or_are_overdue_are_found() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.schedule_add(name, '0 * * * *', 'q', '1') FROM unnest('{broken,fine,late,new,newest}'::text[]) AS name").await;
+    s.run(
+        "UPDATE vtq._schedule SET next_at = now() + interval '1 h', due_at = now() + interval '1 h' WHERE name !~ 'new';
+        UPDATE vtq._schedule SET added_at = now() - interval '1 h' WHERE name <> 'newest';
+        UPDATE vtq._schedule SET error = 'permission denied', error_at = now() WHERE name = 'broken';
+        UPDATE vtq._schedule SET next_at = now() - interval '1 h', due_at = now() - interval '1 h' WHERE name = 'late'",
+    )
+    .await;
+
+    let found = found(&s).await;
+
+    assert_eq!(found.len(), 3, "{found:?}");
+    assert!(
+        found[0].starts_with("warning schedule broken: it cannot send since ")
+            && found[0].contains("permission denied")
+    );
+    assert!(found[1].starts_with("warning schedule late: it is overdue since "), "{found:?}");
+    assert!(found[2].starts_with("warning schedule new: it is new since "), "{found:?}");
+}
+
+#[tokio::test]
+async fn each_trouble_of_workers_is_found_once() {
+    let s = Session::with_queue("{}").await;
+    for (id, changes) in [
+        ("busy", "in_flight = 2, last_claim_at = now() - interval '9 min'"),
+        ("deaf", "wake_up = 'deaf'"),
+        ("gone1", "heartbeat_at = now() - interval '5 min'"),
+        ("gone2", "heartbeat_at = now() - interval '7 min'"),
+        ("old", "version = '0.0.1'"),
+        ("silent", "last_claim_at = now() - interval '9 min'"),
+        ("replaced", "heartbeat_at = now() - interval '5 min'"),
+        ("well", "in_flight = 3"),
+    ] {
+        worker(&s, id, changes).await;
+    }
+
+    // Nobody else serves what these did.
+    s.run("UPDATE vtq._worker SET queues = '{q,mails}' WHERE worker_id ~ '^gone'").await;
+
+    let found = found(&s).await;
+
+    let starts = [
+        "warning worker deaf: listens and hears nothing",
+        "warning worker gone1 and 1 more: gone for 5 min",
+        "warning worker old: runs vtq 0.0.1, and the database has vtq ",
+        "warning worker silent: alive, with nothing to do, and has not asked for messages for 9 min",
+        "note worker busy: alive, and has not asked for messages for 9 min",
+        "note worker replaced: gone for 5 min",
+    ];
+    assert_eq!(found.len(), starts.len(), "{found:#?}");
+    for (line, start) in found.iter().zip(starts) {
+        assert!(line.starts_with(start), "{line}");
+    }
+    let forget = found[1].split_once("DELETE").unwrap().1;
+    s.run(&format!("DELETE{forget}")).await;
+    assert_eq!(s.count("vtq._worker").await, 6);
+}
+
+#[tokio::test]
+async fn only_the_queues_that_are_named_are_looked_at() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('other'); DROP TABLE vtq.other_dlq").await;
+    let of = async |queues: &str| {
+        s.value::<i64>(&format!("SELECT count(*) FROM vtq.doctor('{{{queues}}}') WHERE object ~ 'other'"))
+            .await
+    };
+
+    assert_eq!((of("q").await, of("q,other").await), (0, 1));
+    assert!(
+        s.refusal("SELECT vtq.doctor('{q,nobody}')")
+            .await
+            .starts_with("VT001 queue \"nobody\" does not exist")
+    );
+}

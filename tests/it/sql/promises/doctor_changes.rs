@@ -1,0 +1,163 @@
+//! `vtq.doctor` on what advisors, migration tools, restores and replication do to a schema: each harm is done, found, and
+//! gone once its remedy has run; then the queue works.
+
+use super::doctor::{found, remedy};
+use crate::sql::session::Session;
+
+/// What is done to queue `q`, and the beginning of what is found.
+const HARMS: &[(&str, &str)] = &[
+    ("ALTER TABLE vtq.q ENABLE ROW LEVEL SECURITY", "error table vtq.q: row level security is on"),
+    ("ALTER TABLE vtq._queue ENABLE ROW LEVEL SECURITY", "error table vtq._queue: row level security is on"),
+    (
+        "CREATE FUNCTION public.touch() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN NEW.updated_at := now(); RETURN NEW; END';
+         CREATE TRIGGER touch BEFORE UPDATE ON vtq.q FOR EACH ROW EXECUTE FUNCTION public.touch()",
+        "warning table vtq.q: trigger touch of others",
+    ),
+    ("DROP TRIGGER wake ON vtq.q", "error table vtq.q: its trigger wake is missing"),
+    ("ALTER TABLE vtq.q DISABLE TRIGGER ALL", "error table vtq.q: its trigger wake is missing or disabled"),
+    (
+        "ALTER TABLE vtq.q ADD CONSTRAINT small CHECK (message IS NULL) NOT VALID",
+        "warning table vtq.q: constraint small of others",
+    ),
+    (
+        "CREATE TABLE public.receipt (msg_id bigint REFERENCES vtq.q (msg_id))",
+        "error table vtq.q: public.receipt refers to it",
+    ),
+    (
+        "ALTER TABLE vtq.q_dlq ADD COLUMN tenant integer NOT NULL",
+        "error table vtq.q_dlq: column tenant of others",
+    ),
+    (
+        "ALTER TABLE vtq.q_archive ADD COLUMN tenant integer NOT NULL",
+        "error table vtq.q_archive: column tenant of others",
+    ),
+    (
+        "DO $$ BEGIN
+            EXECUTE format('DROP TABLE vtq.%I', '_q.' || to_char(now() AT TIME ZONE 'UTC', 'YYYYMMDD'));
+         END $$",
+        "error table vtq.q_archive: it has no partition for today",
+    ),
+    (
+        "ALTER TABLE vtq.q ALTER COLUMN read_ct DROP DEFAULT",
+        "error table vtq.q: column read_ct has lost its default",
+    ),
+    (
+        "ALTER TABLE vtq.q ALTER COLUMN msg_id DROP IDENTITY",
+        "error table vtq.q: its column msg_id does not count",
+    ),
+    (
+        "ALTER TABLE vtq.q_attempts DROP CONSTRAINT _q_attempts_pkey",
+        "error table vtq.q_attempts: its primary key is missing",
+    ),
+    (
+        "ALTER TABLE vtq.q_archive DROP CONSTRAINT _q_archive_pkey",
+        "error table vtq.q_archive: its primary key is missing",
+    ),
+    (
+        "CREATE PUBLICATION everything FOR ALL TABLES; ALTER TABLE vtq.q REPLICA IDENTITY NOTHING",
+        "error table vtq.q: publication everything publishes its changes",
+    ),
+    ("ALTER TABLE vtq.q SET (autovacuum_enabled = off)", "error table vtq.q: autovacuum is switched off"),
+    ("ALTER TABLE vtq.q SET UNLOGGED", "error table vtq.q: it is UNLOGGED"),
+    ("CREATE INDEX ours ON vtq.q (vt)", "warning table vtq.q: index vtq.ours of others"),
+    ("DROP INDEX vtq._q_line", "warning index vtq._q_line: it is missing"),
+    ("ALTER TABLE vtq.q SET SCHEMA public", "error table vtq.q: somebody has moved it"),
+    ("ALTER SEQUENCE vtq._q_seq MAXVALUE 1000", "error sequence vtq._q_seq: its last id is 1000"),
+    ("ALTER SEQUENCE vtq._q_seq INCREMENT BY -1", "error sequence vtq._q_seq: it counts down"),
+    (
+        "SELECT vtq.send_batch('q', '{1,2}'), setval('vtq._q_seq', 1, false)",
+        "error sequence vtq._q_seq: the next message gets id 1",
+    ),
+    (r#"ALTER FUNCTION vtq."_q.read" SECURITY DEFINER"#, r#"error function vtq."_q.read""#),
+    (r#"ALTER FUNCTION vtq."_q.send" SET search_path = public"#, r#"error function vtq."_q.send""#),
+];
+
+/// Sends, fails, redrives and settles.
+const WORK: &str = "\
+DO $$
+DECLARE
+    held record;
+BEGIN
+    PERFORM vtq.send('q', '0');
+    SELECT r.* INTO STRICT held FROM vtq.read('q') AS r;
+    PERFORM vtq.fail('q', held.msg_id, held.read_ct, '\"again\"', '0');
+    SELECT r.* INTO STRICT held FROM vtq.read('q') AS r WHERE r.read_ct > 0;
+    PERFORM vtq.dead_letter('q', held.msg_id, held.read_ct);
+    PERFORM vtq.redrive('q', held.msg_id);
+    PERFORM vtq.ack('q', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('q', qty => 10) AS r;
+    IF EXISTS (SELECT FROM vtq.q) THEN
+        RAISE 'something is left';
+    END IF;
+END;
+$$";
+
+#[tokio::test]
+async fn what_others_do_to_a_schema_is_found_and_gone_after_the_remedy() {
+    for (harm, says) in HARMS {
+        let s = Session::with_queue("{}").await;
+        s.run(harm).await;
+
+        let found_now = found(&s).await;
+
+        assert!(found_now.iter().any(|line| line.starts_with(says)), "{harm}\n{found_now:#?}");
+        for line in &found_now {
+            if line.starts_with("error") || line.starts_with("warning") {
+                s.run(remedy(line)).await;
+            }
+        }
+        let left = found(&s).await;
+        assert!(left.iter().all(|line| line.starts_with("note")), "{harm}\n{left:#?}");
+        s.run(WORK).await;
+    }
+}
+
+/// A security advisor closes what PUBLIC may call, and the worker's role is refused.
+#[tokio::test]
+async fn rights_that_were_revoked_are_found_and_granted_again() {
+    let s = Session::with_queue("{}").await;
+    let role = format!("{}_worker", s.database());
+    s.run(&format!("CREATE ROLE {role}; SELECT vtq.grant('q', '{role}', 'work'); SELECT vtq.send('q', '1')"))
+        .await;
+    for harm in [
+        format!("REVOKE ALL ON SCHEMA vtq FROM {role}"),
+        format!("REVOKE ALL ON ALL FUNCTIONS IN SCHEMA vtq FROM PUBLIC, {role}"),
+        format!("REVOKE ALL ON vtq.q_attempts FROM {role}"),
+    ] {
+        s.run(&harm).await;
+
+        let found_now = found(&s).await;
+        let line = found_now.iter().find(|line| line.starts_with(&format!("warning role {role}")));
+        let line = line.unwrap_or_else(|| panic!("{harm}\n{found_now:#?}"));
+        s.run(remedy(line)).await;
+
+        s.run(&format!("SET ROLE {role}; SELECT vtq.read('q', '1 ms'); RESET ROLE; SELECT pg_sleep(0.002)"))
+            .await;
+    }
+    s.run(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await;
+}
+
+/// The function that makes the archive's partitions runs as its owner, who then may not: acks would fail some days later.
+#[tokio::test]
+async fn an_archive_of_another_owner_is_found() {
+    let s = Session::empty().await;
+    let (owner, other) = (format!("{}_owner", s.database()), format!("{}_other", s.database()));
+    s.run(&format!(
+        "CREATE ROLE {owner}; CREATE ROLE {other}; GRANT CREATE ON DATABASE {} TO {owner}",
+        s.database()
+    ))
+    .await;
+    s.run(&format!("SET ROLE {owner}; {}; SELECT vtq.create_queue('q'); RESET ROLE", vtq::Vtq::schema_sql()))
+        .await;
+    s.run(&format!("GRANT CREATE ON SCHEMA vtq TO {other}; ALTER TABLE vtq.q_archive OWNER TO {other}"))
+        .await;
+
+    let found_now = found(&s).await;
+    let line =
+        found_now.iter().find(|line| line.starts_with("error table vtq.q_archive: it belongs to role"));
+    s.run(remedy(line.unwrap_or_else(|| panic!("{found_now:#?}")))).await;
+
+    assert!(!found(&s).await.iter().any(|line| line.contains("it belongs to role")));
+    s.run(&format!("DROP SCHEMA vtq CASCADE; DROP OWNED BY {owner}, {other}; DROP ROLE {owner}, {other}"))
+        .await;
+}

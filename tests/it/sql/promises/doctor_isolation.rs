@@ -1,0 +1,71 @@
+//! `vtq.doctor` and `vtq.explain` on isolation levels that keep messages with a key waiting.
+
+use serde_json::json;
+
+use super::doctor::{found, only, remedy};
+use crate::sql::role::Role;
+use crate::sql::session::Session;
+
+#[tokio::test]
+async fn a_default_isolation_level_is_named_with_the_statement_that_mends_it() {
+    let s = Session::with_queue("{}").await;
+    let database = s.database();
+    s.run(&format!("ALTER DATABASE {database} SET default_transaction_isolation = 'repeatable read'")).await;
+
+    let noted = found(&s.another().await).await;
+    let line = only(&noted);
+
+    assert!(
+        line.starts_with(&format!("note database {database}: its transactions are REPEATABLE READ")),
+        "{line}"
+    );
+    s.run(remedy(line)).await;
+    assert_eq!(found(&s.another().await).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn messages_that_wait_for_a_reader_of_another_level_are_a_warning() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "serial").await;
+    s.run(&format!(
+        "ALTER ROLE {0} SET default_transaction_isolation = 'SERIALIZABLE'; SELECT vtq.send('q', '1', group_key => 'a');
+        UPDATE vtq.q SET arrives_at = arrives_at - interval '1 min'",
+        role.name()
+    ))
+    .await;
+    let of_isolation =
+        "SELECT severity, object, says LIKE '%in queue q such messages are waiting' AS names_it
+        FROM vtq._doctor_isolation('{q}')";
+    assert_eq!(s.rows(of_isolation).await, json!([]), "the role reads no queue");
+
+    s.run(&format!("GRANT UPDATE ON vtq.q TO {}", role.name())).await;
+
+    let object = format!("role {}", role.name());
+    assert_eq!(
+        s.rows(of_isolation).await,
+        json!([{"severity": "warning", "object": object, "names_it": true}])
+    );
+    let why = s.value::<String>("SELECT vtq.explain('q', 1) ->> 'why'").await;
+    let mend = format!("ALTER ROLE {} SET default_transaction_isolation = 'read committed';", role.name());
+    assert!(
+        why.contains(&format!("Under SERIALIZABLE, the default of {object}")) && why.ends_with(&mend),
+        "{why}"
+    );
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn explain_tells_that_a_lane_stands_still_and_what_ends_that() {
+    for (argument, told) in [
+        ("group_keys", "its group \"a\" stands still, since the message before it has gone: "),
+        ("exclusive_keys", "a slot of exclusive_key \"a\" is free, and nobody has given it on: "),
+    ] {
+        let s = Session::with_queue("{}").await;
+        s.run(&format!("SELECT vtq.send_batch('q', '{{1,2}}', {argument} => '{{a,a}}')")).await;
+        s.run("SELECT vtq.read('q'); DELETE FROM vtq.q WHERE msg_id = 1").await;
+
+        let why = s.value::<String>("SELECT vtq.explain('q', 2) ->> 'why'").await;
+
+        assert_eq!(why, format!("{told}the next read that finds nothing else, or a sweep, lets it go on"));
+    }
+}

@@ -1,0 +1,326 @@
+//! `vtq.doctor` on what lies around the queues: settings, connections, old transactions, locks, rights.
+
+use vtq_tests::wait_until;
+
+use super::doctor::{PATIENCE, found, only, remedy};
+use crate::sql::role::Role;
+use crate::sql::session::Session;
+
+#[tokio::test]
+async fn settings_that_endanger_messages_are_found_where_they_were_set() {
+    let s = Session::new().await;
+    let database = s.database();
+    s.run(&format!("ALTER DATABASE {database} SET synchronous_commit = off")).await;
+    let later = s.another().await;
+
+    let found_now = found(&later).await;
+    let line = only(&found_now);
+
+    assert!(
+        line.starts_with("warning setting synchronous_commit: it is off: a crash of the server loses"),
+        "{line}"
+    );
+    assert_eq!(remedy(line), format!("ALTER DATABASE {database} RESET synchronous_commit;"));
+    later.run(remedy(line)).await;
+    assert_eq!(found(&s.another().await).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_database_that_is_read_only_is_looked_at_all_the_same() {
+    let s = Session::with_queue("{}").await;
+    s.run(&format!("ALTER DATABASE {} SET default_transaction_read_only = on", s.database())).await;
+
+    let found = found(&s.another().await).await;
+
+    assert!(
+        only(&found).starts_with("error setting default_transaction_read_only: it is on, so sessions"),
+        "{found:?}"
+    );
+}
+
+/// As on the servers of hosts, where nobody is superuser: those of the tests run with both settings off.
+#[tokio::test]
+async fn a_role_that_cannot_change_the_server_is_told_who_can() {
+    let s = Session::new().await;
+    let role = Role::create(&s, "plain").await;
+    s.run(&format!("GRANT USAGE ON SCHEMA vtq TO {0}; GRANT SELECT ON vtq._queue TO {0}", role.name())).await;
+    s.run(&format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO {}", role.name())).await;
+    let remedies = "SELECT concat_ws(' ', severity, object, remedy) FROM vtq._doctor_server()
+        WHERE object IN ('setting fsync', 'setting full_page_writes') ORDER BY object";
+    let of_a_superuser: Vec<String> = s.values(remedies).await;
+
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+    let of_the_role: Vec<String> = s.values(remedies).await;
+
+    assert!(of_a_superuser[0].starts_with("error setting fsync "), "{of_a_superuser:?}");
+    assert_eq!(of_the_role.len(), of_a_superuser.len());
+    for (line, name) in of_the_role.iter().zip(["fsync", "full_page_writes"]) {
+        assert_eq!(*line, format!("warning setting {name} Whoever runs the server has to set {name} = on"));
+    }
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn transaction_ids_that_run_out_are_found() {
+    let s = Session::new().await;
+    let aged = |millions: i64| {
+        format!(
+            "UPDATE pg_database SET datfrozenxid
+                = ((pg_current_xact_id()::text::bigint - {millions} * 1000000 + 4294967296) % 4294967296)::text::xid
+            WHERE datname = current_database()"
+        )
+    };
+
+    // Never committed, so that nobody else sees it.
+    s.run(&format!("BEGIN; {}", aged(1200))).await;
+    let early = found(&s).await;
+    s.run(&aged(1900)).await;
+    let late = found(&s).await;
+    s.run("ROLLBACK").await;
+
+    let start = format!("database {}: its oldest row is", s.database());
+    assert!(only(&early).starts_with(&format!("warning {start} 1200 million")), "{early:?}");
+    assert!(only(&late).starts_with(&format!("error {start} 1900 million")), "{late:?}");
+}
+
+#[tokio::test]
+async fn the_transaction_that_holds_back_vacuum_is_named_with_the_queue_that_suffers() {
+    let s = Session::with_queue("{}").await;
+    let other = s.another().await;
+    other.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    let pid: i32 = other.value("SELECT pg_backend_pid()").await;
+    s.run("INSERT INTO vtq.q (message) SELECT '1' FROM generate_series(1, 15000)").await;
+    s.run("DELETE FROM vtq.q").await;
+    s.run("VACUUM vtq.q").await;
+    wait_until(PATIENCE, "the vacuum to be counted", async || !found(&s).await.is_empty()).await;
+
+    let found_now = found(&s).await;
+    let line = only(&found_now);
+
+    // No warning before it is a minute old.
+    assert!(line.starts_with(&format!("note session {pid}: role ")), "{line}");
+    assert!(line.contains("idle in transaction, has a transaction open for "), "{line}");
+    assert!(line.contains(": vtq.q has ") && line.contains(" dead rows in "), "{line}");
+    s.run(remedy(line)).await;
+    let is_gone = async || found(&s).await.is_empty();
+    wait_until(PATIENCE, "the session to be gone", is_gone).await;
+}
+
+/// A role that is not told which process is what sees a vacuum as a session like any other.
+#[tokio::test]
+async fn a_vacuum_is_not_said_to_hold_back_vacuum() {
+    let s = Session::with_queue("{}").await;
+    s.run("ALTER TABLE vtq.q SET (autovacuum_enabled = off)").await;
+    s.run("INSERT INTO vtq.q (message) SELECT '1' FROM generate_series(1, 15000)").await;
+    s.run("DELETE FROM vtq.q").await;
+    let cleaner = s.another().await;
+    let pid: i32 = cleaner.value("SELECT pg_backend_pid()").await;
+    cleaner.run("SET vacuum_cost_delay = 100; SET vacuum_cost_limit = 10").await;
+    let cleaning = tokio::spawn(async move { cleaner.client.batch_execute("VACUUM vtq.q").await });
+    // Its transaction is old enough to be found, and the dead rows are counted.
+    let is_seen = format!(
+        "SELECT pg_stat_get_dead_tuples('vtq.q'::regclass) > 10000 AND EXISTS (
+            SELECT FROM pg_stat_activity AS a
+            WHERE a.pid = {pid} AND a.xact_start < clock_timestamp() - interval '1.1 s' AND a.backend_xmin IS NOT NULL
+        )"
+    );
+    wait_until(PATIENCE, "the vacuum to be a second old", async || s.value(&is_seen).await).await;
+
+    let found = found(&s).await;
+
+    assert!(!found.iter().any(|line| line.contains(&format!("session {pid}:"))), "{found:?}");
+    s.run(&format!("SELECT pg_terminate_backend({pid})")).await;
+    cleaning.await.unwrap().unwrap_err();
+}
+
+#[tokio::test]
+async fn who_shuts_others_out_of_a_queue_is_named_and_nobody_waits_for_him() {
+    let s = Session::with_queue("{}").await;
+    let (holder, waiter) = (s.another().await, s.another().await);
+    holder.run("BEGIN; LOCK TABLE vtq.q IN ACCESS EXCLUSIVE MODE").await;
+    let pid: i32 = holder.value("SELECT pg_backend_pid()").await;
+    let waiting = tokio::spawn(async move { waiter.send().await });
+
+    let blamed = format!("error session {pid}: ");
+    let is_blamed = async || found(&s).await.iter().any(|line| line.starts_with(&blamed));
+    wait_until(PATIENCE, "the holder to be blamed", is_blamed).await;
+    let found_now = found(&s).await;
+
+    assert_eq!(found_now.len(), 2, "{found_now:?}");
+    assert!(found_now[0].contains("it holds AccessExclusiveLock on vtq.q"), "{found_now:?}");
+    assert!(found_now[0].contains("it keeps 1 session waiting at vtq.q, the first for "), "{found_now:?}");
+    assert!(
+        found_now[1].starts_with("warning queue q: another session holds an exclusive lock on it"),
+        "{found_now:?}"
+    );
+    s.run(remedy(&found_now[0])).await;
+    assert_eq!(waiting.await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn who_locks_the_catalogue_is_named() {
+    let s = Session::with_queue("{}").await;
+    let holder = s.another().await;
+    holder.run("BEGIN; LOCK TABLE vtq._queue IN ACCESS EXCLUSIVE MODE").await;
+    let pid: i32 = holder.value("SELECT pg_backend_pid()").await;
+
+    let blamed = format!("warning session {pid}: ");
+    let is_blamed = async || found(&s).await.iter().any(|line| line.starts_with(&blamed));
+    wait_until(PATIENCE, "the holder to be blamed", is_blamed).await;
+
+    let found = found(&s).await;
+    assert!(
+        found[0].starts_with("error table vtq._queue: another session holds an exclusive lock on it"),
+        "{found:?}"
+    );
+}
+
+#[tokio::test]
+async fn who_holds_a_row_that_others_wait_for_is_named() {
+    let s = Session::with_queue("{}").await;
+    let (holder, waiter) = (s.another().await, s.another().await);
+    s.send().await;
+    s.read(1).await;
+    holder.run("BEGIN; SELECT FROM vtq.q FOR UPDATE").await;
+    let pid: i32 = holder.value("SELECT pg_backend_pid()").await;
+    let waiting =
+        tokio::spawn(async move { waiter.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await });
+
+    wait_until(PATIENCE, "the holder to be blamed", async || !found(&s).await.is_empty()).await;
+    let found_now = found(&s).await;
+
+    assert!(only(&found_now).starts_with(&format!("error session {pid}: ")), "{found_now:?}");
+    assert!(found_now[0].contains("it keeps 1 session waiting at vtq.q"), "{found_now:?}");
+    holder.run("ROLLBACK").await;
+    assert_eq!(waiting.await.unwrap(), [1]);
+}
+
+/// Waits until this many sessions of the test's database have waited for a lock for more than a second.
+async fn until_stuck(s: &Session, sessions: i64) {
+    let stuck = "SELECT count(*) FROM pg_locks AS l JOIN pg_stat_activity AS a USING (pid)
+        WHERE a.datname = current_database() AND l.waitstart < clock_timestamp() - interval '1.1 s'";
+    wait_until(PATIENCE, "sessions to be stuck", async || s.value::<i64>(stuck).await == sessions).await;
+}
+
+#[tokio::test]
+async fn who_holds_a_row_of_the_applications_own_is_blamed_only_when_a_queue_waits_for_it() {
+    let s = Session::with_queue("{}").await;
+    s.run("CREATE TABLE public.account (id integer PRIMARY KEY); INSERT INTO public.account VALUES (1), (2)")
+        .await;
+    s.send().await;
+    let (holder, sender, second, worker) =
+        (s.another().await, s.another().await, s.another().await, s.another().await);
+    // Both have to do with the queue, and wait for each other elsewhere.
+    holder.run("BEGIN; SELECT vtq.send('q', '2'); SELECT FROM public.account WHERE id = 1 FOR UPDATE").await;
+    let pid: i32 = holder.value("SELECT pg_backend_pid()").await;
+    sender.run("BEGIN; SELECT vtq.send('q', '3'); SELECT FROM vtq.q WHERE msg_id = 1 FOR UPDATE").await;
+    let update = "UPDATE public.account SET id = 3 WHERE id = 1";
+    let waiting = tokio::spawn(async move { sender.run(update).await });
+    until_stuck(&s, 1).await;
+    second.run("BEGIN; SELECT vtq.send('q', '4')").await;
+    let behind = tokio::spawn(async move { second.run(update).await });
+    until_stuck(&s, 2).await;
+    let blames =
+        async || found(&s).await.into_iter().filter(|line| line.starts_with("error session ")).collect();
+    let elsewhere: Vec<String> = blames().await;
+
+    let cancelling =
+        tokio::spawn(async move { worker.run("UPDATE vtq.q SET priority = 1 WHERE msg_id = 1").await });
+    until_stuck(&s, 3).await;
+    let here: Vec<String> = blames().await;
+
+    assert_eq!(elsewhere, Vec::<String>::new());
+    assert!(only(&here).starts_with(&format!("error session {pid}: ")), "{here:?}");
+    holder.run("ROLLBACK").await;
+    waiting.await.unwrap();
+    behind.await.unwrap();
+    cancelling.await.unwrap();
+}
+
+#[tokio::test]
+async fn who_has_sent_a_key_and_does_not_commit_is_named() {
+    let s = Session::with_queue("{}").await;
+    let (holder, sender) = (s.another().await, s.another().await);
+    let send = "SELECT vtq.send('q', '1', unique_key => 'k')";
+    holder.run(&format!("BEGIN; {send}")).await;
+    let pid: i32 = holder.value("SELECT pg_backend_pid()").await;
+    let waiting = tokio::spawn(async move { sender.run(send).await });
+    until_stuck(&s, 1).await;
+
+    let found = found(&s).await;
+
+    assert!(found[0].starts_with(&format!("error session {pid}: ")), "{found:?}");
+    assert!(found[0].contains("it keeps 1 session waiting at vtq.q"), "{found:?}");
+    holder.run("ROLLBACK").await;
+    waiting.await.unwrap();
+}
+
+#[tokio::test]
+async fn looking_at_many_queues_keeps_no_lock_on_their_tables() {
+    let s = Session::with_queue("{}").await;
+    s.run("BEGIN; SELECT vtq.doctor()").await;
+
+    let locked: Vec<String> = s
+        .values("SELECT relation::regclass::text FROM pg_locks WHERE pid = pg_backend_pid() AND relation::regclass::text ~ '^vtq.q'")
+        .await;
+
+    assert_eq!(locked, Vec::<String>::new());
+    s.run("ROLLBACK").await;
+}
+
+#[tokio::test]
+async fn who_may_read_single_columns_is_not_said_to_lack_the_others() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "counter").await;
+    s.run(&format!("GRANT SELECT (msg_id, ready_at) ON vtq.q TO {}", role.name())).await;
+
+    assert_eq!(found(&s).await, Vec::<String>::new());
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn a_role_is_told_what_it_may_not_see() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "producer").await;
+    s.run(&format!("SELECT vtq.grant('q', '{}', 'send')", role.name())).await;
+    s.run("SELECT vtq.send('q', '1')").await;
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+
+    let found_now = found(&s).await;
+    let notes = found_now
+        .iter()
+        .filter(|line| line.starts_with("note ") && line.contains(" may not look at all of it: "));
+
+    assert_eq!((notes.count(), found_now.len()), (3, 3), "{found_now:#?}");
+    s.run("RESET SESSION AUTHORIZATION").await;
+    s.run(remedy(found_now.last().unwrap())).await;
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+    assert!(only(&found(&s).await).starts_with("note queue q: no worker serves it"));
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn rights_that_went_with_a_table_are_missed() {
+    let s = Session::with_queue("{}").await;
+    let mut roles = Vec::new();
+    for purpose in ["operate", "read", "send", "send_unique", "work"] {
+        let role = Role::create(&s, purpose).await;
+        s.run(&format!("SELECT vtq.grant('q', '{}', '{purpose}')", role.name())).await;
+        roles.push(role);
+    }
+    assert_eq!(found(&s).await, Vec::<String>::new());
+    s.run("DROP TABLE vtq.q_dlq; SELECT vtq.create_queue('q')").await;
+
+    let found_now = found(&s).await;
+
+    let starts = [("warning", &roles[0]), ("warning", &roles[4]), ("note", &roles[1])];
+    assert_eq!(found_now.len(), starts.len(), "{found_now:#?}");
+    for (line, (severity, role)) in found_now.iter().zip(starts) {
+        assert!(line.starts_with(&format!("{severity} role {}: it may ", role.name())), "{line}");
+        s.run(remedy(line)).await;
+    }
+    assert_eq!(found(&s).await, Vec::<String>::new());
+    for role in roles {
+        role.drop(&s).await;
+    }
+}

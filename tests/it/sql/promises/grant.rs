@@ -1,0 +1,155 @@
+//! `vtq.grant`: each purpose is enough for its verbs, and for no others. docs/permissions.md shows the common ones.
+
+use crate::sql::role::Role;
+use crate::sql::session::Session;
+
+async fn granted(s: &Session, role: &Role, purpose: &str) -> Vec<String> {
+    s.values(&format!("SELECT vtq.grant('q', '{}', '{purpose}')", role.name())).await
+}
+
+#[tokio::test]
+async fn a_sender_with_keys_needs_send_unique() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "producer").await;
+    let sends = [
+        "SELECT vtq.send('q', '1', unique_key => 'a', unique_for => '1 h')",
+        "SELECT vtq.send('q', '2', unique_key => 'a', on_conflict => 'replace')",
+        "SELECT vtq.send('q', '3', group_key => 'g')",
+        "SELECT vtq.send('q', '4', exclusive_key => 'x')",
+        "SELECT vtq.send('q', '5', retry_until => now() + interval '1 day')",
+    ];
+    granted(&s, &role, "send").await;
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+    for send in sends {
+        assert_eq!(s.code(send).await, "42501", "{send}");
+    }
+    s.run("RESET SESSION AUTHORIZATION").await;
+
+    granted(&s, &role, "send_unique").await;
+
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+    for send in sends {
+        s.run(send).await;
+    }
+    assert_eq!(s.code("SELECT vtq.pause('q')").await, "42501");
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn a_worker_settles_messages_of_every_kind() {
+    let s = Session::with_queue(
+        r#"{"rate": {"limit": 1000, "interval": "1 s"}, "key_rate": {"limit": 1000, "interval": "1 s"}}"#,
+    )
+    .await;
+    let role = Role::create(&s, "worker").await;
+    granted(&s, &role, "work").await;
+    s.run(
+        "SELECT vtq.send('q', '1', unique_key => 'a', unique_for => '1 h'), vtq.send('q', '2', group_key => 'g'),
+            vtq.send('q', '3', group_key => 'g'), vtq.send('q', '4', exclusive_key => 'x'), vtq.send('q', '5')",
+    )
+    .await;
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+
+    s.run(
+        "SELECT vtq._worker_heartbeat('w', 'h', 1, '0', '{q}', '0', 0), vtq._worker_sleeps('{q}', 'w', '1 min'), vtq._worker_wakes('w')",
+    )
+    .await;
+    let read = s.read(10).await;
+    for id in &read {
+        assert_eq!(s.values::<i64>(&format!("SELECT vtq.ack('q', '{{{id}}}', '{{1}}')")).await, [*id]);
+    }
+    // The second of its group.
+    s.run("SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')").await;
+
+    assert_eq!(read.len(), 4);
+    s.run("SELECT vtq._worker_stops('w')").await;
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn a_reader_sees_everything_of_its_queue_and_changes_nothing() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('other'), vtq.send('q', '1')").await;
+    let role = Role::create(&s, "reader").await;
+    granted(&s, &role, "read").await;
+    s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+
+    s.run("SELECT vtq.metrics('q'), vtq.peek('q'), vtq.explain('q', 1), vtq.workers(), vtq.dlq_list('q')")
+        .await;
+    s.run("SELECT vtq.attempts('q', 1), vtq.lint('q'), vtq.queue_options('q'), vtq.doctor('{q}')").await;
+
+    for refused in
+        ["vtq.send('q', '1')", "vtq.read('q')", "vtq.cancel('q', 1)", "vtq.pause('q')", "vtq.peek('other')"]
+    {
+        assert_eq!(s.code(&format!("SELECT {refused}")).await, "42501", "{refused}");
+    }
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn an_owner_may_have_a_name_that_needs_quotes() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "worker").await;
+    let owner = format!("\"{}@Example.org\"", s.database());
+    s.run(&format!("CREATE ROLE {owner}; ALTER SCHEMA vtq OWNER TO {owner}")).await;
+
+    let first = granted(&s, &role, "work").await;
+    let second = granted(&s, &role, "work").await;
+
+    let defaults = format!("ALTER DEFAULT PRIVILEGES FOR ROLE {owner} IN SCHEMA vtq");
+    assert!(first.iter().any(|grant| grant.starts_with(&defaults)), "{first:?}");
+    assert_eq!(second, Vec::<String>::new());
+    role.drop(&s).await;
+    s.run(&format!("ALTER SCHEMA vtq OWNER TO CURRENT_USER; DROP OWNED BY {owner}; DROP ROLE {owner}")).await;
+}
+
+#[tokio::test]
+async fn twice_is_as_once_and_a_dry_run_is_not_at_all() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "worker").await;
+    let dry = format!("SELECT vtq.grant('q', '{}', 'work', dry_run => true)", role.name());
+
+    let announced: Vec<String> = s.values(&dry).await;
+    let done = granted(&s, &role, "work").await;
+
+    assert!(done.len() > 10 && announced == done, "{announced:?}\n{done:?}");
+    assert_eq!(granted(&s, &role, "work").await, Vec::<String>::new());
+    assert_eq!(s.values::<String>(&dry).await, Vec::<String>::new());
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn what_cannot_be_granted_is_refused_in_words() {
+    let s = Session::with_queue("{}").await;
+    let (reader, other) = (Role::create(&s, "reader").await, Role::create(&s, "other").await);
+    granted(&s, &reader, "read").await;
+
+    for (arguments, refusal) in [
+        ("'nobody', 'x', 'read'", "VT001 queue \"nobody\" does not exist"),
+        (
+            "'q', 'no one', 'read'",
+            "22023 role \"no one\" does not exist: create it with CREATE ROLE \"no one\" LOGIN",
+        ),
+        ("'q', NULL, 'read'", "22023 role \"<NULL>\" does not exist"),
+        (
+            "'q', 'x', 'write'",
+            "22023 purpose write is not known: it must be one of send, send_unique, work, fire, plan, operate, read",
+        ),
+        ("'q', 'x', NULL", "22023 purpose null is not known"),
+    ] {
+        let answer = s.refusal(&format!("SELECT vtq.grant({arguments})")).await;
+        assert!(answer.starts_with(refusal), "{answer}");
+    }
+    s.run(&format!("SET SESSION AUTHORIZATION {}", reader.name())).await;
+    let answer = s.refusal(&format!("SELECT vtq.grant('q', '{}', 'read')", other.name())).await;
+    assert_eq!(
+        answer,
+        format!(
+            "42501 role \"{}\" may not grant this: GRANT USAGE ON SCHEMA vtq TO {};",
+            reader.name(),
+            other.name()
+        )
+    );
+    reader.drop(&s).await;
+    other.drop(&s).await;
+}

@@ -1,0 +1,156 @@
+//! What a run may still settle whose lease has lapsed, and which leases outlast an outage.
+
+use serde_json::{Value, json};
+
+use crate::sql::role::Role;
+use crate::sql::session::Session;
+
+#[tokio::test]
+async fn a_late_ack_takes_back_what_a_sweep_has_buried() {
+    for (on_ack, archived) in [("archive", 1), ("delete", 0)] {
+        let s = Session::with_queue(&format!(r#"{{"on_ack": "{on_ack}", "max_attempts": 1}}"#)).await;
+        s.run("SELECT vtq.send('q', '1', headers => '{\"a\": 1}'); SELECT vtq.read('q', '1 ms')").await;
+        s.run("SELECT pg_sleep(0.01); SELECT vtq.sweep('q')").await;
+        assert_eq!(
+            s.values::<String>("SELECT reason FROM vtq.dlq_list('q')").await,
+            ["worker_died"],
+            "{on_ack}"
+        );
+
+        assert_eq!(s.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await, [1], "{on_ack}");
+
+        assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.q_dlq").await, 0, "{on_ack}");
+        let done = s.values::<Value>("SELECT headers FROM vtq.q_archive").await;
+        assert_eq!(done, vec![json!({"a": 1}); archived], "{on_ack}");
+        assert_eq!(
+            s.values::<String>("SELECT outcome FROM vtq.q_attempts").await,
+            ["late_success"],
+            "{on_ack}"
+        );
+        assert!(s.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await.is_empty(), "{on_ack}");
+    }
+}
+
+/// Of these the holder has no say: another was given the message, or its own failure is on record.
+#[tokio::test]
+async fn dead_letters_that_died_of_more_than_a_lapsed_lease_stay() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2,3}'), vtq.send('q', '4', max_attempts => 2)").await;
+    s.run("SELECT vtq.read('q', '1 ms', 4); SELECT vtq.fail('q', 1, 1), vtq.dead_letter('q', 2, 1)").await;
+    s.run("SELECT pg_sleep(0.01); SELECT vtq.read('q', '1 ms', 4); SELECT pg_sleep(0.01); SELECT vtq.sweep('q')")
+        .await;
+    assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.q_dlq").await, 4);
+
+    let acked = s.values::<i64>("SELECT vtq.ack('q', '{1,2,3,4}', '{1,1,1,1}')").await;
+
+    assert_eq!(acked, [3]);
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.dlq_list('q') ORDER BY 1").await, [1, 2, 4]);
+}
+
+#[tokio::test]
+async fn group_that_was_paused_for_a_death_goes_on_when_the_letter_is_taken_back() {
+    let s = Session::with_queue(r#"{"max_attempts": 1, "group_on_dead": "pause"}"#).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}', group_keys => '{a,a}'); SELECT vtq.read('q', '1 ms')").await;
+    s.run("SELECT pg_sleep(0.01); SELECT vtq.sweep('q')").await;
+    assert_eq!(s.read(9).await, Vec::<i64>::new());
+
+    assert_eq!(s.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await, [1]);
+
+    assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.q_dlq").await, 0);
+    assert_eq!(s.read(9).await, [2]);
+}
+
+/// It was told to stop, as its lease was lost, and whatever it makes of that is no reason to throw the message away.
+#[tokio::test]
+async fn run_that_learned_of_its_lost_lease_leaves_the_dead_letter() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q', '1 ms')").await;
+    s.run("SELECT pg_sleep(0.01); SELECT vtq.sweep('q')").await;
+
+    s.run("SELECT vtq._record_late('q', '{1}', '{1}', '{late_success}')").await;
+
+    assert_eq!(s.count("vtq.q_dlq").await, 1);
+    assert_eq!(s.values::<String>("SELECT outcome FROM vtq.q_attempts").await, ["late_success"]);
+}
+
+/// Heartbeats wait for the end of an ack, so it must not wait for an operator's open transaction.
+#[tokio::test]
+async fn dead_letter_that_somebody_moves_is_left_to_them() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', '1 ms', 2)").await;
+    s.run("SELECT pg_sleep(0.01); SELECT vtq.sweep('q')").await;
+    let operator = s.another().await;
+    operator.run("BEGIN; SELECT vtq.redrive('q', 1)").await;
+
+    s.run("SET lock_timeout = '5 s'").await;
+    let acked = s.values::<i64>("SELECT vtq.ack('q', '{1,2}', '{1,1}')").await;
+
+    operator.run("COMMIT").await;
+    assert_eq!(acked, [2]);
+    assert_eq!(s.read(9).await, [1]);
+}
+
+/// What `vtq.grant` gave before there was a need for more.
+#[tokio::test]
+async fn role_that_may_only_add_dead_letters_acks_as_before() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    let worker = Role::create(&s, "worker").await;
+    s.run(&format!("SELECT vtq.grant('q', '{}', 'work')", worker.name())).await;
+    s.run(&format!("REVOKE SELECT, DELETE ON vtq.q_dlq FROM {}", worker.name())).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', '1 ms')").await;
+    s.run("SELECT pg_sleep(0.01); SELECT vtq.sweep('q'); SELECT vtq.read('q')").await;
+
+    s.run(&format!("SET SESSION AUTHORIZATION {}", worker.name())).await;
+    let acked = s.values::<i64>("SELECT vtq.ack('q', '{1,2}', '{1,1}')").await;
+
+    assert_eq!(acked, [2]);
+    worker.drop(&s).await;
+}
+
+/// A worker of that number, which gave its last sign of life so long ago, holds a message whose lease is over for a second.
+async fn lapsed(heartbeat_age: &str) -> Session {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq._worker_heartbeat('host:1:a', 'host', 1, '1.0.0', '{q}', NULL, 0); SELECT vtq.send('q', '1')")
+        .await;
+    s.run("SELECT vtq.read('q', holder => worker_no) FROM vtq._worker").await;
+    s.run("UPDATE vtq.q SET vt = clock_timestamp() - interval '1 s'").await;
+    s.run(&format!("UPDATE vtq._worker SET heartbeat_at = clock_timestamp() - interval '{heartbeat_age}'"))
+        .await;
+    s
+}
+
+#[tokio::test]
+async fn lease_that_lapsed_in_an_outage_is_renewed_for_its_holder() {
+    let s = lapsed("15 s").await;
+
+    assert_eq!(s.value::<i64>("SELECT vtq._renew_lapsed('q', '10 s', 7)").await, 1);
+
+    assert_eq!(s.read(1).await, [] as [i64; 0]);
+    assert_eq!(s.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await, [1]);
+}
+
+#[tokio::test]
+async fn lease_of_a_worker_that_was_dead_before_the_outage_is_anybodys() {
+    let s = lapsed("31 s").await;
+
+    assert_eq!(s.value::<i64>("SELECT vtq._renew_lapsed('q', '10 s', 7)").await, 0);
+
+    assert_eq!(s.read(1).await, [1]);
+}
+
+#[tokio::test]
+async fn lease_that_lapsed_before_the_outage_is_anybodys() {
+    let s = lapsed("1 s").await;
+
+    assert_eq!(s.value::<i64>("SELECT vtq._renew_lapsed('q', '0.5 s', 7)").await, 0);
+
+    assert_eq!(s.read(1).await, [1]);
+}
+
+#[tokio::test]
+async fn fresh_lease_is_not_shortened_after_an_outage() {
+    let s = lapsed("1 s").await;
+    s.run("UPDATE vtq.q SET vt = clock_timestamp() + interval '20 s'").await;
+
+    assert_eq!(s.value::<i64>("SELECT vtq._renew_lapsed('q', '10 s', 7)").await, 0);
+}

@@ -1,0 +1,100 @@
+//! Who is told of a death.
+
+use serde_json::json;
+
+use crate::sql::session::Session;
+
+/// Queue `q`, whose messages have one attempt, and `alerts`, which is told.
+async fn told(every: &str) -> Session {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run(&format!(
+        "SELECT vtq.create_queue('alerts'); SELECT vtq.set_queue('q', '{{\"on_dead\": {every}}}')"
+    ))
+    .await;
+    s
+}
+
+/// The notices: of which message, and why it died.
+const NOTICES: &str = "SELECT m.message ->> 'msg_id' AS id, m.message ->> 'reason' AS reason FROM vtq.alerts AS m ORDER BY m.msg_id";
+
+#[tokio::test]
+async fn each_way_to_die_has_one_notice() {
+    let s = told(r#""alerts""#).await;
+    let fail = "SELECT vtq.fail('q', r.msg_id, r.read_ct, 'no') FROM vtq.read('q') AS r";
+    let set_aside = |reason| {
+        format!("SELECT vtq.dead_letter('q', r.msg_id, r.read_ct, '{reason}') FROM vtq.read('q') AS r")
+    };
+    let lapse = "SELECT vtq.read('q', '1 ms'); SELECT pg_sleep(0.01);";
+    let deaths = [
+        fail.to_owned(),
+        set_aside("permanent_failure"),
+        set_aside("undecodable"),
+        set_aside("expired"),
+        set_aside("by_operator"),
+        // A worker that was killed, before its run began and in it; a message that expired unread; a deadline for retries.
+        format!("{lapse} UPDATE vtq.q SET unstarted_ct = 4; SELECT vtq.sweep('q', 10)"),
+        format!("{lapse} UPDATE vtq.q SET started_read_ct = read_ct; SELECT vtq.sweep('q', 10)"),
+        "UPDATE vtq.q SET expires_at = now() - interval '1 s'; SELECT vtq.sweep('q', 10)".to_owned(),
+        format!("UPDATE vtq.q SET max_attempts = 5, retry_until = now() + interval '1 s'; {fail}"),
+    ];
+    for death in &deaths {
+        s.run("SELECT vtq.send('q', '1')").await;
+        s.run(death).await;
+    }
+
+    let notices = s.rows(NOTICES).await;
+    let dead = s
+        .rows("SELECT d.msg_id::text AS id, d.headers #>> '{vtq_dead_letter,reason}' AS reason FROM vtq.q_dlq AS d ORDER BY d.msg_id")
+        .await;
+    assert_eq!(notices, dead);
+    assert_eq!(notices.as_array().unwrap().len(), 9, "{notices:#}");
+}
+
+#[tokio::test]
+async fn a_cause_is_told_once_in_a_while() {
+    let s = told(r#"{"queue": "alerts", "every": "10 min"}"#).await;
+    for error in ["no answer in 3 s", "no answer in 5 s", "card declined"] {
+        s.run(&format!("SELECT vtq.send('q', '1'); SELECT vtq.fail('q', r.msg_id, r.read_ct, '{error}') FROM vtq.read('q') AS r")).await;
+    }
+
+    let first =
+        s.rows("SELECT m.message ->> 'error_message' AS error FROM vtq.alerts AS m ORDER BY m.msg_id").await;
+
+    assert_eq!(first, json!([{"error": "no answer in 3 s"}, {"error": "card declined"}]));
+}
+
+#[tokio::test]
+async fn a_death_without_its_notice_is_a_death_all_the_same() {
+    let (s, mut heard) = told(r#""alerts""#).await.overheard().await;
+    s.run("DROP TABLE vtq.alerts; SELECT vtq.send('q', '1')").await;
+
+    s.run("SELECT vtq.fail('q', r.msg_id, r.read_ct, 'no') FROM vtq.read('q') AS r").await;
+
+    assert_eq!(s.count("vtq.q_dlq").await, 1);
+    let warning = heard.recv().await;
+    assert!(format!("{warning:?}").contains("cannot tell queue"), "{warning:?}");
+}
+
+#[tokio::test]
+async fn whoever_is_told_tells_nobody() {
+    let s = told(r#""alerts""#).await;
+    s.run("SELECT vtq.create_queue('other')").await;
+    let refusals = [
+        ("alerts", r#""other""#, "must tell nobody itself, and queue \"q\" tells \"alerts\""),
+        ("other", r#""other""#, "must tell nobody itself"),
+        ("other", r#""q""#, "must tell nobody itself"),
+        ("other", r#""none""#, "queue \"none\" does not exist"),
+        ("other", "7", "but must be null, the name of a queue"),
+        ("other", r#"{"every": "1 h"}"#, "but must be null, the name of a queue"),
+    ];
+
+    for (queue, on_dead, sentence) in refusals {
+        let refusal =
+            s.refusal(&format!("SELECT vtq.set_queue('{queue}', '{{\"on_dead\": {on_dead}}}')")).await;
+        assert!(refusal.contains(sentence), "{queue} {on_dead}: {refusal}");
+    }
+    let refusal = s.refusal("SELECT vtq.drop_queue('alerts')").await;
+    assert!(refusal.contains("queue \"q\" tells it of its dead letters"), "{refusal}");
+    assert_eq!(s.value::<String>("SELECT vtq.try_on_dead('q')").await, "alerts");
+    assert!(s.refusal("SELECT vtq.try_on_dead('other')").await.contains("tells nobody"));
+}

@@ -1,0 +1,179 @@
+//! What became of messages, and what failed when.
+
+use serde_json::json;
+
+use super::maintain::add_day;
+use crate::sql::session::Session;
+
+/// Reads one message, and fails it with this error.
+const FAIL: &str = "SELECT vtq.fail('q', r.msg_id, r.read_ct, '{\"class\": \"Timeout\", \"message\": \"no answer\"}', '0 s') \
+                    FROM vtq.read('q') AS r";
+
+async fn outcomes(s: &Session) -> Vec<String> {
+    let rows = s.rows("SELECT o.outcome FROM vtq.outcomes('q', '{5, 4, 3, 2, 1}') AS o").await;
+    rows.as_array().unwrap().iter().rev().map(|row| row["outcome"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn a_message_is_told_from_its_sending_to_its_end() {
+    let s = Session::with_queue(r#"{"max_attempts": 2}"#).await;
+    s.run("SELECT vtq.send_batch('q', ARRAY['1', '2', '3', '4', '5']::jsonb[])").await;
+    assert_eq!(outcomes(&s).await, ["waiting"; 5]);
+
+    // 1 is done, 2 dies, 3 fails once, 4 is taken out, 5 runs.
+    s.run("SELECT vtq.ack('q', ARRAY[r.msg_id], ARRAY[r.read_ct]) FROM vtq.read('q') AS r").await;
+    s.run(FAIL).await;
+    s.run(FAIL).await;
+    s.run("UPDATE vtq.q SET ready_at = ready_at - interval '1 h', vt = vt - interval '1 h' WHERE msg_id = 2")
+        .await;
+    s.run(FAIL).await;
+    s.run("SELECT vtq.cancel('q', 4)").await;
+    s.run("UPDATE vtq.q SET ready_at = ready_at + interval '1 h', vt = vt + interval '1 h' WHERE msg_id = 3")
+        .await;
+    s.run("SELECT count(*) FROM vtq.read('q')").await;
+
+    assert_eq!(outcomes(&s).await, ["done", "dead", "failed", "removed", "running"]);
+    let told = s
+        .rows(
+            "SELECT o.msg_id, o.took IS NOT NULL AS is_timed, o.error_class, o.error_message
+            FROM vtq.outcomes('q', '{1, 2}') AS o",
+        )
+        .await;
+    assert_eq!(
+        told,
+        json!([
+            {"msg_id": 1, "is_timed": true, "error_class": null, "error_message": null},
+            {"msg_id": 2, "is_timed": false, "error_class": "Timeout", "error_message": "no answer"},
+        ])
+    );
+}
+
+#[tokio::test]
+async fn what_failed_before_a_redrive_is_forgotten() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.send('q', '1')").await;
+    s.run(FAIL).await;
+
+    let back: Vec<i64> = s.value("SELECT ARRAY(SELECT vtq.redrive_batch('q'))").await;
+
+    assert_eq!(back, [1]);
+    let waits = json!([{"outcome": "waiting", "error_class": null}]);
+    let tell = "SELECT o.outcome, o.error_class FROM vtq.outcomes('q', '{1}') AS o";
+    assert_eq!(s.rows(tell).await, waits);
+    s.run(FAIL).await;
+    assert_eq!(s.rows(tell).await, json!([{"outcome": "dead", "error_class": "Timeout"}]));
+}
+
+#[tokio::test]
+async fn failures_are_counted_by_minute_and_by_whether_the_message_died() {
+    let s = Session::with_queue(r#"{"max_attempts": 2}"#).await;
+    s.run("SELECT vtq.send_batch('q', ARRAY['1', '2']::jsonb[])").await;
+    for _ in 0..3 {
+        s.run(FAIL).await;
+    }
+    s.run("SELECT vtq.send('q', '3'); SELECT vtq.create_queue('calm')").await;
+    // Given back and moved by hand: neither is a failure.
+    s.run("SELECT vtq.defer('q', r.msg_id, r.read_ct, '1 h') FROM vtq.read('q') AS r WHERE r.msg_id = 3")
+        .await;
+    s.run("UPDATE vtq.q_attempts SET ended_at = date_trunc('minute', now())").await;
+
+    let told = s
+        .rows("SELECT f.queue_name, f.retried, f.died, f.minute > now() - interval '2 min' AS is_now FROM vtq.failures() AS f")
+        .await;
+
+    assert_eq!(told, json!([{"queue_name": "q", "retried": 2, "died": 1, "is_now": true}]));
+    assert_eq!(s.rows("SELECT * FROM vtq.failures('{calm}')").await, json!([]));
+    assert_eq!(s.code("SELECT * FROM vtq.failures('{qq}')").await, "VT001");
+}
+
+#[tokio::test]
+async fn what_the_dead_have_in_common_is_what_the_others_have_not() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run(
+        "SELECT vtq.send_batch('q', ARRAY(SELECT jsonb_build_object('event', 'push', 'org', 7, 'id', i) FROM generate_series(1, 20) AS i));
+        SELECT vtq.ack('q', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('q', qty => 20) AS r;
+        SELECT vtq.send_batch('q', ARRAY(SELECT jsonb_build_object('event', 'star', 'org', 7, 'id', i) FROM generate_series(1, 5) AS i))",
+    )
+    .await;
+    for _ in 0..5 {
+        s.run(FAIL).await;
+    }
+
+    let common = s.rows("SELECT * FROM vtq.dlq_common('q')").await;
+
+    assert_eq!(
+        common,
+        json!([{"part": "message", "key": "event", "value": "star", "dead_ct": 5, "dead_of": 5, "done_ct": 0, "done_of": 20}])
+    );
+    let minutes = s.rows("SELECT sum(m.letter_ct) AS letters FROM vtq.dlq_minutes('q') AS m").await;
+    assert_eq!(minutes, json!([{"letters": 5}]));
+}
+
+#[tokio::test]
+async fn throughput_is_that_of_the_last_minute() {
+    let s = Session::with_queue("{}").await;
+    // Two minutes ago may be yesterday.
+    add_day(&s, 1).await;
+    s.run(
+        "SELECT vtq.create_queue('gone', '{\"on_ack\": \"delete\"}');
+        SELECT vtq.send_batch('q', ARRAY(SELECT to_jsonb(i) FROM generate_series(1, 30) AS i));
+        SELECT vtq.ack('q', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('q', qty => 30) AS r;
+        UPDATE vtq.q_archive SET archived_at = archived_at - interval '2 min' WHERE msg_id <= 10",
+    )
+    .await;
+
+    let told = s
+        .rows(
+            "SELECT t.queue_name, t.done_ct, t.last_done_at > now() - interval '1 min' AS is_now,
+                t.run_p95 >= t.run_p50 AS is_timed, t.estimated FROM vtq.throughput() AS t",
+        )
+        .await;
+
+    let nothing =
+        json!({"queue_name": "gone", "done_ct": null, "is_now": null, "is_timed": null, "estimated": null});
+    let done =
+        json!({"queue_name": "q", "done_ct": 20, "is_now": true, "is_timed": true, "estimated": false});
+    assert_eq!(told, json!([nothing, done]));
+}
+
+#[tokio::test]
+async fn a_minute_after_midnight_the_day_before_counts_too() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.send_batch('q', ARRAY(SELECT to_jsonb(i) FROM generate_series(1, 30) AS i));
+        SELECT vtq.ack('q', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('q', qty => 30) AS r;
+        -- As if two thirds had been archived in the partition of the day before.
+        DO $$
+        DECLARE
+            today text := to_char(now() AT TIME ZONE 'UTC', 'YYYYMMDD');
+            yesterday text := to_char(now() AT TIME ZONE 'UTC' - interval '1 day', 'YYYYMMDD');
+        BEGIN
+            EXECUTE format('CREATE TABLE IF NOT EXISTS vtq.%I (LIKE vtq.q_archive)', '_q.' || yesterday);
+            EXECUTE format('INSERT INTO vtq.%I SELECT * FROM vtq.%I WHERE msg_id <= 20', '_q.' || yesterday, '_q.' || today);
+            EXECUTE format('DELETE FROM vtq.%I WHERE msg_id <= 20', '_q.' || today);
+        END;
+        $$",
+    )
+    .await;
+
+    assert_eq!(s.rows("SELECT t.done_ct FROM vtq.throughput('{q}') AS t").await, json!([{"done_ct": 30}]));
+}
+
+#[tokio::test]
+async fn errors_of_a_time_are_counted_by_what_they_say() {
+    let s = Session::with_queue(r#"{"max_attempts": 9}"#).await;
+    s.run("SELECT vtq.send_batch('q', ARRAY['1', '2', '3']::jsonb[])").await;
+    for error in ["no answer in 7 s", "no answer in 10 s", "card declined"] {
+        s.run(&format!("SELECT vtq.fail('q', r.msg_id, r.read_ct, '{error}') FROM vtq.read('q') AS r")).await;
+    }
+    s.run("UPDATE vtq.q_attempts SET ended_at = ended_at - interval '2 h' WHERE msg_id = 3").await;
+
+    let all = s
+        .rows("SELECT e.error_message, e.delivery_ct FROM vtq.errors('q', now() - interval '3 h') AS e")
+        .await;
+    let of_hour = s.rows("SELECT e.error_message, e.delivery_ct FROM vtq.errors('q') AS e").await;
+
+    let no_answer = json!({"error_message": "no answer in 10 s", "delivery_ct": 2});
+    assert_eq!(all, json!([no_answer, {"error_message": "card declined", "delivery_ct": 1}]));
+    assert_eq!(of_hour, json!([no_answer]));
+}

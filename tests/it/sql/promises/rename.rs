@@ -1,0 +1,79 @@
+//! A queue gets another name.
+
+use serde_json::json;
+
+use crate::sql::session::Session;
+
+#[tokio::test]
+async fn everything_goes_along() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run(
+        r#"SELECT vtq.create_queue('other', '{"on_dead": "q"}'), vtq.create_queue('third', '{"on_dead": {"queue": "q", "every": 60}}');
+        SELECT vtq.schedule_add('nightly', cron => '* * * * *', queue => 'q', message => '1');
+        SELECT vtq.send('q', to_jsonb(n), unique_key => 'k' || n, unique_for => '1 day') FROM generate_series(1, 4) AS n;
+        SELECT vtq.fail('q', r.msg_id, r.read_ct, '"x"') FROM vtq.read('q') AS r;
+        SELECT vtq.ack_one('q', r.msg_id, r.read_ct) FROM vtq.read('q') AS r;
+        SELECT vtq.cancel_all('q', '{"msg_id": 4}')"#,
+    )
+    .await;
+    assert_eq!(s.read(1).await, [3]);
+
+    s.run("SELECT vtq.rename_queue('q', 'a-new_one')").await;
+
+    let left = "SELECT count(*) FROM (
+        SELECT relname FROM pg_class WHERE relnamespace = 'vtq'::regnamespace UNION ALL
+        SELECT proname FROM pg_proc WHERE pronamespace = 'vtq'::regnamespace
+    ) AS n (name) WHERE n.name ~ '^_?q($|[._])'";
+    assert_eq!(s.value::<i64>(left).await, 0, "nothing has the old name");
+    assert!(s.value::<bool>("SELECT vtq._is_whole('a-new_one')").await);
+    assert!(s.value::<bool>("SELECT vtq.ack_one('a-new_one', 3, 1)").await, "a lease goes on");
+    assert_eq!(s.value::<i64>("SELECT vtq.send('a-new_one', '5')").await, 5);
+    let counts = "SELECT (SELECT count(*) FROM vtq.\"a-new_one_dlq\") AS dead, (SELECT count(*) FROM vtq.\"a-new_one_archive\") AS done,
+        (SELECT count(*) FROM vtq.attempts('a-new_one', 1)) AS attempts, (SELECT queue FROM vtq._schedule) AS schedule,
+        (SELECT string_agg(vtq._told(options -> 'on_dead'), ' ') FROM vtq._queue) AS told,
+        vtq._key_holder('a-new_one', 'k2') AS holder, (SELECT restored FROM vtq.acts('a-new_one') AS a, vtq.undo('a-new_one', a.act)) AS undone";
+    assert_eq!(
+        s.row(counts).await,
+        json!({"dead": 1, "done": 2, "attempts": 1, "schedule": "a-new_one", "told": "a-new_one a-new_one",
+            "holder": 2, "undone": 1})
+    );
+    assert!(s.value::<bool>("SELECT (vtq.maintain('a-new_one') -> 'ran')::boolean").await);
+}
+
+#[tokio::test]
+async fn whoever_uses_the_old_name_is_told_the_new_one() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.rename_queue('q', 'r'), vtq.rename_queue('r', 't')").await;
+
+    for call in ["SELECT vtq.send('q', '1')", "SELECT vtq.read('r')", "SELECT vtq.rename_queue('q', 'u')"] {
+        let said = s.refusal(call).await;
+        assert!(said.ends_with("does not exist: it was renamed, and is called \"t\" now"), "{said}");
+    }
+    s.run("SELECT vtq.create_queue('q'); SELECT vtq.send('q', '1'); SELECT vtq.rename_queue('t', 'r')").await;
+    assert!(s.refusal("SELECT vtq.send('t', '1')").await.ends_with("is called \"r\" now"));
+}
+
+#[tokio::test]
+async fn a_name_that_is_taken_or_wrong_or_a_table_in_use_keeps_the_old_one() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('r')").await;
+    let other = s.another().await;
+
+    assert!(
+        s.refusal("SELECT vtq.rename_queue('q', 'r')")
+            .await
+            .starts_with("VT005 queue \"q\" cannot be renamed")
+    );
+    assert!(s.refusal("SELECT vtq.rename_queue('q', 'R')").await.starts_with("22023 queue name \"R\""));
+    assert!(
+        s.refusal("SELECT vtq.rename_queue('x', 'y')").await.starts_with("VT001 queue \"x\" does not exist")
+    );
+    other.run("BEGIN; SELECT vtq.send('q', '1')").await;
+    assert!(
+        s.refusal("SELECT vtq.rename_queue('q', 'y')")
+            .await
+            .starts_with("55P03 queue \"q\" cannot be renamed now")
+    );
+    other.run("COMMIT").await;
+    assert_eq!(s.read(1).await, [1]);
+}
