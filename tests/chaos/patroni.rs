@@ -14,7 +14,7 @@ use crate::verdict::{Doubles, number};
 
 const FAULTS: [&str; 6] = ["switchover", "kill", "orphan", "freeze", "cut", "fill"];
 /// How long a promotion may take, or the messages between two faults.
-const PATIENCE: Duration = Duration::from_secs(240);
+const LIMIT: Duration = Duration::from_secs(240);
 
 /// The cluster, which is stopped when this is dropped.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ async fn survive(stage: &Stage<Patroni>, url: &str, producers: &[Producer], faul
     let began = now();
     let recovery = async {
         let ((promoted_at, commits_at), ..) =
-            tokio::time::timeout(PATIENCE, promotion).await.expect("a promotion");
+            tokio::time::timeout(LIMIT, promotion).await.expect("a promotion");
         let senders = async {
             let have_sent = async || producers.iter().all(|one| one.acknowledged_at() > promoted_at);
             wait_until(RECOVERY, "all senders to go on", have_sent).await;
@@ -106,7 +106,7 @@ async fn patroni_cluster_loses_nothing_and_runs_nothing_twice_at_once() {
     stage.all_at_work().await;
 
     for (round, fault) in (1..=faults).zip(FAULTS.into_iter().cycle()) {
-        wait_until(PATIENCE, "more runs", async || stage.runs.len() >= round * between).await;
+        wait_until(LIMIT, "more runs", async || stage.runs.len() >= round * between).await;
         survive(&stage, &url, &producers, fault).await;
     }
 

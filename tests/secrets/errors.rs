@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use vtq::{ConnectOptions, ErrorKind, Outgoing, QueueOptions, ReadOptions, SendOptions};
 
-use super::{Bench, MARKER, body, options, outgoing};
+use super::{Fixture, MARKER, body, options, outgoing};
 
 #[derive(Debug, Deserialize)]
 struct Order {
@@ -31,11 +31,11 @@ impl<'de> Deserialize<'de> for Picky {
 
 #[tokio::test]
 async fn what_does_not_decode_is_not_quoted() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let options = SendOptions::new().header("token", MARKER);
-    bench.queue.send_with(&Outgoing::new(&body()).unwrap(), &options).await.unwrap();
-    bench.queue.send(MARKER).await.unwrap();
-    let read = bench.queue.read(&ReadOptions::new().qty(2)).await.unwrap();
+    fixture.queue.send_with(&Outgoing::new(&body()).unwrap(), &options).await.unwrap();
+    fixture.queue.send(MARKER).await.unwrap();
+    let read = fixture.queue.read(&ReadOptions::new().qty(2)).await.unwrap();
 
     let order = read[0].decode::<Order>().unwrap_err();
     let errors = [
@@ -51,13 +51,13 @@ async fn what_does_not_decode_is_not_quoted() {
         "message 1 does not decode: invalid type, expected u64 at line 1 column 26",
         "what is told is enough to find it"
     );
-    errors.iter().chain([&order]).for_each(|error| bench.show_error(error));
-    bench.assert_discreet();
+    errors.iter().chain([&order]).for_each(|error| fixture.show_error(error));
+    fixture.assert_discreet();
 }
 
 #[tokio::test]
 async fn what_cannot_be_sent_is_not_quoted() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let texts = [
         format!("{{\"card\": \"{MARKER}"),
         format!("{MARKER} {{}}"),
@@ -66,13 +66,13 @@ async fn what_cannot_be_sent_is_not_quoted() {
     ];
 
     for text in texts {
-        bench.show_error(&Outgoing::from_json(text).unwrap_err());
+        fixture.show_error(&Outgoing::from_json(text).unwrap_err());
     }
     let reserved = SendOptions::new().header("vtq_x", MARKER);
-    bench.show_error(&bench.queue.send_with(&outgoing_plain(), &reserved).await.unwrap_err());
+    fixture.show_error(&fixture.queue.send_with(&outgoing_plain(), &reserved).await.unwrap_err());
     let late = options().priority(9);
-    bench.show_error(&bench.queue.send_with(&outgoing(), &late).await.unwrap_err());
-    bench.assert_discreet();
+    fixture.show_error(&fixture.queue.send_with(&outgoing(), &late).await.unwrap_err());
+    fixture.assert_discreet();
 }
 
 fn outgoing_plain() -> Outgoing {
@@ -96,21 +96,21 @@ const RULES: [&str; 6] = [
 #[tokio::test]
 async fn what_the_database_refuses_is_not_quoted() {
     for rule in RULES {
-        let bench = Bench::new(QueueOptions::new()).await;
-        bench.client.batch_execute(rule).await.unwrap();
+        let fixture = Fixture::new(QueueOptions::new()).await;
+        fixture.client.batch_execute(rule).await.unwrap();
 
-        let one = bench.queue.send_with(&outgoing(), &options()).await.expect_err(rule);
-        let many = bench.queue.send_batch(&[outgoing()], &options()).await.expect_err(rule);
+        let one = fixture.queue.send_with(&outgoing(), &options()).await.expect_err(rule);
+        let many = fixture.queue.send_batch(&[outgoing()], &options()).await.expect_err(rule);
 
-        bench.show_error(&one);
-        bench.show_error(&many);
-        bench.assert_discreet();
+        fixture.show_error(&one);
+        fixture.show_error(&many);
+        fixture.assert_discreet();
     }
 }
 
 #[tokio::test]
 async fn no_password_shows_however_wrong_the_url() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let broken = [
         format!("postgresql://ann:{MARKER}@localhost:no_port/db"),
         format!("postgresql://ann:{MARKER}@localhost:99999/db"),
@@ -125,16 +125,16 @@ async fn no_password_shows_however_wrong_the_url() {
     ];
     for url in broken {
         let made = ConnectOptions::from_url(&url).and_then(|options| options.lazy());
-        bench.show_error(&made.expect_err(&url));
+        fixture.show_error(&made.expect_err(&url));
     }
 
     // Port 1 is not PostgreSQL's, on any machine.
     let options = ConnectOptions::from_url(&format!("postgresql://ann:{MARKER}@127.0.0.1:1/db")).unwrap();
-    bench.show("options", &options);
+    fixture.show("options", &options);
     let text = options.redacted();
-    bench.show("redacted", &text);
+    fixture.show("redacted", &text);
     let error = options.connect().await.expect_err("nobody is there");
     assert_eq!(error.kind(), ErrorKind::Unavailable);
-    bench.show_error(&error);
-    bench.assert_discreet();
+    fixture.show_error(&error);
+    fixture.assert_discreet();
 }

@@ -62,7 +62,7 @@ impl io::Write for Log {
 }
 
 /// A queue `q`, and all that a user of it might log.
-struct Bench {
+struct Fixture {
     vtq: Vtq,
     queue: Queue,
     /// Looks at and breaks the tables. What it runs is logged by the driver: it must hold no marker.
@@ -72,7 +72,7 @@ struct Bench {
     db: TestDb,
 }
 
-impl Bench {
+impl Fixture {
     async fn new(options: QueueOptions) -> Self {
         let log = Log::of_the_process();
         let db = TestDb::new().await;

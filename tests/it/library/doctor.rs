@@ -5,7 +5,7 @@ use std::time::Duration;
 use vtq::{Diagnosis, Severity, Vtq};
 use vtq_tests::{TestDb, connect, own_cluster, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(30);
 
 /// What is found by a client at this address, but for the settings of the tests' server.
 async fn found(url: &str) -> Vec<Diagnosis> {
@@ -84,7 +84,7 @@ async fn standbys_prepared_transactions_and_a_full_server_are_found() {
     let reader = connect(&standby.url()).await;
     let has_come =
         async || reader.query_one("SELECT to_regclass('vtq.q') IS NOT NULL", &[]).await.unwrap().get(0);
-    wait_until(PATIENCE, "the queue to reach the standby", has_come).await;
+    wait_until(LIMIT, "the queue to reach the standby", has_come).await;
     let there = found(&standby.url()).await;
     assert_eq!(there.len(), 1, "{there:?}");
     assert!(about(&there, "server").says.starts_with("it is a standby"));
@@ -102,7 +102,7 @@ async fn standbys_prepared_transactions_and_a_full_server_are_found() {
         let held = found(&primary.url()).await;
         held.iter().any(|diagnosis| diagnosis.severity == Severity::Warning) && held.len() > 1
     };
-    wait_until(PATIENCE, "the vacuum to be counted", is_counted).await;
+    wait_until(LIMIT, "the vacuum to be counted", is_counted).await;
     let held = found(&primary.url()).await;
     let prepared = about(&held, "prepared transaction left behind");
     let remedy = prepared.remedy.as_deref().unwrap();
@@ -129,7 +129,7 @@ async fn standbys_prepared_transactions_and_a_full_server_are_found() {
     run("SELECT pg_reload_conf()").await;
     let is_missed =
         async || found(&primary.url()).await.iter().any(|diagnosis| diagnosis.says.contains("'nobody'"));
-    wait_until(PATIENCE, "the synchronous standby to be missed", is_missed).await;
+    wait_until(LIMIT, "the synchronous standby to be missed", is_missed).await;
     // A commit that waits for ever, as that of a notification does, is no sign of a pooler.
     let stuck = found(&primary.url()).await;
     let missed = about(&stuck, "setting synchronous_standby_names");

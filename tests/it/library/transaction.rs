@@ -4,7 +4,7 @@ use tokio_postgres::Client;
 use vtq::{Queue, QueueOptions, ReadOptions, Settled, Vtq};
 use vtq_tests::TestDb;
 
-async fn bench() -> (TestDb, Queue, Client) {
+async fn fixture() -> (TestDb, Queue, Client) {
     let db = TestDb::new().await;
     let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
     queue.create(&QueueOptions::new()).await.unwrap();
@@ -19,7 +19,7 @@ async fn effects(client: &Client) -> i64 {
 
 #[tokio::test]
 async fn send_happens_if_and_only_if_the_change_does() {
-    let (_db, queue, mut client) = bench().await;
+    let (_db, queue, mut client) = fixture().await;
 
     let undone = client.transaction().await.unwrap();
     undone.batch_execute("INSERT INTO effect VALUES (1)").await.unwrap();
@@ -37,7 +37,7 @@ async fn send_happens_if_and_only_if_the_change_does() {
 
 #[tokio::test]
 async fn ack_and_effect_are_one() {
-    let (_db, queue, mut client) = bench().await;
+    let (_db, queue, mut client) = fixture().await;
     queue.send(&1).await.unwrap();
     let lease = queue.read(&ReadOptions::new()).await.unwrap()[0].lease;
 
@@ -56,7 +56,7 @@ async fn ack_and_effect_are_one() {
 
 #[tokio::test]
 async fn read_that_is_rolled_back_was_none() {
-    let (_db, queue, mut client) = bench().await;
+    let (_db, queue, mut client) = fixture().await;
     queue.send(&1).await.unwrap();
 
     let undone = client.transaction().await.unwrap();

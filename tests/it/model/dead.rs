@@ -81,9 +81,9 @@ impl Model {
             }
             dead_ct += doomed.len();
             let limit = self.limit;
-            self.bury(who, &doomed, |m| match m.state(limit, now) {
+            self.make_dead(who, &doomed, |m| match m.state(limit, now) {
                 State::Doomed(reason) => (reason, m.spent - i32::from(m.never_began(now))),
-                _ => unreachable!("only what is doomed is buried"),
+                _ => unreachable!("only what is doomed is made dead"),
             });
         }
         (dead_ct, abandoned_ct)

@@ -7,7 +7,7 @@ const NOTHING: Sent = Sent { level: None, delay: None, limit: None, backoff: Non
 
 /// A read by a worker, which has yet to say that the run began; or by anybody else, which is the start.
 fn read(holder: Option<i32>) -> Step {
-    Step::Read { who: 0, qty: 1, hours: 1, holder, is_floored: false }
+    Step::Read { who: 0, qty: 1, hours: 1, holder, has_position: false }
 }
 
 async fn assert_as_the_model_says(steps: &[Step]) {

@@ -97,7 +97,7 @@ impl Stage {
 /// A step as one reads it: whose, and what was asked.
 fn tell(step: &Step) -> String {
     let Some(who) = step.who() else { return format!("{step:?} (hours)") };
-    let after = if matches!(step, Step::Read { is_floored: true, .. }) { ", <floors>" } else { "" };
+    let after = if matches!(step, Step::Read { has_position: true, .. }) { ", <positions>" } else { "" };
     let statement = sql::sql(step, "q", after);
     let call = statement.find("vtq.").map_or(statement.as_str(), |at| &statement[at..]);
     format!("{}: {}", SESSIONS[who], call.trim_end_matches(" AS id"))
@@ -200,9 +200,9 @@ impl<'a> History<'a> {
         ids.filter(|id| held.iter().all(|ticket| ticket.0 != *id)).collect()
     }
 
-    /// The floors of a read, as instants of the database: the hours that went by since are taken off.
+    /// The positions of a read, as instants of the database: the hours that went by since are taken off.
     fn after(&self, step: &Step) -> String {
-        let Step::Read { who, is_floored: true, .. } = step else { return String::new() };
+        let Step::Read { who, has_position: true, .. } = step else { return String::new() };
         let places = self.places.get(who).cloned().unwrap_or_default();
         let (mut instants, mut ids) = (Vec::new(), Vec::new());
         for place in places {

@@ -8,7 +8,7 @@ pub(super) const HOURS: &str =
     "CREATE FUNCTION hours(instant timestamptz) RETURNS bigint LANGUAGE sql VOLATILE
     AS $$ SELECT round(extract(epoch FROM instant - clock_timestamp()) / 3600)::bigint $$";
 
-/// The statement of a step. `after` is the two floor arguments of a read that has floors.
+/// The statement of a step. `after` is the two arguments that give a read its position, if it has one.
 pub(super) fn sql(step: &Step, queue: &str, after: &str) -> String {
     match step {
         Step::Begin(_) => "BEGIN".into(),

@@ -180,7 +180,7 @@ impl Message {
 }
 
 /// A place in the line that a worker remembers, for each level.
-pub(super) type Floors = [Option<(Instant, i64)>; LEVELS.len()];
+pub(super) type ReadPositions = [Option<(Instant, i64)>; LEVELS.len()];
 
 #[derive(Debug, Default)]
 pub(super) struct Model {
@@ -191,7 +191,7 @@ pub(super) struct Model {
     committed: BTreeMap<i64, Message>,
     /// What each open transaction has written, and so locked.
     open: BTreeMap<Who, BTreeMap<i64, Message>>,
-    pub(super) floors: BTreeMap<Who, Floors>,
+    pub(super) positions: BTreeMap<Who, ReadPositions>,
     /// Every delivery that was ever handed out.
     pub(super) tickets: Vec<Ticket>,
 }
@@ -286,7 +286,12 @@ impl Model {
     }
 
     /// Moves a message to the dead letters.
-    pub(super) fn bury(&mut self, who: Who, ids: &[i64], reason: impl Fn(&Message) -> (&'static str, i32)) {
+    pub(super) fn make_dead(
+        &mut self,
+        who: Who,
+        ids: &[i64],
+        reason: impl Fn(&Message) -> (&'static str, i32),
+    ) {
         self.tick();
         let since = self.now;
         for id in ids {

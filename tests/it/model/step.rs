@@ -26,7 +26,7 @@ pub(super) enum Step {
         qty: usize,
         hours: i64,
         holder: Option<i32>,
-        is_floored: bool,
+        has_position: bool,
     },
     Peek(Who, usize),
     Ack(Who, Vec<Ticket>),
@@ -171,8 +171,8 @@ impl Dice {
             }
             15..=34 => {
                 let holder = self.maybe(60, |dice| dice.roll(1, 3) as i32);
-                let is_floored = holder.is_some() && self.happens(30);
-                Step::Read { who, qty: self.count(4), hours, holder, is_floored }
+                let has_position = holder.is_some() && self.happens(30);
+                Step::Read { who, qty: self.count(4), hours, holder, has_position }
             }
             35 => Step::Peek(who, self.count(5)),
             36..=42 => Step::Ack(who, self.tickets(who, model)?),

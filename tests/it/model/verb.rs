@@ -1,6 +1,6 @@
 //! What each verb does to the model, and what it answers: lines of text, as `step::sql` asks the database for them.
 
-use super::state::{Backoff, Floors, LEVELS, Lease, Message, Model, Place, State, Ticket, Who};
+use super::state::{Backoff, LEVELS, Lease, Message, Model, Place, ReadPositions, State, Ticket, Who};
 use super::step::{Sent, Step};
 
 impl Model {
@@ -12,9 +12,9 @@ impl Model {
             Step::End(who, is_commit) => self.end(who, is_commit),
             Step::Pass(hours) => self.pass(hours),
             Step::Send(who, sent, ct) => return (0..ct).map(|_| self.send(who, &sent).to_string()).collect(),
-            Step::Read { who, qty, hours, holder, is_floored } => {
-                let floors = is_floored.then(|| self.floors.get(&who).copied().unwrap_or_default());
-                return self.read(who, qty, hours, holder, floors);
+            Step::Read { who, qty, hours, holder, has_position } => {
+                let positions = has_position.then(|| self.positions.get(&who).copied().unwrap_or_default());
+                return self.read(who, qty, hours, holder, positions);
             }
             Step::Peek(who, qty) => return self.peek(who, qty),
             Step::Ack(who, tickets) => return self.ack(who, &tickets),
@@ -104,31 +104,31 @@ impl Model {
         qty: usize,
         hours: i64,
         holder: Option<i32>,
-        floors: Option<Floors>,
+        positions: Option<ReadPositions>,
     ) -> Vec<String> {
         let mut answer = Vec::new();
         if self.is_paused {
             return answer;
         }
         for (nth, level) in LEVELS.into_iter().enumerate() {
-            let floor = floors.and_then(|floors| floors[nth]);
+            let position = positions.and_then(|positions| positions[nth]);
             let mut picked = self.line(who, level);
             picked.retain(|id| {
-                let is_behind =
-                    floor.is_none_or(|floor| self.get(who, *id).is_some_and(|m| (m.due, *id) > floor));
+                let is_behind = position
+                    .is_none_or(|position| self.get(who, *id).is_some_and(|m| (m.due, *id) > position));
                 is_behind && !self.is_locked(who, *id) && self.state_of(who, *id) == State::Ready
             });
             picked.truncate(qty - answer.len());
             for id in picked {
                 answer.push(self.deliver(who, id, hours, holder));
                 let due = self.get(who, id).map(|m| (m.due, id));
-                self.floors.entry(who).or_default()[nth] = due;
+                self.positions.entry(who).or_default()[nth] = due;
             }
             if answer.len() == qty {
                 return answer;
             }
         }
-        if floors.is_none() {
+        if positions.is_none() {
             self.sweep(who, 100);
         }
         answer
@@ -236,7 +236,7 @@ impl Model {
         };
         self.change(who, ticket.0, |m| m.record(how, death.is_none().then_some(due)));
         match death {
-            Some(reason) => self.bury(who, &[ticket.0], |m| (reason, m.spent)),
+            Some(reason) => self.make_dead(who, &[ticket.0], |m| (reason, m.spent)),
             None => self.change(who, ticket.0, |m| m.requeue(due, false)),
         }
         death.map_or_else(|| format!("retry {}", self.hours_until(due)), |_| "dead ".into())
@@ -249,7 +249,7 @@ impl Model {
         let due = self.now().plus(hours);
         if m.expires.is_some_and(|expires| due >= expires) {
             self.change(who, ticket.0, |m| m.record("expired", None));
-            self.bury(who, &[ticket.0], |m| ("expired", m.spent));
+            self.make_dead(who, &[ticket.0], |m| ("expired", m.spent));
             return "dead ".into();
         }
         self.change(who, ticket.0, |m| {
@@ -267,7 +267,7 @@ impl Model {
             return self.again(who, ticket, &told).trim().into();
         }
         self.change(who, ticket.0, |m| m.record(outcome, None));
-        self.bury(who, &[ticket.0], |m| (reason, m.spent));
+        self.make_dead(who, &[ticket.0], |m| (reason, m.spent));
         "dead".into()
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use vtq::{Failure, Message, QueueOptions, ReadOptions, WakeUp, WorkerEvent, handler_fn};
 
-use super::{Bench, Running, until};
+use super::{Fixture, Running, until};
 
 /// A poll that no test waits for: what wakes the worker is not the poll.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -32,9 +32,9 @@ async fn sleeps_again(worker: &Running) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_dies_makes_room_for_the_next_under_a_limit() {
-    let bench = Bench::new(limited()).await;
-    bench.queue.send(&1).await.unwrap();
-    bench.queue.send(&2).await.unwrap();
+    let fixture = Fixture::new(limited()).await;
+    fixture.queue.send(&1).await.unwrap();
+    fixture.queue.send(&2).await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
     let open = gate.clone();
     let handler = handler_fn(move |message: Message, _| {
@@ -47,59 +47,59 @@ async fn message_that_dies_makes_room_for_the_next_under_a_limit() {
             Ok(())
         }
     });
-    let worker = bench.start(handler, |builder| builder.wake_up(WakeUp::Poll).slowest_poll(NEVER));
+    let worker = fixture.start(handler, |builder| builder.wake_up(WakeUp::Poll).slowest_poll(NEVER));
     sleeps(&worker).await;
 
     open.add_permits(1);
 
-    until("the second to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     assert_eq!(worker.stop().await.dead, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_of_another_that_dies_or_is_cancelled_makes_room_under_a_limit() {
-    let bench = Bench::new(limited()).await;
-    bench.queue.send(&1).await.unwrap();
-    let held = bench.queue.read(&ReadOptions::new()).await.unwrap().remove(0);
-    bench.queue.send(&2).await.unwrap();
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
+    let fixture = Fixture::new(limited()).await;
+    fixture.queue.send(&1).await.unwrap();
+    let held = fixture.queue.read(&ReadOptions::new()).await.unwrap().remove(0);
+    fixture.queue.send(&2).await.unwrap();
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
     sleeps(&worker).await;
 
-    bench.text(&format!("SELECT vtq.dead_letter('q', {}, 1)", held.id())).await;
+    fixture.text(&format!("SELECT vtq.dead_letter('q', {}, 1)", held.id())).await;
 
-    until("the second to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     worker.stop().await;
 
-    bench.queue.send(&3).await.unwrap();
-    let held = bench.queue.read(&ReadOptions::new()).await.unwrap().remove(0);
-    bench.queue.send(&4).await.unwrap();
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
+    fixture.queue.send(&3).await.unwrap();
+    let held = fixture.queue.read(&ReadOptions::new()).await.unwrap().remove(0);
+    fixture.queue.send(&4).await.unwrap();
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
     sleeps(&worker).await;
 
-    bench.text(&format!("SELECT vtq.cancel('q', {})::text", held.id())).await;
+    fixture.text(&format!("SELECT vtq.cancel('q', {})::text", held.id())).await;
 
-    until("the fourth to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the fourth to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_made_anew_wakes_the_worker_that_slept_on_the_old_one() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
     sleeps(&worker).await;
 
-    bench.client.batch_execute("SELECT vtq.drop_queue('q')").await.unwrap();
-    bench.queue.create(&QueueOptions::new()).await.unwrap();
-    bench.queue.send(&1).await.unwrap();
+    fixture.client.batch_execute("SELECT vtq.drop_queue('q')").await.unwrap();
+    fixture.queue.create(&QueueOptions::new()).await.unwrap();
+    fixture.queue.send(&1).await.unwrap();
 
-    until("it to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("it to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_of_a_queue_made_anew_is_not_settled_by_the_run_of_an_old_one() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.queue.send(&"old").await.unwrap();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.queue.send(&"old").await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
     let open = gate.clone();
     let ran = Arc::new(AtomicUsize::new(0));
@@ -114,16 +114,16 @@ async fn message_of_a_queue_made_anew_is_not_settled_by_the_run_of_an_old_one() 
             }
         }
     });
-    let worker = bench.start(handler, |builder| builder);
+    let worker = fixture.start(handler, |builder| builder);
     let events = worker.events.clone();
     until("it to run", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) > 0).await;
-    bench.client.batch_execute("SELECT vtq.drop_queue('q')").await.unwrap();
-    bench.queue.create(&QueueOptions::new()).await.unwrap();
+    fixture.client.batch_execute("SELECT vtq.drop_queue('q')").await.unwrap();
+    fixture.queue.create(&QueueOptions::new()).await.unwrap();
 
-    bench.queue.send(&"new").await.unwrap();
+    fixture.queue.send(&"new").await.unwrap();
 
     until("the new one to be settled", async || {
-        bench.number("SELECT count(*) FROM vtq.q_archive").await == 1
+        fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1
     })
     .await;
     assert_eq!(ran.load(Ordering::Relaxed), 1);
@@ -133,46 +133,47 @@ async fn message_of_a_queue_made_anew_is_not_settled_by_the_run_of_an_old_one() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_limit_that_is_lifted_wakes_the_worker() {
-    let bench = Bench::new(limited()).await;
-    bench.queue.send(&1).await.unwrap();
-    bench.queue.read(&ReadOptions::new()).await.unwrap();
-    bench.queue.send(&2).await.unwrap();
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
+    let fixture = Fixture::new(limited()).await;
+    fixture.queue.send(&1).await.unwrap();
+    fixture.queue.read(&ReadOptions::new()).await.unwrap();
+    fixture.queue.send(&2).await.unwrap();
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
     sleeps(&worker).await;
 
-    bench.queue.set(&QueueOptions::new().max_in_flight(2)).await.unwrap();
+    fixture.queue.set(&QueueOptions::new().max_in_flight(2)).await.unwrap();
 
-    until("the second to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 1).await;
+    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 1).await;
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_cannot_be_served_keeps_no_other_from_being_served() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.vtq.queue("r").unwrap().create(&QueueOptions::new()).await.unwrap();
-    bench.client.batch_execute("ALTER TABLE vtq.r RENAME TO r_away").await.unwrap();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.vtq.queue("r").unwrap().create(&QueueOptions::new()).await.unwrap();
+    fixture.client.batch_execute("ALTER TABLE vtq.r RENAME TO r_away").await.unwrap();
     let other = vtq::Capsule::new(["r"], handler_fn(|_, _| async {}));
     let worker =
-        bench.start(handler_fn(|_, _| async {}), |builder| builder.capsule(other).slowest_poll(NEVER));
+        fixture.start(handler_fn(|_, _| async {}), |builder| builder.capsule(other).slowest_poll(NEVER));
     sleeps(&worker).await;
     let errors = "SELECT xact_rollback FROM pg_stat_database WHERE datname = current_database()";
-    let before = bench.number(errors).await;
+    let before = fixture.number(errors).await;
 
     for left in [2, 1, 0] {
-        bench.queue.send(&left).await.unwrap();
-        until("it to run", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        fixture.queue.send(&left).await.unwrap();
+        until("it to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
         sleeps_again(&worker).await;
     }
-    let wasted = bench.number(errors).await - before;
-    bench.client.batch_execute("ALTER TABLE vtq.r_away RENAME TO r").await.unwrap();
+    let wasted = fixture.number(errors).await - before;
+    fixture.client.batch_execute("ALTER TABLE vtq.r_away RENAME TO r").await.unwrap();
 
     let events = worker.events.clone();
     until("the other to be served again", async || {
         events.count(|event| matches!(event, WorkerEvent::QueueBack { .. })) == 1
     })
     .await;
-    bench.vtq.queue("r").unwrap().send(&1).await.unwrap();
-    until("a send to wake the worker", async || bench.number("SELECT count(*) FROM vtq.r").await == 0).await;
+    fixture.vtq.queue("r").unwrap().send(&1).await.unwrap();
+    until("a send to wake the worker", async || fixture.number("SELECT count(*) FROM vtq.r").await == 0)
+        .await;
     assert_eq!(events.count(|event| matches!(event, WorkerEvent::QueueTrouble { .. })), 1);
     assert!(wasted < 50, "{wasted} errors: the worker does not wait between its tries");
     worker.stop().await;

@@ -11,7 +11,7 @@ use vtq::{
     SendOptions, WorkerEvent, handler_fn, json,
 };
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 #[derive(Deserialize)]
 struct Order {
@@ -23,64 +23,64 @@ fn quick() -> QueueOptions {
 }
 
 /// Sends one message to a queue with these options, and runs a worker until the queue is empty.
-async fn run_one(options: QueueOptions, message: serde_json::Value, handler: impl Handler) -> Bench {
-    let bench = Bench::new(options).await;
-    bench.queue.send(&message).await.unwrap();
-    let worker = bench.start(handler, |builder| builder.grace(Duration::from_millis(100)));
-    until("the queue to be empty", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+async fn run_one(options: QueueOptions, message: serde_json::Value, handler: impl Handler) -> Fixture {
+    let fixture = Fixture::new(options).await;
+    fixture.queue.send(&message).await.unwrap();
+    let worker = fixture.start(handler, |builder| builder.grace(Duration::from_millis(100)));
+    until("the queue to be empty", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     worker.stop().await;
-    bench
+    fixture
 }
 
-async fn dead_reason(bench: &Bench) -> String {
-    bench.text("SELECT headers #>> '{vtq_dead_letter,reason}' FROM vtq.q_dlq").await
+async fn dead_reason(fixture: &Fixture) -> String {
+    fixture.text("SELECT headers #>> '{vtq_dead_letter,reason}' FROM vtq.q_dlq").await
 }
 
-async fn outcomes(bench: &Bench) -> String {
-    bench.text("SELECT string_agg(outcome, ' ' ORDER BY read_ct) FROM vtq.q_attempts").await
+async fn outcomes(fixture: &Fixture) -> String {
+    fixture.text("SELECT string_agg(outcome, ' ' ORDER BY read_ct) FROM vtq.q_attempts").await
 }
 
 #[tokio::test]
 async fn handled_message_is_archived() {
-    let bench =
+    let fixture =
         run_one(quick(), value!({"id": 7}), json(|order: Order, _| async move { assert_eq!(order.id, 7) }))
             .await;
 
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q_archive WHERE message = '{\"id\": 7}'").await, 1);
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q_attempts").await, 0);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive WHERE message = '{\"id\": 7}'").await, 1);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_attempts").await, 0);
 }
 
 #[tokio::test]
 async fn numbers_reach_the_handler_digit_for_digit() {
     let digits = "123456789012345678901234567890.10";
-    let bench = Bench::new(quick()).await;
-    bench.queue.send_with(&Outgoing::from_json(digits).unwrap(), &SendOptions::new()).await.unwrap();
+    let fixture = Fixture::new(quick()).await;
+    fixture.queue.send_with(&Outgoing::from_json(digits).unwrap(), &SendOptions::new()).await.unwrap();
     let handler =
         handler_fn(move |message: Message, _| async move { assert_eq!(message.body.get(), digits) });
 
-    let stopped = bench.start(handler, |builder| builder.once()).ended().await;
+    let stopped = fixture.start(handler, |builder| builder.once()).ended().await;
 
     assert_eq!(stopped.done, 1);
 }
 
 #[tokio::test]
 async fn undecodable_message_is_dead_at_once() {
-    let bench = run_one(quick(), value!({"id": "seven"}), json(|_: Order, _| async {})).await;
+    let fixture = run_one(quick(), value!({"id": "seven"}), json(|_: Order, _| async {})).await;
 
-    assert_eq!(dead_reason(&bench).await, "undecodable");
-    assert_eq!(outcomes(&bench).await, "undecodable");
+    assert_eq!(dead_reason(&fixture).await, "undecodable");
+    assert_eq!(outcomes(&fixture).await, "undecodable");
 }
 
 #[tokio::test]
 async fn failing_message_is_dead_after_its_budget() {
     let handler = handler_fn(|_, _| async { "x".parse::<u8>().map(drop) });
 
-    let bench = run_one(quick(), value!(1), handler).await;
+    let fixture = run_one(quick(), value!(1), handler).await;
 
-    assert_eq!(dead_reason(&bench).await, "attempts_exhausted");
-    assert_eq!(outcomes(&bench).await, "failed failed failed");
+    assert_eq!(dead_reason(&fixture).await, "attempts_exhausted");
+    assert_eq!(outcomes(&fixture).await, "failed failed failed");
     assert_eq!(
-        bench.text("SELECT DISTINCT error_class FROM vtq.q_attempts").await,
+        fixture.text("SELECT DISTINCT error_class FROM vtq.q_attempts").await,
         "core::num::error::ParseIntError"
     );
 }
@@ -93,10 +93,10 @@ async fn refusal_of_the_database_is_kept_with_its_code_and_cause() {
         Ok::<_, Failure>(())
     });
 
-    let bench = run_one(quick().max_attempts(1), value!(1), handler).await;
+    let fixture = run_one(quick().max_attempts(1), value!(1), handler).await;
 
     assert_eq!(
-        bench
+        fixture
             .text("SELECT concat_ws(' | ', error_class, error_code, error_message) FROM vtq.q_attempts")
             .await,
         "tokio_postgres::error::Error | 22012 | db error: ERROR: division by zero"
@@ -111,10 +111,10 @@ async fn panic_is_a_failure_with_its_text() {
         }
     });
 
-    let bench = run_one(quick(), value!(1), handler).await;
+    let fixture = run_one(quick(), value!(1), handler).await;
 
-    assert_eq!(outcomes(&bench).await, "panicked panicked panicked");
-    assert_eq!(bench.text("SELECT DISTINCT error_message FROM vtq.q_attempts").await, "out of luck");
+    assert_eq!(outcomes(&fixture).await, "panicked panicked panicked");
+    assert_eq!(fixture.text("SELECT DISTINCT error_message FROM vtq.q_attempts").await, "out of luck");
 }
 
 #[tokio::test]
@@ -122,10 +122,13 @@ async fn permanent_failure_is_dead_at_once() {
     let handler =
         handler_fn(|_, _| async { Err::<(), _>(Failure::permanent("no such order").code("E-404")) });
 
-    let bench = run_one(quick(), value!(1), handler).await;
+    let fixture = run_one(quick(), value!(1), handler).await;
 
-    assert_eq!(dead_reason(&bench).await, "permanent_failure");
-    assert_eq!(bench.text("SELECT headers #>> '{vtq_dead_letter,error_code}' FROM vtq.q_dlq").await, "E-404");
+    assert_eq!(dead_reason(&fixture).await, "permanent_failure");
+    assert_eq!(
+        fixture.text("SELECT headers #>> '{vtq_dead_letter,error_code}' FROM vtq.q_dlq").await,
+        "E-404"
+    );
 }
 
 #[tokio::test]
@@ -140,11 +143,11 @@ async fn deferred_run_does_not_count() {
         }
     });
 
-    let bench = run_one(quick(), value!(1), handler).await;
+    let fixture = run_one(quick(), value!(1), handler).await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 6);
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q_archive").await, 1);
-    assert_eq!(outcomes(&bench).await, "deferred deferred deferred deferred deferred");
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 1);
+    assert_eq!(outcomes(&fixture).await, "deferred deferred deferred deferred deferred");
 }
 
 #[tokio::test]
@@ -154,43 +157,44 @@ async fn run_past_its_timeout_is_recorded_so_whatever_it_returns() {
         Outcome::Done
     });
 
-    let bench = run_one(quick().timeout(Duration::from_millis(50)), value!(1), handler).await;
+    let fixture = run_one(quick().timeout(Duration::from_millis(50)), value!(1), handler).await;
 
-    assert_eq!(outcomes(&bench).await, "timed_out timed_out timed_out");
-    assert_eq!(dead_reason(&bench).await, "attempts_exhausted");
+    assert_eq!(outcomes(&fixture).await, "timed_out timed_out timed_out");
+    assert_eq!(dead_reason(&fixture).await, "attempts_exhausted");
 }
 
 #[tokio::test]
 async fn handler_that_does_not_react_is_dropped_after_its_grace() {
     let handler = handler_fn(|_, _| std::future::pending::<()>());
 
-    let bench = run_one(quick().max_attempts(1).timeout(Duration::from_millis(50)), value!(1), handler).await;
+    let fixture =
+        run_one(quick().max_attempts(1).timeout(Duration::from_millis(50)), value!(1), handler).await;
 
-    assert_eq!(outcomes(&bench).await, "timed_out");
+    assert_eq!(outcomes(&fixture).await, "timed_out");
 }
 
 #[tokio::test]
 async fn message_with_a_timeout_of_its_own_has_that() {
-    let bench = Bench::new(quick().timeout(None).max_attempts(1)).await;
+    let fixture = Fixture::new(quick().timeout(None).max_attempts(1)).await;
     let options = SendOptions::new().timeout(Duration::from_millis(50));
-    bench.queue.send_with(&Outgoing::new(&1).unwrap(), &options).await.unwrap();
+    fixture.queue.send_with(&Outgoing::new(&1).unwrap(), &options).await.unwrap();
 
     let handler = handler_fn(|_, _| std::future::pending::<()>());
     let stopped =
-        bench.start(handler, |builder| builder.once().grace(Duration::from_millis(10))).ended().await;
+        fixture.start(handler, |builder| builder.once().grace(Duration::from_millis(10))).ended().await;
 
     assert_eq!(stopped.dead, 1);
 }
 
 #[tokio::test]
 async fn every_ending_is_told_once() {
-    let bench = Bench::new(quick().max_attempts(1)).await;
+    let fixture = Fixture::new(quick().max_attempts(1)).await;
     let batch: Vec<Outgoing> = (0..40).map(|n| Outgoing::new(&n).unwrap()).collect();
-    bench.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
     let handler =
         json(|n: u32, _| async move { if n.is_multiple_of(4) { Err(Failure::new("four")) } else { Ok(()) } });
 
-    let worker = bench.start(handler, |builder| builder.once());
+    let worker = fixture.start(handler, |builder| builder.once());
     let events = worker.events.clone();
     let stopped = worker.ended().await;
 
@@ -203,30 +207,30 @@ async fn every_ending_is_told_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_has_no_place_to_die_keeps_its_error_and_does_not_run_again() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.client.batch_execute("DROP TABLE vtq.q_dlq; SELECT vtq.send('q', '7')").await.unwrap();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.client.batch_execute("DROP TABLE vtq.q_dlq; SELECT vtq.send('q', '7')").await.unwrap();
     let never = handler_fn(async |_: Message, _| Err::<(), _>(Failure::permanent("no such order")));
 
-    let worker = bench.start(never, |builder| builder);
+    let worker = fixture.start(never, |builder| builder);
     let attempts =
         "SELECT count(*) FROM vtq.q_attempts WHERE outcome = 'permanent' AND error_message = 'no such order'";
-    until("the failure to be on record", async || bench.number(attempts).await == 1).await;
+    until("the failure to be on record", async || fixture.number(attempts).await == 1).await;
     // As if the wait were over.
     let due = "UPDATE vtq.q SET ready_at = clock_timestamp(), vt = ready_at";
-    bench
+    fixture
         .client
         .batch_execute(&format!("{due}; UPDATE vtq.q SET vt = ready_at; SELECT vtq.sweep('q')"))
         .await
         .unwrap();
     assert_eq!(worker.stop().await.retried, 1);
-    assert_eq!(bench.number("SELECT read_ct::bigint FROM vtq.q").await, 1, "it ran once");
+    assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q").await, 1, "it ran once");
 
-    bench
+    fixture
         .client
         .batch_execute(&format!("SELECT vtq.create_queue('q'); {due}; UPDATE vtq.q SET vt = ready_at"))
         .await
         .unwrap();
-    bench.client.batch_execute("SELECT vtq.sweep('q')").await.unwrap();
+    fixture.client.batch_execute("SELECT vtq.sweep('q')").await.unwrap();
 
-    assert_eq!(bench.text("SELECT error_message FROM vtq.dlq_list('q')").await, "no such order");
+    assert_eq!(fixture.text("SELECT error_message FROM vtq.dlq_list('q')").await, "no such order");
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 use vtq::{Context, Failure, Message, Outgoing, QueueOptions, SendOptions, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 /// Messages that say what is to become of them.
-async fn send(bench: &Bench, bodies: &[&str]) {
+async fn send(fixture: &Fixture, bodies: &[&str]) {
     let batch: Vec<Outgoing> = bodies.iter().map(|body| Outgoing::new(body).unwrap()).collect();
-    bench.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
 }
 
 async fn obey(message: Message, _: Context) -> Result<(), Failure> {
@@ -27,25 +27,25 @@ async fn obey(message: Message, _: Context) -> Result<(), Failure> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_stops_has_handed_in_what_it_did() {
-    let bench = Bench::new(QueueOptions::new().on_ack(vtq::OnAck::Delete)).await;
-    send(&bench, &["be done", "fail once", "die", "take long", "take long", "take long"]).await;
+    let fixture = Fixture::new(QueueOptions::new().on_ack(vtq::OnAck::Delete)).await;
+    send(&fixture, &["be done", "fail once", "die", "take long", "take long", "take long"]).await;
 
     for _ in 0..2 {
-        let worker = bench.start(handler_fn(obey), |b| b);
-        until("all to be settled", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        let worker = fixture.start(handler_fn(obey), |b| b);
+        until("all to be settled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
         worker.stop().await;
-        send(&bench, &["be done"]).await;
+        send(&fixture, &["be done"]).await;
     }
 
     let hour = Duration::from_secs(3600);
-    let figures = bench.queue.figures(hour, hour).await.unwrap();
+    let figures = fixture.queue.figures(hour, hour).await.unwrap();
     let [all] = figures.as_slice() else { panic!("{figures:?}") };
     assert_eq!((all.done, all.failed, all.dead), (6, 1, 1));
     let ran = all.ran.unwrap();
     assert!(ran.p50 < Duration::from_millis(400) && ran.p95 > Duration::from_millis(360), "{ran:?}");
     assert!(all.waited.is_some());
-    assert_eq!(bench.number("SELECT count(*) FROM vtq._hand_in").await, 0);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq._hand_in").await, 0);
     // The queue keeps nothing of what is done, and its throughput is known all the same.
-    let throughput = bench.vtq.throughput().await.unwrap();
+    let throughput = fixture.vtq.throughput().await.unwrap();
     assert!(throughput[0].done > Some(0) && throughput[0].last_done_at.is_some(), "{throughput:?}");
 }

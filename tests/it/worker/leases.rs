@@ -10,21 +10,21 @@ use vtq::{
     CancelCause, Context, Message, MessageId, Outgoing, QueueOptions, SendOptions, WorkerEvent, handler_fn,
 };
 
-use super::{Bench, LONG_LEASE, SHORT_LEASE, gated, until};
+use super::{Fixture, LONG_LEASE, SHORT_LEASE, gated, until};
 
 fn short_lease() -> QueueOptions {
     QueueOptions::new().visibility_timeout(SHORT_LEASE).max_attempts(3)
 }
 
-async fn send(bench: &Bench, count: usize) {
+async fn send(fixture: &Fixture, count: usize) {
     let batch: Vec<Outgoing> = (0..count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    bench.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn job_longer_than_its_lease_runs_once() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
     let runs = Arc::new(AtomicUsize::new(0));
     let handler = || {
         let runs = runs.clone();
@@ -34,12 +34,12 @@ async fn job_longer_than_its_lease_runs_once() {
         })
     };
 
-    let workers = [bench.start(handler(), |b| b), bench.start(handler(), |b| b)];
-    until("the archive to have it", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 1)
+    let workers = [fixture.start(handler(), |b| b), fixture.start(handler(), |b| b)];
+    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
         .await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 1);
-    assert_eq!(bench.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
     for worker in workers {
         worker.stop().await;
     }
@@ -48,121 +48,123 @@ async fn job_longer_than_its_lease_runs_once() {
 /// The handler takes the only thread of the runtime; the heartbeat has its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn handler_that_blocks_its_runtime_keeps_its_lease() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
-    let worker = bench.start(handler_fn(|_, _| async { std::thread::sleep(Duration::from_secs(3)) }), |b| b);
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
+    let worker =
+        fixture.start(handler_fn(|_, _| async { std::thread::sleep(Duration::from_secs(3)) }), |b| b);
 
-    until("the archive to have it", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 1)
+    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
         .await;
 
-    assert_eq!(bench.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.stop().await.lost, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_of_a_dead_worker_goes_to_another() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
-    let dying = bench.start(handler_fn(|_, _| std::future::pending::<()>()), |b| {
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
+    let dying = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), |b| {
         b.visibility_timeout(Duration::from_secs(1))
     });
     let marked =
-        async || bench.number("SELECT coalesce(max(started_read_ct), 0)::bigint FROM vtq.q").await == 1;
+        async || fixture.number("SELECT coalesce(max(started_read_ct), 0)::bigint FROM vtq.q").await == 1;
     until("the start to be recorded", marked).await;
 
     dying.kill();
-    let heir = bench.start(handler_fn(|_, _| async {}), |b| b.visibility_timeout(LONG_LEASE));
-    until("the archive to have it", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 1)
+    let heir = fixture.start(handler_fn(|_, _| async {}), |b| b.visibility_timeout(LONG_LEASE));
+    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
         .await;
 
-    assert_eq!(bench.text("SELECT outcome FROM vtq.q_attempts WHERE read_ct = 1").await, "abandoned");
-    assert_eq!(bench.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 2);
+    assert_eq!(fixture.text("SELECT outcome FROM vtq.q_attempts WHERE read_ct = 1").await, "abandoned");
+    assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 2);
     heir.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_lapsed_runs_alone_and_everybody_can_see_why() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
     // A reader that dies.
-    bench.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
+    fixture.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
 
-    let worker = bench.start(handler_fn(|_, _| std::future::pending::<()>()), |b| b);
+    let worker = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), |b| b);
     let events = worker.events.clone();
     until("the run to start", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1)
         .await;
 
     assert_eq!(events.count(|e| matches!(e, WorkerEvent::RunsAlone { id: 1, .. })), 1);
-    let why = bench.text("SELECT vtq.explain('q', 1) ->> 'why'").await;
+    let why = fixture.text("SELECT vtq.explain('q', 1) ->> 'why'").await;
     assert!(why.ends_with("left no outcome, so its worker starts nothing beside it for 5 s"), "{why}");
     worker.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_run_that_was_cut_short_does_not_hold_up_the_others() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
-    bench.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
+    fixture.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
     let handler = handler_fn(|message: Message, _| async move {
         if message.id() == 1 {
             std::future::pending::<()>().await;
         }
     });
-    let worker = bench.start(handler, |b| b);
+    let worker = fixture.start(handler, |b| b);
     let events = worker.events.clone();
     until("the run to start", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1)
         .await;
 
-    send(&bench, 3).await;
+    send(&fixture, 3).await;
 
-    until("the others to run", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 3).await;
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q").await, 1);
+    until("the others to run", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 3)
+        .await;
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 1);
     worker.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_message_stops_its_handler() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
     let cause = Arc::new(Mutex::new(None));
     let seen = cause.clone();
     let handler = handler_fn(move |_, context: Context| {
         let seen = seen.clone();
         async move { *seen.lock().unwrap() = Some(context.until_cancelled().await) }
     });
-    let worker = bench.start(handler, |b| b.heartbeat(Duration::from_millis(300)));
+    let worker = fixture.start(handler, |b| b.heartbeat(Duration::from_millis(300)));
     let events = worker.events.clone();
     until("the run to start", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1)
         .await;
 
-    assert!(bench.queue.cancel(1).await.unwrap());
+    assert!(fixture.queue.cancel(1).await.unwrap());
     until("the handler to learn of it", async || cause.lock().unwrap().is_some()).await;
 
     assert_eq!(*cause.lock().unwrap(), Some(CancelCause::LeaseLost));
     let stopped = worker.stop().await;
     assert_eq!((stopped.lost, stopped.done), (1, 0));
     assert_eq!(events.count(|e| matches!(e, WorkerEvent::LeaseLost { id: 1, .. })), 1);
-    assert_eq!(bench.text("SELECT outcome FROM vtq.q_attempts").await, "cancelled");
+    assert_eq!(fixture.text("SELECT outcome FROM vtq.q_attempts").await, "cancelled");
 }
 
 /// 30 runs of 100 ms on one slot take longer than the lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_waits_for_a_slot_does_not_lapse() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 30).await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 30).await;
     let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))));
 
-    let worker = vtq::Worker::builder(&bench.vtq).capsule(capsule.concurrency(1)).once().build().unwrap();
+    let worker = vtq::Worker::builder(&fixture.vtq).capsule(capsule.concurrency(1)).once().build().unwrap();
     let stopped = worker.run(std::future::pending()).await.unwrap();
 
     assert_eq!(stopped.done, 30);
-    assert_eq!(bench.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_workers_run_each_of_3000_messages_once() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    send(&bench, 3000).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    send(&fixture, 3000).await;
     let runs: Arc<Mutex<HashMap<MessageId, usize>>> = Arc::default();
     let handler = || {
         let runs = runs.clone();
@@ -172,8 +174,8 @@ async fn three_workers_run_each_of_3000_messages_once() {
         })
     };
 
-    let workers = [(); 3].map(|()| bench.start(handler(), |b| b));
-    until("all to be archived", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 3000)
+    let workers = [(); 3].map(|()| fixture.start(handler(), |b| b));
+    until("all to be archived", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 3000)
         .await;
     for worker in workers {
         worker.stop().await;
@@ -186,78 +188,80 @@ async fn three_workers_run_each_of_3000_messages_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn taken_over_run_cannot_settle() {
-    let bench = Bench::new(short_lease()).await;
-    send(&bench, 1).await;
+    let fixture = Fixture::new(short_lease()).await;
+    send(&fixture, 1).await;
     let gate = Arc::new(Semaphore::new(0));
     // Without a slot for it the worker does not look for the message itself.
-    let worker = bench.start_with(gated(gate.clone()), 1, |b| b);
+    let worker = fixture.start_with(gated(gate.clone()), 1, |b| b);
     let events = worker.events.clone();
     until("the run to start", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1)
         .await;
 
     // As if its heartbeats had not come through for a while, and another reader had come.
-    let other = bench.take_over(1).await;
+    let other = fixture.take_over(1).await;
     gate.add_permits(1);
     let stopped = worker.stop().await;
 
     assert_eq!((stopped.done, stopped.lost), (0, 1));
-    assert_eq!(bench.queue.ack(other).await.unwrap(), vtq::Settled::Done);
+    assert_eq!(fixture.queue.ack(other).await.unwrap(), vtq::Settled::Done);
 }
 
 /// As a crash of the server does that comes before the claim was on disk.
-async fn undo_claim(bench: &Bench) {
+async fn undo_claim(fixture: &Fixture) {
     let undo = "UPDATE vtq.q SET vt = ready_at, read_ct = 0, started_read_ct = 0, last_read_at = NULL, holder = NULL";
-    assert_eq!(bench.client.execute(undo, &[]).await.unwrap(), 1);
+    assert_eq!(fixture.client.execute(undo, &[]).await.unwrap(), 1);
 }
 
-async fn holder(bench: &Bench) -> i64 {
-    bench.number("SELECT coalesce(max(holder), 0)::bigint FROM vtq.q").await
+async fn holder(fixture: &Fixture) -> i64 {
+    fixture.number("SELECT coalesce(max(holder), 0)::bigint FROM vtq.q").await
 }
 
 /// Both have been given delivery 1 of the message: the number of the worker tells them apart.
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_whose_claim_was_undone_cannot_settle_anothers_run() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let gates = [Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0))];
-    let first = bench.start(gated(gates[0].clone()), |b| b);
-    until("the first to be there", async || bench.number("SELECT count(*) FROM vtq._worker").await == 1)
+    let first = fixture.start(gated(gates[0].clone()), |b| b);
+    until("the first to be there", async || fixture.number("SELECT count(*) FROM vtq._worker").await == 1)
         .await;
-    bench.queue.send(&1).await.unwrap();
+    fixture.queue.send(&1).await.unwrap();
     let starts = || first.events.count(|event| matches!(event, WorkerEvent::RunStarted { .. }));
     until("the run to start", async || starts() == 1).await;
-    assert_eq!(holder(&bench).await, 1);
+    assert_eq!(holder(&fixture).await, 1);
     // In one transaction: the first would take it back itself, and be right to.
-    bench.client.batch_execute("BEGIN").await.unwrap();
-    undo_claim(&bench).await;
-    bench.client.batch_execute("SELECT vtq.read('q', holder => 77, qty => 1); COMMIT").await.unwrap();
-    assert_eq!(holder(&bench).await, 77);
+    fixture.client.batch_execute("BEGIN").await.unwrap();
+    undo_claim(&fixture).await;
+    fixture.client.batch_execute("SELECT vtq.read('q', holder => 77, qty => 1); COMMIT").await.unwrap();
+    assert_eq!(holder(&fixture).await, 77);
 
     gates[0].add_permits(1);
     let stopped = first.stop().await;
 
     assert_eq!((stopped.done, stopped.lost), (0, 1));
     let held = "SELECT count(*) FROM vtq.extend('q', '{1}', '{1}', holder => 77)";
-    assert_eq!(bench.number(held).await, 1, "the second still holds it");
+    assert_eq!(fixture.number(held).await, 1, "the second still holds it");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claim_that_was_undone_and_comes_back_starts_no_second_run() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.queue.send(&1).await.unwrap();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.queue.send(&1).await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
-    let worker = bench.start(gated(gate.clone()), |b| b);
+    let worker = fixture.start(gated(gate.clone()), |b| b);
     let events = worker.events.clone();
     let starts = || events.count(|event| matches!(event, WorkerEvent::RunStarted { .. }));
     until("the run to start", async || starts() == 1).await;
 
-    undo_claim(&bench).await;
-    until("it to be claimed again", async || holder(&bench).await == 1).await;
+    undo_claim(&fixture).await;
+    until("it to be claimed again", async || holder(&fixture).await == 1).await;
     // The worker has taken that claim in when it runs a message of a later one.
-    bench.queue.send(&2).await.unwrap();
+    fixture.queue.send(&2).await.unwrap();
     until("the next run to start", async || starts() >= 2).await;
     gate.add_permits(3);
-    until("the archive to have them", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 2)
-        .await;
+    until("the archive to have them", async || {
+        fixture.number("SELECT count(*) FROM vtq.q_archive").await == 2
+    })
+    .await;
 
     assert_eq!(starts(), 2);
     assert_eq!(worker.stop().await.done, 2);

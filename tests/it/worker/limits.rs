@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use vtq::{QueueOptions, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_workers_together_hold_no_more_than_max_in_flight() {
-    let bench = Bench::new(QueueOptions::new().max_in_flight(3)).await;
-    bench.number("SELECT count(vtq.send('q', '1')) FROM generate_series(1, 100)").await;
+    let fixture = Fixture::new(QueueOptions::new().max_in_flight(3)).await;
+    fixture.number("SELECT count(vtq.send('q', '1')) FROM generate_series(1, 100)").await;
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let handler = || {
         let (running, most) = (running.clone(), most.clone());
@@ -25,8 +25,8 @@ async fn four_workers_together_hold_no_more_than_max_in_flight() {
         })
     };
 
-    let workers = [(); 4].map(|()| bench.start(handler(), |builder| builder));
-    until("all to be archived", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 100)
+    let workers = [(); 4].map(|()| fixture.start(handler(), |builder| builder));
+    until("all to be archived", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 100)
         .await;
     let mut done = 0;
     for worker in workers {

@@ -9,7 +9,7 @@ use tracing::Dispatch;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use vtq::{Backoff, Ending, Failure, QueueOptions, WorkerEvent, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 /// What the default subscriber writes, for all that happens on this thread and in the workers that it runs.
 #[derive(Clone, Default)]
@@ -59,11 +59,11 @@ async fn charge(order: u64) -> anyhow::Result<()> {
 #[tokio::test]
 async fn failures_and_deaths_are_logged_with_their_cause_and_what_a_handler_logs_with_its_message() {
     let (log, _logging, _other) = Log::start();
-    let bench = Bench::new(quick()).await;
-    bench.queue.send(&7).await.unwrap();
+    let fixture = Fixture::new(quick()).await;
+    fixture.queue.send(&7).await.unwrap();
 
-    let worker = bench.start(handler_fn(|_, _| charge(7)), |builder| builder);
-    until("the message to be dead", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    let worker = fixture.start(handler_fn(|_, _| charge(7)), |builder| builder);
+    until("the message to be dead", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     worker.stop().await;
 
     let error = r#"class="std::io::error::Error" error="cannot charge order 7: the bank is closed""#;
@@ -82,15 +82,15 @@ async fn failures_and_deaths_are_logged_with_their_cause_and_what_a_handler_logs
 
 #[tokio::test]
 async fn events_say_why_a_run_failed_before_they_say_that_it_ended() {
-    let bench = Bench::new(quick()).await;
-    bench.queue.send(&7).await.unwrap();
+    let fixture = Fixture::new(quick()).await;
+    fixture.queue.send(&7).await.unwrap();
     let handler = handler_fn(|_, _| async {
         Err::<(), _>(
             anyhow::Error::from(Failure::permanent("no such order").class("NoOrder")).context("order 7"),
         )
     });
 
-    let worker = bench.start(handler, |builder| builder.once());
+    let worker = fixture.start(handler, |builder| builder.once());
     let events = worker.events.clone();
     worker.ended().await;
 
@@ -108,15 +108,15 @@ async fn events_say_why_a_run_failed_before_they_say_that_it_ended() {
 #[tokio::test]
 async fn deaths_without_a_run_that_failed_are_logged_with_their_messages() {
     let (log, _logging, _other) = Log::start();
-    let bench = Bench::new(quick().max_attempts(1)).await;
+    let fixture = Fixture::new(quick().max_attempts(1)).await;
     // The first two are read by somebody who never says what became of them; the third expires.
     let lost = "SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', '1 ms', 2);
         SELECT vtq.send('q', '3', expires_at => clock_timestamp() + interval '1 hour');
         UPDATE vtq.q SET expires_at = clock_timestamp() WHERE msg_id = 3";
-    bench.client.batch_execute(lost).await.unwrap();
+    fixture.client.batch_execute(lost).await.unwrap();
 
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder);
-    until("them to be dead", async || bench.number("SELECT count(*) FROM vtq.q_dlq").await == 3).await;
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+    until("them to be dead", async || fixture.number("SELECT count(*) FROM vtq.q_dlq").await == 3).await;
     worker.stop().await;
 
     let mut told = log.lines("messages are dead");

@@ -39,14 +39,14 @@ const SHORT_LEASE: Duration = Duration::from_secs(2);
 const LONG_LEASE: Duration = Duration::from_secs(60);
 
 /// A database with a queue `q`, and what looks into it.
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) db: TestDb,
     pub(crate) vtq: Vtq,
     pub(crate) queue: Queue,
     pub(crate) client: Client,
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) async fn new(options: QueueOptions) -> Self {
         let db = TestDb::new().await;
         let vtq = Vtq::connect(db.url()).await.unwrap();

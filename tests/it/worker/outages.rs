@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use vtq::{Capsule, ConnectOptions, Message, QueueOptions, Worker, WorkerEvent, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 /// Ends every connection of the library to this database.
 const CUT: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
@@ -17,16 +17,16 @@ const CUT: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
 /// A worker that is killed leaves messages that nobody settles. Whoever waits for it after each cut does nothing else.
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_whose_connections_go_on_being_cut_works_beside_a_dead_one() {
-    let bench = Bench::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3600))).await;
+    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3600))).await;
     let dead = "SELECT vtq._worker_heartbeat('host:1:a', 'host', 1, '1.0.0', '{q}', NULL, 0); SELECT vtq.send('q', '1');
                 SELECT vtq.read('q', holder => worker_no) FROM vtq._worker;
                 UPDATE vtq.q SET vt = clock_timestamp() + interval '3 s';
                 SELECT vtq.send('q', '1') FROM generate_series(1, 100)";
-    bench.client.batch_execute(dead).await.unwrap();
-    let worker = bench.start(handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))), |b| b);
+    fixture.client.batch_execute(dead).await.unwrap();
+    let worker = fixture.start(handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))), |b| b);
     let is_over = Arc::new(AtomicBool::new(false));
     let cutter = tokio::spawn({
-        let (client, is_over) = (bench.db.client().await, is_over.clone());
+        let (client, is_over) = (fixture.db.client().await, is_over.clone());
         async move {
             while !is_over.load(Ordering::Relaxed) {
                 client.query_one(CUT, &[]).await.unwrap();
@@ -36,7 +36,7 @@ async fn worker_whose_connections_go_on_being_cut_works_beside_a_dead_one() {
     });
 
     until("the others to be handled", async || {
-        bench.number("SELECT count(*) FROM vtq.q_archive").await >= 100
+        fixture.number("SELECT count(*) FROM vtq.q_archive").await >= 100
     })
     .await;
 
@@ -48,8 +48,8 @@ async fn worker_whose_connections_go_on_being_cut_works_beside_a_dead_one() {
 /// Some networks cut what was idle for a minute, for ever: that is worth a word in the log, not two a minute.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_are_cut_again_and_again_are_told_of_once() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    let worker = bench.start(handler_fn(|_, _| async {}), |b| b);
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let worker = fixture.start(handler_fn(|_, _| async {}), |b| b);
     let listener = "SELECT coalesce(max(pid), 0)::bigint FROM pg_stat_activity \
                     WHERE datname = current_database() AND query LIKE 'LISTEN%' AND pid <> pg_backend_pid()";
     let has_slept_since_its_run = || {
@@ -61,26 +61,26 @@ async fn connections_that_are_cut_again_and_again_are_told_of_once() {
         sleeps.last() == Some(&true)
     };
     let handle_one = async || {
-        bench.client.batch_execute("SELECT vtq.send('q', '1')").await.unwrap();
-        until("it to be handled", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        fixture.client.batch_execute("SELECT vtq.send('q', '1')").await.unwrap();
+        until("it to be handled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
     };
     handle_one().await;
     let mut last = 0;
     for _ in 0..4 {
         let is_new = async || {
-            let now = bench.number(listener).await;
+            let now = fixture.number(listener).await;
             now > 0 && now != last
         };
         until("the listener to be back", is_new).await;
-        last = bench.number(listener).await;
+        last = fixture.number(listener).await;
         // Later connections are spared, such as one to look for schedules: one that is cut while it is made is an outage.
-        let back_at = bench.text("SELECT clock_timestamp()::text").await;
+        let back_at = fixture.text("SELECT clock_timestamp()::text").await;
         until("the worker to sleep", async || has_slept_since_its_run()).await;
-        bench.number(&format!("{CUT} AND backend_start < '{back_at}'")).await;
+        fixture.number(&format!("{CUT} AND backend_start < '{back_at}'")).await;
         handle_one().await;
     }
 
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q_archive").await, 5);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 5);
     let count = |is_meant: fn(&WorkerEvent) -> bool| worker.events.count(is_meant);
     assert_eq!(count(|event| matches!(event, WorkerEvent::DatabaseLost { .. })), 0);
     assert!(count(|event| matches!(event, WorkerEvent::ConnectionCut { .. })) <= 1);
@@ -91,17 +91,17 @@ async fn connections_that_are_cut_again_and_again_are_told_of_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_with_nothing_to_do_tells_that_the_database_is_back() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let open_to_all = async |is_open: bool| {
         let sql = "UPDATE pg_database SET datallowconn = $1 WHERE datname = current_database()";
-        bench.client.execute(sql, &[&is_open]).await.unwrap();
+        fixture.client.execute(sql, &[&is_open]).await.unwrap();
     };
-    let worker = bench.start(handler_fn(|_, _| async {}), |b| b);
+    let worker = fixture.start(handler_fn(|_, _| async {}), |b| b);
     let count = |is_meant: fn(&WorkerEvent) -> bool| worker.events.count(is_meant);
     until("the worker to sleep", async || count(|event| matches!(event, WorkerEvent::Asleep)) > 0).await;
 
     open_to_all(false).await;
-    bench.number(CUT).await;
+    fixture.number(CUT).await;
     until("the worker to miss it", async || {
         count(|event| matches!(event, WorkerEvent::DatabaseLost { .. })) > 0
     })
@@ -140,11 +140,11 @@ async fn refusing_pooler(refusals: usize, port: i32) -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_waits_for_a_pooler_that_refuses_for_the_moment() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.queue.send(&1).await.unwrap();
-    let port: i32 = bench.client.query_one("SELECT inet_server_port()", &[]).await.unwrap().get(0);
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.queue.send(&1).await.unwrap();
+    let port: i32 = fixture.client.query_one("SELECT inet_server_port()", &[]).await.unwrap().get(0);
     let gate = refusing_pooler(3, port).await;
-    let url = bench.db.url().replace(&format!(":{port}/"), &format!(":{gate}/"));
+    let url = fixture.db.url().replace(&format!(":{port}/"), &format!(":{gate}/"));
     let options = ConnectOptions::from_url(&url).unwrap().param("sslmode", "disable").unwrap();
     let capsule = Capsule::new(["q"], handler_fn(|_, _| async {}));
     let worker = Worker::builder(&options.lazy().unwrap()).capsule(capsule).once().build().unwrap();
@@ -168,16 +168,16 @@ const DEFAULTS: [&str; 8] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defaults_of_the_database_reach_neither_worker_nor_verbs() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let slow = "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.8); RETURN NULL; END';
                 CREATE TRIGGER slow AFTER INSERT ON vtq.q_archive FOR EACH STATEMENT EXECUTE FUNCTION slow();
                 CREATE TRIGGER slow AFTER INSERT ON vtq.q FOR EACH STATEMENT EXECUTE FUNCTION slow()";
-    bench.client.batch_execute(slow).await.unwrap();
+    fixture.client.batch_execute(slow).await.unwrap();
     for default in DEFAULTS {
-        let name = bench.db.name();
-        bench.client.batch_execute(&format!("ALTER DATABASE {name} SET {default}")).await.unwrap();
+        let name = fixture.db.name();
+        fixture.client.batch_execute(&format!("ALTER DATABASE {name} SET {default}")).await.unwrap();
     }
-    let vtq = vtq::Vtq::connect(bench.db.url()).await.unwrap();
+    let vtq = vtq::Vtq::connect(fixture.db.url()).await.unwrap();
     let queue = vtq.queue("q").unwrap();
     for key in ["a", "a", "b"] {
         queue.send_with(&vtq::Outgoing::new(&1).unwrap().group_key(key), &Default::default()).await.unwrap();
@@ -196,13 +196,13 @@ async fn defaults_of_the_database_reach_neither_worker_nor_verbs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_that_is_locked_holds_up_no_other() {
     const MESSAGES: i64 = 20;
-    let bench = Bench::new(QueueOptions::new()).await;
-    let locked = bench.vtq.queue("locked").unwrap();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let locked = fixture.vtq.queue("locked").unwrap();
     locked.create(&QueueOptions::new()).await.unwrap();
     locked.send(&1).await.unwrap();
-    let locker = bench.db.client().await;
+    let locker = fixture.db.client().await;
     locker.batch_execute("BEGIN; LOCK TABLE vtq.locked IN ACCESS EXCLUSIVE MODE").await.unwrap();
-    let queue = bench.queue.clone();
+    let queue = fixture.queue.clone();
     // Each is sent when the one before has run, and needs a read of its own.
     let handler = handler_fn(move |message: Message, _| {
         let queue = queue.clone();
@@ -212,18 +212,18 @@ async fn queue_that_is_locked_holds_up_no_other() {
             }
         }
     });
-    bench.queue.send(&1).await.unwrap();
+    fixture.queue.send(&1).await.unwrap();
     let other = Capsule::new(["locked"], handler_fn(|_, _| async {}));
-    let worker = bench.start(handler, |builder| builder.capsule(other));
+    let worker = fixture.start(handler, |builder| builder.capsule(other));
 
     until("the others to be handled", async || {
-        bench.number("SELECT count(*) FROM vtq.q_archive").await == MESSAGES
+        fixture.number("SELECT count(*) FROM vtq.q_archive").await == MESSAGES
     })
     .await;
 
     locker.batch_execute("COMMIT").await.unwrap();
     until("the locked one to be handled", async || {
-        bench.number("SELECT count(*) FROM vtq.locked").await == 0
+        fixture.number("SELECT count(*) FROM vtq.locked").await == 0
     })
     .await;
     worker.stop().await;

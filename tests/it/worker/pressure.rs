@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use vtq::{Message, QueueOptions, WorkerEvent, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 /// More than a worker holds unsettled.
 const MESSAGES: i64 = 6000;
@@ -14,11 +14,11 @@ const LOOKS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fetching_that_paused_for_the_settler_goes_on_when_it_has_settled() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture
         .number(&format!("SELECT count(vtq.send('q', to_jsonb(n))) FROM generate_series(1, {MESSAGES}) AS n"))
         .await;
-    let locker = Arc::new(bench.db.client().await);
+    let locker = Arc::new(fixture.db.client().await);
     let (hand, is_locked) = (locker.clone(), Arc::new(AtomicBool::new(false)));
     let handler = handler_fn(move |message: Message, _| {
         let (hand, is_first) = (hand.clone(), !is_locked.swap(true, Ordering::Relaxed));
@@ -30,8 +30,8 @@ async fn fetching_that_paused_for_the_settler_goes_on_when_it_has_settled() {
             }
         }
     });
-    let worker = bench.start(handler, |builder| builder);
-    let in_flight = async || bench.number("SELECT count(*) FROM vtq.q WHERE vt > now()").await;
+    let worker = fixture.start(handler, |builder| builder);
+    let in_flight = async || fixture.number("SELECT count(*) FROM vtq.q WHERE vt > now()").await;
     let (mut last, mut alike) = (0, 0);
     until("the worker to hold all that it may", async || {
         let now = in_flight().await;
@@ -44,20 +44,21 @@ async fn fetching_that_paused_for_the_settler_goes_on_when_it_has_settled() {
 
     locker.batch_execute("ROLLBACK").await.unwrap();
 
-    until("all messages to be settled", async || bench.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("all messages to be settled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0)
+        .await;
     assert_eq!(worker.stop().await.done, MESSAGES.unsigned_abs());
 }
 
 /// They lock what a worker is about to take, and keep it for longer than it waits for a lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_in_open_transactions_hold_up_their_own_messages_alone() {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture
         .number(&format!("SELECT count(vtq.send('q', to_jsonb(n))) FROM generate_series(1, {MESSAGES}) AS n"))
         .await;
     let mut readers = Vec::new();
     for _ in 0..4 {
-        let client = bench.db.client().await;
+        let client = fixture.db.client().await;
         readers.push(tokio::spawn(async move {
             loop {
                 client
@@ -68,9 +69,9 @@ async fn reads_in_open_transactions_hold_up_their_own_messages_alone() {
         }));
     }
 
-    let worker = bench.start_with(handler_fn(async |_: Message, _| {}), 50, |builder| builder);
+    let worker = fixture.start_with(handler_fn(async |_: Message, _| {}), 50, |builder| builder);
 
-    let left = async || bench.number("SELECT count(*) FROM vtq.q").await;
+    let left = async || fixture.number("SELECT count(*) FROM vtq.q").await;
     // Whether the worker gets the last ones, between a rollback and the next read, would be left to chance.
     until("all messages to be settled but those that the readers lock", async || left().await <= 4 * 20)
         .await;

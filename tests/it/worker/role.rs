@@ -2,48 +2,48 @@
 
 use vtq::{ConnectOptions, Outgoing, Purpose, QueueOptions, Schedule, WorkerEvent, handler_fn};
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
-/// A bench with the queues `q` and `other`, a schedule of each that sends every second, and a role that has no rights yet.
-async fn bench() -> (Bench, String) {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.vtq.queue("other").unwrap().create(&QueueOptions::new()).await.unwrap();
+/// A fixture with the queues `q` and `other`, a schedule of each that sends every second, and a role that has no rights yet.
+async fn fixture() -> (Fixture, String) {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.vtq.queue("other").unwrap().create(&QueueOptions::new()).await.unwrap();
     for (name, queue) in [("ours", "q"), ("theirs", "other")] {
         let schedule = Schedule::new(name, "* * * * * *", queue, Outgoing::new(&1).unwrap());
-        bench.vtq.schedule_add(&schedule).await.unwrap();
+        fixture.vtq.schedule_add(&schedule).await.unwrap();
     }
-    let role = format!("{}_worker", bench.db.name());
-    bench.client.batch_execute(&format!("DROP ROLE IF EXISTS {role}; CREATE ROLE {role}")).await.unwrap();
-    (bench, role)
+    let role = format!("{}_worker", fixture.db.name());
+    fixture.client.batch_execute(&format!("DROP ROLE IF EXISTS {role}; CREATE ROLE {role}")).await.unwrap();
+    (fixture, role)
 }
 
-/// Has the workers of the bench act as the role.
-async fn act_as(bench: &mut Bench, role: &str) {
-    let options = ConnectOptions::from_url(bench.db.url()).unwrap();
-    bench.vtq = options.param("options", &format!("-c role={role}")).unwrap().connect().await.unwrap();
+/// Has the workers of the fixture act as the role.
+async fn act_as(fixture: &mut Fixture, role: &str) {
+    let options = ConnectOptions::from_url(fixture.db.url()).unwrap();
+    fixture.vtq = options.param("options", &format!("-c role={role}")).unwrap().connect().await.unwrap();
 }
 
-async fn drop_role(bench: &Bench, role: &str) {
-    bench.client.batch_execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await.unwrap();
+async fn drop_role(fixture: &Fixture, role: &str) {
+    fixture.client.batch_execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_granted_work_alone_maintains_its_queue_and_fires_its_schedules() {
-    let (mut bench, role) = bench().await;
+    let (mut fixture, role) = fixture().await;
     for queue in ["q", "other"] {
-        bench.vtq.queue(queue).unwrap().grant(&role, Purpose::Work).await.unwrap();
+        fixture.vtq.queue(queue).unwrap().grant(&role, Purpose::Work).await.unwrap();
     }
-    act_as(&mut bench, &role).await;
+    act_as(&mut fixture, &role).await;
 
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder);
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
 
     until("three ticks to be handled", async || {
-        bench.number("SELECT count(*) FROM vtq.q_archive").await >= 3
+        fixture.number("SELECT count(*) FROM vtq.q_archive").await >= 3
     })
     .await;
     let maintained = "SELECT count(*) FROM vtq._queue WHERE maintained_at IS NOT NULL AND queue = 'q'";
-    until("it to maintain its queue", async || bench.number(maintained).await == 1).await;
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.other").await, 0, "it does not serve that queue");
+    until("it to maintain its queue", async || fixture.number(maintained).await == 1).await;
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.other").await, 0, "it does not serve that queue");
     let events = worker.events.clone();
     worker.stop().await;
     let refused = events.count(|event| {
@@ -56,14 +56,14 @@ async fn a_worker_granted_work_alone_maintains_its_queue_and_fires_its_schedules
         )
     });
     assert_eq!(refused, 0);
-    assert!(bench.number("SELECT done_ct FROM vtq._figure WHERE minutes = 0").await >= 3);
-    drop_role(&bench, &role).await;
+    assert!(fixture.number("SELECT done_ct FROM vtq._figure WHERE minutes = 0").await >= 3);
+    drop_role(&fixture, &role).await;
 }
 
 /// It has the grants of an older release: it tells once what is missing, works on, and leaves schedules to others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_lacks_some_rights_names_them_and_works_on() {
-    let (mut bench, role) = bench().await;
+    let (mut fixture, role) = fixture().await;
     let grants = format!(
         "GRANT USAGE ON SCHEMA vtq TO {role}; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO {role};
         GRANT SELECT ON vtq._queue, vtq._migration TO {role};
@@ -71,25 +71,25 @@ async fn a_worker_that_lacks_some_rights_names_them_and_works_on() {
         GRANT SELECT, UPDATE, DELETE ON vtq.q TO {role}; GRANT INSERT ON vtq.q_archive TO {role};
         GRANT SELECT, INSERT, UPDATE ON vtq.q_attempts TO {role}"
     );
-    bench.client.batch_execute(&grants).await.unwrap();
-    let owner = bench.vtq.clone();
-    act_as(&mut bench, &role).await;
+    fixture.client.batch_execute(&grants).await.unwrap();
+    let owner = fixture.vtq.clone();
+    act_as(&mut fixture, &role).await;
 
-    let worker = bench.start(handler_fn(|_, _| async {}), |builder| builder);
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
 
     let says = |error: &str| error.contains("lacks rights of a worker in queue \"q\": GRANT ");
     let is_meant =
         |event: &WorkerEvent| matches!(event, WorkerEvent::SchedulesRefused { error } if says(error));
     until("it to say so", async || worker.events.count(is_meant) == 1).await;
-    bench.queue.send(&1).await.unwrap();
-    until("it to work", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 1).await;
+    fixture.queue.send(&1).await.unwrap();
+    until("it to work", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1).await;
 
-    bench.vtq = owner;
-    let other = bench.start(handler_fn(|_, _| async {}), |builder| builder);
-    until("the other to send", async || bench.number("SELECT count(*) FROM vtq.other").await > 0).await;
+    fixture.vtq = owner;
+    let other = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+    until("the other to send", async || fixture.number("SELECT count(*) FROM vtq.other").await > 0).await;
     other.stop().await;
     let events = worker.events.clone();
     worker.stop().await;
     assert_eq!(events.count(|event| matches!(event, WorkerEvent::FiguresRefused { .. })), 1);
-    drop_role(&bench, &role).await;
+    drop_role(&fixture, &role).await;
 }

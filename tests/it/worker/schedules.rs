@@ -6,47 +6,47 @@ use vtq::{
     Worker, WorkerEvent, handler_fn,
 };
 
-use super::{Bench, Running, until};
+use super::{Fixture, Running, until};
 
-/// Sends to `other`, which the bench's workers do not serve.
+/// Sends to `other`, which the fixture's workers do not serve.
 fn every_second(name: &str) -> Schedule {
     Schedule::new(name, "* * * * * *", "other", Outgoing::new(&1).unwrap())
 }
 
-async fn bench() -> Bench {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.vtq.queue("other").unwrap().create(&QueueOptions::new()).await.unwrap();
-    bench
+async fn fixture() -> Fixture {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.vtq.queue("other").unwrap().create(&QueueOptions::new()).await.unwrap();
+    fixture
 }
 
-fn start(bench: &Bench) -> Running {
-    bench.start(handler_fn(|_, _| async {}), |builder| builder)
+fn start(fixture: &Fixture) -> Running {
+    fixture.start(handler_fn(|_, _| async {}), |builder| builder)
 }
 
-async fn sent(bench: &Bench) -> i64 {
-    bench.number("SELECT count(*) FROM vtq.other").await
+async fn sent(fixture: &Fixture) -> i64 {
+    fixture.number("SELECT count(*) FROM vtq.other").await
 }
 
 /// An hourly schedule whose ticks are half an hour away from now, and whose last five nobody has sent.
-async fn add_late(bench: &Bench, missed: Missed) {
-    let minute = bench.text("SELECT (extract(minute FROM clock_timestamp())::int + 30) % 60 || ''").await;
+async fn add_late(fixture: &Fixture, missed: Missed) {
+    let minute = fixture.text("SELECT (extract(minute FROM clock_timestamp())::int + 30) % 60 || ''").await;
     let hourly = Schedule::new("s", format!("{minute} * * * *"), "other", Outgoing::new(&1).unwrap());
-    bench.vtq.schedule_add(&hourly.missed(missed)).await.unwrap();
+    fixture.vtq.schedule_add(&hourly.missed(missed)).await.unwrap();
     let set_back =
         "UPDATE vtq._schedule SET next_at = next_at - interval '5 h', due_at = next_at - interval '5 h'";
-    bench.client.batch_execute(set_back).await.unwrap();
+    fixture.client.batch_execute(set_back).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_workers_send_each_tick_once_also_when_one_is_killed() {
-    let bench = bench().await;
-    assert_eq!(bench.vtq.schedule_add(&every_second("s")).await.unwrap(), Created::New);
-    let (first, second) = (start(&bench), start(&bench));
+    let fixture = fixture().await;
+    assert_eq!(fixture.vtq.schedule_add(&every_second("s")).await.unwrap(), Created::New);
+    let (first, second) = (start(&fixture), start(&fixture));
 
-    until("three ticks", async || sent(&bench).await >= 3).await;
+    until("three ticks", async || sent(&fixture).await >= 3).await;
     first.kill();
-    let before = sent(&bench).await;
-    until("three more", async || sent(&bench).await >= before + 3).await;
+    let before = sent(&fixture).await;
+    until("three more", async || sent(&fixture).await >= before + 3).await;
     second.stop().await;
 
     // Every tick from the first to the last, each with one message.
@@ -55,10 +55,10 @@ async fn two_workers_send_each_tick_once_also_when_one_is_killed() {
             SELECT tick, lag(tick) OVER (ORDER BY tick) AS last
             FROM (SELECT (headers #>> '{vtq_schedule,tick}')::timestamptz AS tick FROM vtq.other) AS t
         ) AS pairs";
-    assert_eq!(bench.number(odd).await, 0);
-    let info = &bench.vtq.schedules().await.unwrap()[0];
-    assert_eq!((info.sent_total, info.skipped_total), (sent(&bench).await as u64, 0));
-    assert_eq!(info.last_id, Some(bench.number("SELECT max(msg_id) FROM vtq.other").await));
+    assert_eq!(fixture.number(odd).await, 0);
+    let info = &fixture.vtq.schedules().await.unwrap()[0];
+    assert_eq!((info.sent_total, info.skipped_total), (sent(&fixture).await as u64, 0));
+    assert_eq!(info.last_id, Some(fixture.number("SELECT max(msg_id) FROM vtq.other").await));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,81 +69,82 @@ async fn missed_hours_are_skipped_or_made_up_for_as_the_schedule_says() {
         (Missed::All { cap: 100 }, (5, 0)),
         (Missed::All { cap: 2 }, (2, 3)),
     ] {
-        let bench = bench().await;
-        add_late(&bench, missed).await;
+        let fixture = fixture().await;
+        add_late(&fixture, missed).await;
 
-        let worker = start(&bench);
+        let worker = start(&fixture);
         until("the plan to go on", async || {
-            bench.number("SELECT count(*) FROM vtq._schedule WHERE next_at > clock_timestamp()").await == 1
+            fixture.number("SELECT count(*) FROM vtq._schedule WHERE next_at > clock_timestamp()").await == 1
         })
         .await;
         worker.stop().await;
 
-        let info = &bench.vtq.schedules().await.unwrap()[0];
+        let info = &fixture.vtq.schedules().await.unwrap()[0];
         assert_eq!((info.sent_total, info.skipped_total), expected, "{missed:?}");
-        assert_eq!(sent(&bench).await as u64, info.sent_total);
+        assert_eq!(sent(&fixture).await as u64, info.sent_total);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_whose_queue_is_gone_says_so_and_sends_again_when_it_is_back() {
-    let bench = bench().await;
-    bench.vtq.schedule_add(&every_second("s")).await.unwrap();
-    let queue = bench.vtq.queue("other").unwrap();
+    let fixture = fixture().await;
+    fixture.vtq.schedule_add(&every_second("s")).await.unwrap();
+    let queue = fixture.vtq.queue("other").unwrap();
     queue.drop_queue().await.unwrap();
-    let worker = start(&bench);
+    let worker = start(&fixture);
     let events = worker.events.clone();
 
     until("the trouble to show", async || {
-        bench.vtq.schedules().await.unwrap()[0].state == ScheduleState::Failing
+        fixture.vtq.schedules().await.unwrap()[0].state == ScheduleState::Failing
     })
     .await;
-    let error = bench.vtq.schedules().await.unwrap()[0].error.clone().unwrap();
-    bench.queue.send(&1).await.unwrap();
-    until("the worker to work", async || bench.number("SELECT count(*) FROM vtq.q_archive").await == 1).await;
+    let error = fixture.vtq.schedules().await.unwrap()[0].error.clone().unwrap();
+    fixture.queue.send(&1).await.unwrap();
+    until("the worker to work", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
+        .await;
     queue.create(&QueueOptions::new()).await.unwrap();
-    until("it to send again", async || sent(&bench).await > 0).await;
+    until("it to send again", async || sent(&fixture).await > 0).await;
     until("it to say so", async || events.count(|e| matches!(e, WorkerEvent::ScheduleBack { .. })) > 0).await;
     worker.stop().await;
 
     assert_eq!(error, "queue \"other\" does not exist");
     assert_eq!(events.count(|e| matches!(e, WorkerEvent::ScheduleTrouble { .. })), 1);
     assert_eq!(events.count(|e| matches!(e, WorkerEvent::ScheduleBack { .. })), 1);
-    assert_eq!(bench.vtq.schedules().await.unwrap()[0].error, None);
+    assert_eq!(fixture.vtq.schedules().await.unwrap()[0].error, None);
 }
 
 /// Its next look comes only after a minute.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listening_worker_hears_of_a_schedule_that_sql_adds() {
-    let bench = bench().await;
-    let worker = start(&bench);
+    let fixture = fixture().await;
+    let worker = start(&fixture);
     let events = worker.events.clone();
     until("the worker to sleep", async || events.count(|e| matches!(e, WorkerEvent::Asleep)) > 0).await;
 
     let add = "SELECT vtq.schedule_add('s', '* * * * * *', 'other', '1')";
-    bench.client.batch_execute(add).await.unwrap();
+    fixture.client.batch_execute(add).await.unwrap();
 
-    until("a tick", async || sent(&bench).await > 0).await;
+    until("a tick", async || sent(&fixture).await > 0).await;
     until("the event", async || events.count(|e| matches!(e, WorkerEvent::ScheduleFired { .. })) > 0).await;
     worker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expression_that_only_sql_took_fails_alone_and_in_words() {
-    let bench = bench().await;
+    let fixture = fixture().await;
     let add = "SELECT vtq.schedule_add('a', '61 * * * *', 'other', '1'),
         vtq.schedule_add('b', '* * * * * *', 'other', '1'), vtq.schedule_add('c', '0 0 30 2 *', 'other', '1')";
-    bench.client.batch_execute(add).await.unwrap();
+    fixture.client.batch_execute(add).await.unwrap();
 
-    let worker = start(&bench);
-    until("a tick of the other one", async || sent(&bench).await > 0).await;
+    let worker = start(&fixture);
+    until("a tick of the other one", async || sent(&fixture).await > 0).await;
     until("both errors to be written down", async || {
-        bench.vtq.schedules().await.unwrap().iter().filter(|info| info.error.is_some()).count() == 2
+        fixture.vtq.schedules().await.unwrap().iter().filter(|info| info.error.is_some()).count() == 2
     })
     .await;
     worker.stop().await;
 
-    let found = bench.vtq.schedules().await.unwrap();
+    let found = fixture.vtq.schedules().await.unwrap();
     let states: Vec<ScheduleState> = found.iter().map(|info| info.state).collect();
     assert_eq!(states, [ScheduleState::Failing, ScheduleState::Active, ScheduleState::Failing]);
     assert!(
@@ -155,21 +156,21 @@ async fn an_expression_that_only_sql_took_fails_alone_and_in_words() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_has_come_to_its_end_is_left_alone() {
-    let bench = bench().await;
+    let fixture = fixture().await;
     let past = Schedule::new("s", "0 0 0 1 1 * 2020", "other", Outgoing::new(&1).unwrap());
 
-    bench.vtq.schedule_add(&past).await.unwrap();
+    fixture.vtq.schedule_add(&past).await.unwrap();
 
-    assert_eq!(bench.vtq.schedules().await.unwrap()[0].state, ScheduleState::Ended);
-    assert_eq!(bench.number("SELECT count(*) FROM vtq._due_schedules(9)").await, 0);
+    assert_eq!(fixture.vtq.schedules().await.unwrap()[0].state, ScheduleState::Ended);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq._due_schedules(9)").await, 0);
 }
 
 #[tokio::test]
 async fn what_the_library_adds_is_checked_whole_and_planned_at_once() {
-    let bench = bench().await;
+    let fixture = fixture().await;
     let add = async |cron: &str, zone: &str| {
         let schedule = Schedule::new("s", cron, "other", Outgoing::new(&json!({"n": 1})).unwrap());
-        bench.vtq.schedule_add(&schedule.timezone(zone)).await
+        fixture.vtq.schedule_add(&schedule.timezone(zone)).await
     };
 
     for (cron, zone) in [("61 * * * *", "UTC"), ("0 0 30 2 *", "UTC"), ("0 * * * *", "Berlin")] {
@@ -178,29 +179,29 @@ async fn what_the_library_adds_is_checked_whole_and_planned_at_once() {
     assert_eq!(add("0 3 * * *", "Europe/Berlin").await.unwrap(), Created::New);
     assert_eq!(add("0 3 * * *", "Europe/Berlin").await.unwrap(), Created::Existing);
 
-    let info = &bench.vtq.schedules().await.unwrap()[0];
+    let info = &fixture.vtq.schedules().await.unwrap()[0];
     assert_eq!((info.state, info.body.get()), (ScheduleState::Active, "{\"n\": 1}"));
-    assert!(info.next_at.unwrap() > bench.vtq.now().await.unwrap());
-    let id = bench.vtq.schedule_run("s").await.unwrap();
+    assert!(info.next_at.unwrap() > fixture.vtq.now().await.unwrap());
+    let id = fixture.vtq.schedule_run("s").await.unwrap();
     assert_eq!(id, 1);
-    assert!(bench.vtq.schedule_pause("s", Some("why"), None).await.unwrap());
-    assert!(bench.vtq.schedule_resume("s").await.unwrap());
-    assert!(bench.vtq.schedule_remove("s").await.unwrap());
-    assert_eq!(bench.vtq.schedule_run("s").await.unwrap_err().kind(), ErrorKind::ScheduleNotFound);
+    assert!(fixture.vtq.schedule_pause("s", Some("why"), None).await.unwrap());
+    assert!(fixture.vtq.schedule_resume("s").await.unwrap());
+    assert!(fixture.vtq.schedule_remove("s").await.unwrap());
+    assert_eq!(fixture.vtq.schedule_run("s").await.unwrap_err().kind(), ErrorKind::ScheduleNotFound);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_whose_queue_is_locked_does_not_hold_up_the_others() {
-    let bench = bench().await;
+    let fixture = fixture().await;
     let to_q = Schedule::new("later", "* * * * * *", "q", Outgoing::new(&1).unwrap());
-    bench.vtq.schedule_add(&every_second("first")).await.unwrap();
-    bench.client.batch_execute("BEGIN; LOCK TABLE vtq.other").await.unwrap();
-    let other = bench.db.client().await;
+    fixture.vtq.schedule_add(&every_second("first")).await.unwrap();
+    fixture.client.batch_execute("BEGIN; LOCK TABLE vtq.other").await.unwrap();
+    let other = fixture.db.client().await;
     let handled = async || {
         let sql = "SELECT count(*) FROM vtq.q_archive";
         other.query_one(sql, &[]).await.unwrap().get::<_, i64>(0)
     };
-    let options = ConnectOptions::from_url(bench.db.url()).unwrap();
+    let options = ConnectOptions::from_url(fixture.db.url()).unwrap();
     let vtq = options.param("options", "-c lock_timeout=100ms").unwrap().connect().await.unwrap();
     let capsule = Capsule::new(["q"], handler_fn(|_, _| async {}));
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -211,9 +212,9 @@ async fn a_schedule_whose_queue_is_locked_does_not_hold_up_the_others() {
 
     vtq.schedule_add(&to_q).await.unwrap();
     until("the later one to be sent", async || handled().await > 0).await;
-    bench.client.batch_execute("COMMIT").await.unwrap();
+    fixture.client.batch_execute("COMMIT").await.unwrap();
 
-    until("the first one to be sent", async || sent(&bench).await > 0).await;
+    until("the first one to be sent", async || sent(&fixture).await > 0).await;
     drop(stop);
     task.await.unwrap().unwrap();
 }

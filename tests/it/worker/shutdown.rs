@@ -7,57 +7,57 @@ use tokio::sync::Semaphore;
 use vtq::{ErrorKind, Outgoing, QueueOptions, SendOptions, Vtq, Worker, WorkerEvent, handler_fn};
 use vtq_tests::TestDb;
 
-use super::{Bench, gated, until};
+use super::{Fixture, gated, until};
 
-async fn with_messages(count: usize) -> Bench {
-    let bench = Bench::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3))).await;
+async fn with_messages(count: usize) -> Fixture {
+    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3))).await;
     let batch: Vec<Outgoing> = (0..count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    bench.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
-    bench
+    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn running_handlers_finish_and_the_rest_is_visible() {
-    let bench = with_messages(10).await;
+    let fixture = with_messages(10).await;
     let gate = Arc::new(Semaphore::new(0));
-    let mut worker = bench.start(gated(gate.clone()), |b| b);
+    let mut worker = fixture.start(gated(gate.clone()), |b| b);
     let events = worker.events.clone();
     until("four to run", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 4).await;
 
     worker.begin_stop();
     until("the stop to begin", async || events.count(|e| matches!(e, WorkerEvent::Stopping { .. })) == 1)
         .await;
-    let lapse_at = bench.text("SELECT max(vt)::text FROM vtq.q").await;
+    let lapse_at = fixture.text("SELECT max(vt)::text FROM vtq.q").await;
     let lengthened = format!("SELECT count(*) FROM vtq.q WHERE vt > '{lapse_at}'");
-    until("the heartbeat to go on", async || bench.number(&lengthened).await == 4).await;
+    until("the heartbeat to go on", async || fixture.number(&lengthened).await == 4).await;
     gate.add_permits(4);
     let stopped = worker.ended().await;
 
     assert_eq!((stopped.done, stopped.interrupted), (4, 0));
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q WHERE vt <= clock_timestamp()").await, 6);
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q WHERE read_ct <> refunded_ct").await, 0);
-    assert_eq!(bench.number("SELECT count(*) FROM vtq._worker").await, 0);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt <= clock_timestamp()").await, 6);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct <> refunded_ct").await, 0);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq._worker").await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_past_the_drain_timeout_are_given_back() {
-    let bench = with_messages(2).await;
+    let fixture = with_messages(2).await;
     let setup = |builder: vtq::WorkerBuilder| {
         builder.drain_timeout(Duration::from_millis(200)).grace(Duration::from_millis(100))
     };
-    let worker = bench.start(handler_fn(|_, _| std::future::pending::<()>()), setup);
+    let worker = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), setup);
     let events = worker.events.clone();
     until("both to run", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 2).await;
 
     let stopped = worker.stop().await;
 
     assert_eq!((stopped.interrupted, stopped.given_back, stopped.done), (2, 2, 0));
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q WHERE vt = ready_at AND refunded_ct = 1").await, 2);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt = ready_at AND refunded_ct = 1").await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_that_blocks_its_thread_does_not_hold_up_the_end() {
-    let bench = with_messages(1).await;
+    let fixture = with_messages(1).await;
     let (end, blocked) = std::sync::mpsc::channel::<()>();
     let blocked = Arc::new(Mutex::new(blocked));
     let handler = handler_fn(move |_, _| {
@@ -69,7 +69,7 @@ async fn handler_that_blocks_its_thread_does_not_hold_up_the_end() {
     let setup = |builder: vtq::WorkerBuilder| {
         builder.drain_timeout(Duration::from_millis(200)).grace(Duration::from_millis(100))
     };
-    let worker = bench.start(handler, setup);
+    let worker = fixture.start(handler, setup);
     let events = worker.events.clone();
     until("it to run", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1).await;
 
@@ -110,10 +110,10 @@ async fn worker_of_a_database_without_vtq_is_refused() {
 
 #[tokio::test]
 async fn heartbeat_slower_than_a_third_of_the_lease_is_refused() {
-    let bench = with_messages(0).await;
+    let fixture = with_messages(0).await;
     let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| async {}));
 
-    let builder = Worker::builder(&bench.vtq).capsule(capsule).heartbeat(Duration::from_millis(1100));
+    let builder = Worker::builder(&fixture.vtq).capsule(capsule).heartbeat(Duration::from_millis(1100));
     let error = builder.build().unwrap().run(std::future::pending()).await.unwrap_err();
 
     assert_eq!(error.kind(), ErrorKind::InvalidConfig);

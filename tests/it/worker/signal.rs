@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use vtq::{Capsule, QueueOptions, Worker, handler_fn};
 use vtq_tests::connect;
 
-use super::{Bench, until};
+use super::{Fixture, until};
 
 /// Tells a process of this program that it is the service, and where its database is.
 const URL: &str = "VTQ_TEST_SERVICE_URL";
@@ -43,14 +43,15 @@ async fn act_as_service() {
 }
 
 /// A service in the middle of its only message.
-async fn busy_service() -> (Bench, Child) {
-    let bench = Bench::new(QueueOptions::new()).await;
-    bench.queue.send(&1).await.unwrap();
+async fn busy_service() -> (Fixture, Child) {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.queue.send(&1).await.unwrap();
     let mut service = Command::new(env::current_exe().unwrap());
-    service.args(["--nocapture", "--exact", "worker::signal::act_as_service"]).env(URL, bench.db.url());
+    service.args(["--nocapture", "--exact", "worker::signal::act_as_service"]).env(URL, fixture.db.url());
     let service = service.stdout(Stdio::null()).spawn().unwrap();
-    until("the message to run", async || bench.number("SELECT count(to_regclass('busy'))").await == 1).await;
-    (bench, service)
+    until("the message to run", async || fixture.number("SELECT count(to_regclass('busy'))").await == 1)
+        .await;
+    (fixture, service)
 }
 
 fn send(service: &Child, signal: Signal) {
@@ -65,14 +66,14 @@ async fn exit_code(service: &mut Child) -> Option<i32> {
 #[tokio::test]
 async fn service_that_is_told_to_stop_finishes_what_it_runs() {
     for signal in [Signal::SIGTERM, Signal::SIGINT] {
-        let (bench, mut service) = busy_service().await;
+        let (fixture, mut service) = busy_service().await;
 
         send(&service, signal);
-        until("it to be told", async || bench.number("SELECT count(to_regclass('told'))").await == 1).await;
-        bench.client.batch_execute("DROP TABLE busy").await.unwrap();
+        until("it to be told", async || fixture.number("SELECT count(to_regclass('told'))").await == 1).await;
+        fixture.client.batch_execute("DROP TABLE busy").await.unwrap();
 
         assert_eq!(exit_code(&mut service).await, Some(0), "{signal}");
-        assert_eq!(bench.number("SELECT count(*) FROM vtq.q_archive").await, 1);
+        assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 1);
     }
 }
 

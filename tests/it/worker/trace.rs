@@ -15,7 +15,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use vtq::{Failure, Outgoing, QueueOptions, SendOptions, handler_fn};
 use vtq_tests::wait_until;
 
-use super::Bench;
+use super::Fixture;
 
 /// All spans that have ended in this process.
 static SPANS: Mutex<Vec<SpanData>> = Mutex::new(Vec::new());
@@ -63,9 +63,9 @@ fn attribute(span: &SpanData, name: &str) -> Option<String> {
 #[tokio::test]
 async fn each_run_is_a_span_in_the_trace_of_the_sender() {
     let tracer = tracer();
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let (request, active) = request();
-    let id = bench.queue.send(&1).with_context(active).await.unwrap();
+    let id = fixture.queue.send(&1).with_context(active).await.unwrap();
 
     let handler = handler_fn(move |message, _| {
         let tracer = tracer.clone();
@@ -77,7 +77,7 @@ async fn each_run_is_a_span_in_the_trace_of_the_sender() {
             }
         }
     });
-    let worker = bench.start(handler, |builder| builder);
+    let worker = fixture.start(handler, |builder| builder);
     wait_until(Duration::from_secs(60), "four spans", async || spans_of(&request).len() == 4).await;
     worker.stop().await;
 
@@ -107,11 +107,11 @@ async fn each_run_is_a_span_in_the_trace_of_the_sender() {
 async fn span_of_tracing_in_a_handler_belongs_to_the_run() {
     let layer = tracing_opentelemetry::layer().with_tracer(tracer());
     let _logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let (request, active) = request();
-    bench.queue.send(&1).with_context(active).await.unwrap();
+    fixture.queue.send(&1).with_context(active).await.unwrap();
 
-    let worker = bench
+    let worker = fixture
         .start(handler_fn(|_, _| async { tracing::info_span!("charge").in_scope(|| ()) }), |builder| builder);
     let ended = async || spans_of(&request).iter().any(|span| span.name == "process q");
     wait_until(Duration::from_secs(60), "the end of the run's span", ended).await;
@@ -126,7 +126,7 @@ async fn span_of_tracing_in_a_handler_belongs_to_the_run() {
 
 #[tokio::test]
 async fn message_names_the_active_span_unless_it_names_one_itself() {
-    let bench = Bench::new(QueueOptions::new()).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
     let (request, active) = request();
     let traceparent = format!("00-{}-{}-01", request.trace_id(), request.span_id());
     let theirs = json!({"Traceparent": "theirs"});
@@ -134,16 +134,16 @@ async fn message_names_the_active_span_unless_it_names_one_itself() {
         Outgoing::new(&1).unwrap().headers(headers.as_object().unwrap()).unwrap()
     };
 
-    bench.queue.send(&1).await.unwrap();
+    fixture.queue.send(&1).await.unwrap();
     let options = SendOptions::new().header("k", "v");
     let batch = [Outgoing::new(&1).unwrap(), own(&json!({"n": 1.50})), own(&theirs)];
     let sent = async {
-        bench.queue.send_batch(&batch, &options).await.unwrap();
-        bench.queue.send_copy([Outgoing::new(&1).unwrap()]).await.unwrap();
+        fixture.queue.send_batch(&batch, &options).await.unwrap();
+        fixture.queue.send_copy([Outgoing::new(&1).unwrap()]).await.unwrap();
     };
     sent.with_context(active).await;
 
-    let rows = bench.client.query("SELECT headers FROM vtq.q ORDER BY msg_id", &[]).await.unwrap();
+    let rows = fixture.client.query("SELECT headers FROM vtq.q ORDER BY msg_id", &[]).await.unwrap();
     let headers: Vec<Option<serde_json::Value>> = rows.iter().map(|row| row.get(0)).collect();
     let expected = [
         None,

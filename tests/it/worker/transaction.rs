@@ -9,23 +9,23 @@ use vtq::{
     WorkerEvent, handler_fn,
 };
 
-use super::{Bench, LONG_LEASE, SHORT_LEASE, until};
+use super::{Fixture, LONG_LEASE, SHORT_LEASE, until};
 
 /// A queue with long leases, so many messages whose bodies count up from 0, and a table for effects.
-async fn bench(messages: i64) -> Bench {
-    let bench = Bench::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
-    bench.client.batch_execute("CREATE TABLE public.effect (id bigint)").await.unwrap();
+async fn fixture(messages: i64) -> Fixture {
+    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
+    fixture.client.batch_execute("CREATE TABLE public.effect (id bigint)").await.unwrap();
     let batch: Vec<Outgoing> = (0..messages).map(|n| Outgoing::new(&n).unwrap()).collect();
-    bench.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
-    bench
+    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture
 }
 
-async fn archived(bench: &Bench) -> i64 {
-    bench.number("SELECT count(*) FROM vtq.q_archive").await
+async fn archived(fixture: &Fixture) -> i64 {
+    fixture.number("SELECT count(*) FROM vtq.q_archive").await
 }
 
-async fn effects(bench: &Bench) -> i64 {
-    bench.number("SELECT count(*) FROM public.effect").await
+async fn effects(fixture: &Fixture) -> i64 {
+    fixture.number("SELECT count(*) FROM public.effect").await
 }
 
 fn is_loss(event: &WorkerEvent) -> bool {
@@ -34,8 +34,8 @@ fn is_loss(event: &WorkerEvent) -> bool {
 
 /// Settles message 0 first and goes on for two leases, as a handler does that charges a card in the same transaction. The
 /// others take as long.
-fn acks_first(bench: &Bench, runs: Arc<AtomicUsize>) -> impl Handler {
-    let (url, queue) = (bench.db.url().to_owned(), bench.queue.clone());
+fn acks_first(fixture: &Fixture, runs: Arc<AtomicUsize>) -> impl Handler {
+    let (url, queue) = (fixture.db.url().to_owned(), fixture.queue.clone());
     handler_fn(move |message: Message, _| {
         runs.fetch_add(1, Ordering::SeqCst);
         let (url, queue) = (url.clone(), queue.clone());
@@ -58,12 +58,14 @@ fn acks_first(bench: &Bench, runs: Arc<AtomicUsize>) -> impl Handler {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neighbours_of_a_handler_that_acks_first_run_once() {
-    let bench = bench(5).await;
+    let fixture = fixture(5).await;
     let runs = Arc::new(AtomicUsize::new(0));
-    let worker = bench.start_with(acks_first(&bench, runs.clone()), 5, |b| b.visibility_timeout(SHORT_LEASE));
-    let other = bench.start_with(acks_first(&bench, runs.clone()), 5, |b| b.visibility_timeout(SHORT_LEASE));
+    let worker =
+        fixture.start_with(acks_first(&fixture, runs.clone()), 5, |b| b.visibility_timeout(SHORT_LEASE));
+    let other =
+        fixture.start_with(acks_first(&fixture, runs.clone()), 5, |b| b.visibility_timeout(SHORT_LEASE));
 
-    until("the archive to have them", async || archived(&bench).await == 5).await;
+    until("the archive to have them", async || archived(&fixture).await == 5).await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 5);
     for worker in [worker, other] {
@@ -75,7 +77,7 @@ async fn neighbours_of_a_handler_that_acks_first_run_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn effect_and_end_are_one() {
-    let bench = bench(4).await;
+    let fixture = fixture(4).await;
     let handler = handler_fn(|message: Message, context: Context| async move {
         let id: i64 = message.decode()?;
         let tx = context.transaction().await?;
@@ -86,12 +88,12 @@ async fn effect_and_end_are_one() {
         tx.done().await?;
         Ok(())
     });
-    let worker = bench.start(handler, |b| b);
+    let worker = fixture.start(handler, |b| b);
 
-    until("the archive to have them", async || archived(&bench).await == 4).await;
+    until("the archive to have them", async || archived(&fixture).await == 4).await;
 
-    assert_eq!(effects(&bench).await, 4, "what a run wrote that failed is gone");
-    assert_eq!(bench.number("SELECT sum(id)::bigint FROM public.effect").await, 6);
+    assert_eq!(effects(&fixture).await, 4, "what a run wrote that failed is gone");
+    assert_eq!(fixture.number("SELECT sum(id)::bigint FROM public.effect").await, 6);
     let events = worker.events.clone();
     let stopped = worker.stop().await;
     assert_eq!((stopped.done, stopped.retried, stopped.lost), (4, 1, 0));
@@ -100,7 +102,7 @@ async fn effect_and_end_are_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_handler_returns_after_its_commit_changes_nothing() {
-    let bench = bench(1).await;
+    let fixture = fixture(1).await;
     let handler = handler_fn(|_, context: Context| async move {
         let tx = context.transaction().await?;
         tx.execute("INSERT INTO effect VALUES (1)", &[]).await?;
@@ -109,13 +111,13 @@ async fn what_a_handler_returns_after_its_commit_changes_nothing() {
         tokio::time::sleep(Duration::from_secs(2)).await;
         Err::<(), _>(Failure::new("too late"))
     });
-    let worker = bench.start(handler, |b| b.visibility_timeout(SHORT_LEASE));
+    let worker = fixture.start(handler, |b| b.visibility_timeout(SHORT_LEASE));
 
     let done = |event: &WorkerEvent| matches!(event, WorkerEvent::Settled { ending: Ending::Done, .. });
     until("the run to end", async || worker.events.count(done) == 1).await;
 
-    assert_eq!((archived(&bench).await, effects(&bench).await), (1, 1));
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q_attempts").await, 0);
+    assert_eq!((archived(&fixture).await, effects(&fixture).await), (1, 1));
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_attempts").await, 0);
     assert_eq!(worker.events.count(is_loss), 0);
     let told = |event: &WorkerEvent| matches!(event, WorkerEvent::Failed { error, ending: Ending::Done, .. } if error == "too late");
     assert_eq!(worker.events.count(told), 1, "it is told all the same");
@@ -125,7 +127,7 @@ async fn what_a_handler_returns_after_its_commit_changes_nothing() {
 /// PostgreSQL answers COMMIT with a success where it rolls back, because a statement before it had failed.
 #[tokio::test(flavor = "multi_thread")]
 async fn statement_that_failed_unnoticed_commits_nothing() {
-    let bench = bench(1).await;
+    let fixture = fixture(1).await;
     let kinds = Arc::new(std::sync::Mutex::new(Vec::new()));
     let seen = kinds.clone();
     let handler = handler_fn(move |message: Message, context: Context| {
@@ -139,20 +141,20 @@ async fn statement_that_failed_unnoticed_commits_nothing() {
             Err::<(), _>(Failure::new("nothing was written").retry_after(Duration::from_millis(10)))
         }
     });
-    let worker = bench.start(handler, |b| b);
+    let worker = fixture.start(handler, |b| b);
 
     until("two runs", async || kinds.lock().unwrap().len() >= 2).await;
 
     worker.stop().await;
     assert_eq!(kinds.lock().unwrap()[..2], [Some("25P02".to_owned()), Some("25P02".to_owned())]);
-    assert_eq!((archived(&bench).await, effects(&bench).await), (0, 0));
+    assert_eq!((archived(&fixture).await, effects(&fixture).await), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_was_cancelled_meanwhile_commits_nothing() {
-    let bench = bench(1).await;
+    let fixture = fixture(1).await;
     let kind = Arc::new(std::sync::Mutex::new(None));
-    let (seen, queue) = (kind.clone(), bench.queue.clone());
+    let (seen, queue) = (kind.clone(), fixture.queue.clone());
     let handler = handler_fn(move |message: Message, context: Context| {
         let (seen, queue) = (seen.clone(), queue.clone());
         async move {
@@ -164,7 +166,7 @@ async fn message_that_was_cancelled_meanwhile_commits_nothing() {
             Ok::<(), Failure>(())
         }
     });
-    let worker = bench.start(handler, |b| b);
+    let worker = fixture.start(handler, |b| b);
 
     until("the run to end", async || kind.lock().unwrap().is_some()).await;
 
@@ -172,14 +174,14 @@ async fn message_that_was_cancelled_meanwhile_commits_nothing() {
     let (kind, text) = kind.lock().unwrap().take().unwrap();
     assert_eq!(kind, ErrorKind::Refused);
     assert_eq!(text, "message 1 of queue `q` was delivered again or cancelled: nothing is committed");
-    assert_eq!((archived(&bench).await, effects(&bench).await), (0, 0));
+    assert_eq!((archived(&fixture).await, effects(&fixture).await), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_with_transactions_share_the_pool() {
-    let bench = bench(80).await;
+    let fixture = fixture(80).await;
     // Each needs a connection for its transaction, and another one for a moment.
-    let queue = bench.queue.clone();
+    let queue = fixture.queue.clone();
     let handler = handler_fn(move |_, context: Context| {
         let queue = queue.clone();
         async move {
@@ -191,19 +193,19 @@ async fn handlers_with_transactions_share_the_pool() {
         }
     });
     // More than may have a transaction at once.
-    let worker = bench.start_with(handler, 60, |b| b.visibility_timeout(SHORT_LEASE));
+    let worker = fixture.start_with(handler, 60, |b| b.visibility_timeout(SHORT_LEASE));
 
-    until("the archive to have them", async || archived(&bench).await == 80).await;
+    until("the archive to have them", async || archived(&fixture).await == 80).await;
 
-    assert_eq!(bench.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.stop().await.done, 80);
 }
 
 /// Another session, such as a psql that somebody left open, has one of the messages locked when its run ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_message_holds_up_no_other() {
-    let bench = bench(30).await;
-    let mut other = bench.db.client().await;
+    let fixture = fixture(30).await;
+    let mut other = fixture.db.client().await;
     let lock = other.transaction().await.unwrap();
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
     let open = gate.clone();
@@ -216,20 +218,20 @@ async fn locked_message_holds_up_no_other() {
             tokio::time::sleep(Duration::from_millis(50 * place)).await;
         }
     });
-    let worker = bench.start_with(handler, 30, |b| b);
+    let worker = fixture.start_with(handler, 30, |b| b);
     until("all to be handed out", async || {
-        bench.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await == 30
+        fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await == 30
     })
     .await;
     lock.execute("SELECT FROM vtq.q WHERE message = '5' FOR UPDATE", &[]).await.unwrap();
     open.add_permits(30);
 
-    until("the others to be archived", async || archived(&bench).await == 29).await;
-    assert_eq!(bench.number("SELECT count(*) FROM vtq.q").await, 1);
+    until("the others to be archived", async || archived(&fixture).await == 29).await;
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 1);
     lock.rollback().await.unwrap();
-    until("the last one to be archived", async || archived(&bench).await == 30).await;
+    until("the last one to be archived", async || archived(&fixture).await == 30).await;
 
-    assert_eq!(bench.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.events.count(is_loss), 0);
     assert_eq!(worker.stop().await.done, 30);
 }
@@ -237,9 +239,9 @@ async fn locked_message_holds_up_no_other() {
 /// Each of them would wait as long for its lock, and the others behind them.
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_of_locked_messages_hold_up_no_other() {
-    let bench = bench(40).await;
-    bench.queue.set(&QueueOptions::new().max_attempts(1)).await.unwrap();
-    let mut other = bench.db.client().await;
+    let fixture = fixture(40).await;
+    fixture.queue.set(&QueueOptions::new().max_attempts(1)).await.unwrap();
+    let mut other = fixture.db.client().await;
     let lock = other.transaction().await.unwrap();
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
     let open = gate.clone();
@@ -250,15 +252,15 @@ async fn failures_of_locked_messages_hold_up_no_other() {
             Err::<(), _>("no luck")
         }
     });
-    let worker = bench.start_with(handler, 40, |b| b);
+    let worker = fixture.start_with(handler, 40, |b| b);
     until("all to be handed out", async || {
-        bench.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await == 40
+        fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await == 40
     })
     .await;
     lock.execute("SELECT FROM vtq.q WHERE msg_id % 3 = 0 FOR UPDATE", &[]).await.unwrap();
     open.add_permits(40);
 
-    let dead = async || bench.number("SELECT count(*) FROM vtq.q_dlq").await;
+    let dead = async || fixture.number("SELECT count(*) FROM vtq.q_dlq").await;
     until("the others to be dead", async || dead().await == 27).await;
     lock.rollback().await.unwrap();
     until("all to be dead", async || dead().await == 40).await;
@@ -270,15 +272,15 @@ async fn failures_of_locked_messages_hold_up_no_other() {
 /// A message is locked when its run ends, and then its queue goes.
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_that_goes_while_a_message_is_locked_ends_the_wait() {
-    let bench = bench(2).await;
-    let mut other = bench.db.client().await;
+    let fixture = fixture(2).await;
+    let mut other = fixture.db.client().await;
     let handler = handler_fn(|_, _| async { tokio::time::sleep(Duration::from_secs(2)).await });
-    let worker = bench.start(handler, |b| b);
-    let runs = async || bench.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await;
+    let worker = fixture.start(handler, |b| b);
+    let runs = async || fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1").await;
     until("both to run", async || runs().await == 2).await;
     let lock = other.transaction().await.unwrap();
     lock.execute("SELECT FROM vtq.q WHERE message = '0' FOR UPDATE", &[]).await.unwrap();
-    until("the other to be archived", async || archived(&bench).await == 1).await;
+    until("the other to be archived", async || archived(&fixture).await == 1).await;
     // Long enough to have been set aside.
     tokio::time::sleep(Duration::from_secs(3)).await;
 

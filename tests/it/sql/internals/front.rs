@@ -3,7 +3,7 @@
 use crate::sql::role::Role;
 use crate::sql::session::{Session, buffers};
 
-/// A worker's read behind a floor that lies before everything.
+/// A worker's read behind a read position that lies before everything.
 fn read(worker: i32, qty: i32) -> String {
     format!(
         "SELECT msg_id FROM vtq.read('q', '30 s', {qty}, '{{-infinity}}', '{{0}}', vtq._as_worker({worker}, '5 s')) ORDER BY ready_at"
@@ -65,7 +65,7 @@ async fn the_front_shows_before_the_commit() {
     s.run("ROLLBACK").await;
 }
 
-/// It came too late for the front, as for a floor.
+/// It came too late for the front, as for a read position.
 #[tokio::test]
 async fn what_a_rollback_leaves_before_the_front_is_found_from_the_front_of_the_line() {
     let s = filled("{}", 100).await;
@@ -87,7 +87,7 @@ async fn others_of_the_same_instant_are_not_passed_over() {
 }
 
 #[tokio::test]
-async fn a_floor_behind_the_front_holds() {
+async fn a_read_position_behind_the_front_holds() {
     let s = filled("{}", 100).await;
     s.run(&read_all(1, 20)).await;
 

@@ -84,7 +84,7 @@ async fn a_rolled_back_send_wakes_nobody() {
 }
 
 #[tokio::test]
-async fn a_sleeper_that_rose_or_lapsed_is_not_woken() {
+async fn a_sleeper_that_woke_or_lapsed_is_not_woken() {
     let (s, _listener, mut heard) = listening().await;
     s.run("SELECT vtq._worker_sleeps('{q}', 'w', '1 min'); SELECT vtq._worker_wakes('w')").await;
     s.run("INSERT INTO vtq._sleeper (queue, worker_id, until) VALUES ('q', 'gone', now() - interval '1 s')")

@@ -108,7 +108,7 @@ async fn one_by_one_the_aged_are_one_line() {
 }
 
 #[tokio::test]
-async fn a_floor_holds_for_its_level_and_for_no_other() {
+async fn a_read_position_holds_for_its_level_and_for_no_other() {
     let s = Session::with_queue(r#"{"priorities": [1, 0]}"#).await;
     s.run("SELECT vtq.send_batch('q', '{1,2,3}', priority => 0); SELECT vtq.send_batch('q', '{4,5}', priority => 1)").await;
     s.run("UPDATE vtq.q SET ready_at = ready_at - '2 h'::interval, vt = vt - '2 h'::interval WHERE priority = 0").await;

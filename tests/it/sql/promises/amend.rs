@@ -13,11 +13,11 @@ async fn with_letters() -> Session {
         FROM generate_series(1, 3) AS n"#,
     )
     .await;
-    bury(&s).await;
+    make_dead(&s).await;
     s
 }
 
-async fn bury(s: &Session) {
+async fn make_dead(s: &Session) {
     s.run("SELECT vtq.fail('q', r.msg_id, r.read_ct, '\"x\"') FROM vtq.read('q', qty => 9) AS r").await;
 }
 
@@ -80,7 +80,7 @@ async fn a_letter_goes_back_with_a_patched_body_and_undo_brings_the_old_one() {
 async fn one_that_died_again_has_its_old_body_and_its_fence_does_not_fall() {
     let s = with_letters().await;
     s.run(r#"SELECT vtq.redrive_with('q', '{"msg_id": 2}', message => '[]')"#).await;
-    bury(&s).await;
+    make_dead(&s).await;
     assert_eq!(s.value::<i32>("SELECT read_ct FROM vtq.q_dlq WHERE msg_id = 2 AND message = '[]'").await, 2);
 
     s.run(&format!("SELECT vtq.undo('q', {})", act(&s).await)).await;

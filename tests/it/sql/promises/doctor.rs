@@ -7,7 +7,7 @@ use vtq_tests::wait_until;
 use crate::sql::session::Session;
 
 /// The server counts rows and vacuums a little later than they happen; so long it may take at the most.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 /// What is found, each as `severity object: says | remedy`. The server of the tests is not durable, and that is left out.
 pub(super) async fn found(s: &Session) -> Vec<String> {
@@ -136,7 +136,7 @@ async fn an_index_that_is_being_built_is_not_said_to_be_cut_short() {
     let building =
         tokio::spawn(async move { builder.run("CREATE INDEX CONCURRENTLY extra ON vtq.q (ready_at)").await });
     let exists = "SELECT to_regclass('vtq.extra') IS NOT NULL";
-    wait_until(PATIENCE, "the build to begin", async || s.value(exists).await).await;
+    wait_until(LIMIT, "the build to begin", async || s.value(exists).await).await;
 
     let found = found(&s).await;
 
@@ -283,14 +283,14 @@ async fn dead_rows_that_no_vacuum_removes_are_found() {
     s.run("DELETE FROM vtq.q").await;
     // What a session counts shows a little later to all.
     let is_counted = async || !found(&s).await.is_empty();
-    wait_until(PATIENCE, "the dead rows to be counted", is_counted).await;
+    wait_until(LIMIT, "the dead rows to be counted", is_counted).await;
 
     let found_now = found(&s).await;
     let line = only(&found_now);
 
     assert!(line.starts_with("warning table vtq.q: it has 50000 dead rows beside 0 live ones in "), "{line}");
     s.run(remedy(line)).await;
-    wait_until(PATIENCE, "the vacuum to be counted", async || found(&s).await.is_empty()).await;
+    wait_until(LIMIT, "the vacuum to be counted", async || found(&s).await.is_empty()).await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use vtq_tests::wait_until;
 
-use super::doctor::{PATIENCE, found, only, remedy};
+use super::doctor::{LIMIT, found, only, remedy};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -92,7 +92,7 @@ async fn the_transaction_that_holds_back_vacuum_is_named_with_the_queue_that_suf
     s.run("INSERT INTO vtq.q (message) SELECT '1' FROM generate_series(1, 15000)").await;
     s.run("DELETE FROM vtq.q").await;
     s.run("VACUUM vtq.q").await;
-    wait_until(PATIENCE, "the vacuum to be counted", async || !found(&s).await.is_empty()).await;
+    wait_until(LIMIT, "the vacuum to be counted", async || !found(&s).await.is_empty()).await;
 
     let found_now = found(&s).await;
     let line = only(&found_now);
@@ -103,7 +103,7 @@ async fn the_transaction_that_holds_back_vacuum_is_named_with_the_queue_that_suf
     assert!(line.contains(": vtq.q has ") && line.contains(" dead rows in "), "{line}");
     s.run(remedy(line)).await;
     let is_gone = async || found(&s).await.is_empty();
-    wait_until(PATIENCE, "the session to be gone", is_gone).await;
+    wait_until(LIMIT, "the session to be gone", is_gone).await;
 }
 
 /// A role that is not told which process is what sees a vacuum as a session like any other.
@@ -124,7 +124,7 @@ async fn a_vacuum_is_not_said_to_hold_back_vacuum() {
             WHERE a.pid = {pid} AND a.xact_start < clock_timestamp() - interval '1.1 s' AND a.backend_xmin IS NOT NULL
         )"
     );
-    wait_until(PATIENCE, "the vacuum to be a second old", async || s.value(&is_seen).await).await;
+    wait_until(LIMIT, "the vacuum to be a second old", async || s.value(&is_seen).await).await;
 
     let found = found(&s).await;
 
@@ -143,7 +143,7 @@ async fn who_shuts_others_out_of_a_queue_is_named_and_nobody_waits_for_him() {
 
     let blamed = format!("error session {pid}: ");
     let is_blamed = async || found(&s).await.iter().any(|line| line.starts_with(&blamed));
-    wait_until(PATIENCE, "the holder to be blamed", is_blamed).await;
+    wait_until(LIMIT, "the holder to be blamed", is_blamed).await;
     let found_now = found(&s).await;
 
     assert_eq!(found_now.len(), 2, "{found_now:?}");
@@ -166,7 +166,7 @@ async fn who_locks_the_catalogue_is_named() {
 
     let blamed = format!("warning session {pid}: ");
     let is_blamed = async || found(&s).await.iter().any(|line| line.starts_with(&blamed));
-    wait_until(PATIENCE, "the holder to be blamed", is_blamed).await;
+    wait_until(LIMIT, "the holder to be blamed", is_blamed).await;
 
     let found = found(&s).await;
     assert!(
@@ -186,7 +186,7 @@ async fn who_holds_a_row_that_others_wait_for_is_named() {
     let waiting =
         tokio::spawn(async move { waiter.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await });
 
-    wait_until(PATIENCE, "the holder to be blamed", async || !found(&s).await.is_empty()).await;
+    wait_until(LIMIT, "the holder to be blamed", async || !found(&s).await.is_empty()).await;
     let found_now = found(&s).await;
 
     assert!(only(&found_now).starts_with(&format!("error session {pid}: ")), "{found_now:?}");
@@ -199,7 +199,7 @@ async fn who_holds_a_row_that_others_wait_for_is_named() {
 async fn until_stuck(s: &Session, sessions: i64) {
     let stuck = "SELECT count(*) FROM pg_locks AS l JOIN pg_stat_activity AS a USING (pid)
         WHERE a.datname = current_database() AND l.waitstart < clock_timestamp() - interval '1.1 s'";
-    wait_until(PATIENCE, "sessions to be stuck", async || s.value::<i64>(stuck).await == sessions).await;
+    wait_until(LIMIT, "sessions to be stuck", async || s.value::<i64>(stuck).await == sessions).await;
 }
 
 #[tokio::test]

@@ -4,8 +4,8 @@
 use serde_json::json;
 use vtq_tests::wait_until;
 
-use super::doctor::PATIENCE;
-use super::races::started;
+use super::doctor::LIMIT;
+use super::races::spawn_blocked;
 use crate::sql::session::Session;
 
 /// The levels whose transactions see the database as it was when they began.
@@ -95,7 +95,7 @@ async fn an_end_that_waited_for_an_admission_lets_the_admitted_run() {
         s.run(&format!("SELECT vtq.send('q', '2', {argument} => 'a')")).await;
         reader.run("BEGIN; SELECT * FROM vtq.read('q')").await;
 
-        let ack = started(&reader, "SELECT vtq.ack('q', '{1}', '{1}')").await;
+        let ack = spawn_blocked(&reader, "SELECT vtq.ack('q', '{1}', '{1}')").await;
         reader.run("COMMIT").await;
 
         assert_eq!(ack.await.unwrap(), json!([{"ack": 1}]), "{argument}");
@@ -116,9 +116,9 @@ async fn a_reader_of_any_level_is_given_messages_with_keys() {
         )
         .await;
 
-        wait_until(PATIENCE, "the first of each", async || reader.read(10).await == [1, 3]).await;
+        wait_until(LIMIT, "the first of each", async || reader.read(10).await == [1, 3]).await;
         reader.run("SELECT vtq.ack('q', '{1,3}', '{1,1}')").await;
-        wait_until(PATIENCE, "the second of each", async || reader.read(10).await == [2, 4]).await;
+        wait_until(LIMIT, "the second of each", async || reader.read(10).await == [2, 4]).await;
     }
 }
 
@@ -154,12 +154,12 @@ async fn a_transaction_knows_whether_it_sees_all_that_is_committed() {
 
     for level in STALE {
         open.run("BEGIN; SELECT vtq.send('q', '1')").await;
-        wait_until(PATIENCE, "a look beside an open transaction", async || begins_and_sees_all(level).await)
+        wait_until(LIMIT, "a look beside an open transaction", async || begins_and_sees_all(level).await)
             .await;
         open.run("COMMIT").await;
         assert!(!s.value::<bool>(sees_all).await, "{level}: one that was open then has committed");
 
-        wait_until(PATIENCE, "a look beside nobody", async || begins_and_sees_all(level).await).await;
+        wait_until(LIMIT, "a look beside nobody", async || begins_and_sees_all(level).await).await;
         other.send().await;
         assert!(!s.value::<bool>(sees_all).await, "{level}: one that came later has committed");
     }

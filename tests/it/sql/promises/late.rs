@@ -6,7 +6,7 @@ use crate::sql::role::Role;
 use crate::sql::session::Session;
 
 #[tokio::test]
-async fn a_late_ack_takes_back_what_a_sweep_has_buried() {
+async fn a_late_ack_takes_back_what_a_sweep_has_dead_lettered() {
     for (on_ack, archived) in [("archive", 1), ("delete", 0)] {
         let s = Session::with_queue(&format!(r#"{{"on_ack": "{on_ack}", "max_attempts": 1}}"#)).await;
         s.run("SELECT vtq.send('q', '1', headers => '{\"a\": 1}'); SELECT vtq.read('q', '1 ms')").await;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::sql::session::Session;
 
 const MOVE: &str = "SELECT moved, in_flight, taken, locked FROM vtq.move_all('q', 'slow', '{}')";
-const BURY: &str = "SELECT vtq.dead_letter('q', r.msg_id, r.read_ct) FROM vtq.read('q', qty => 9) AS r";
+const MAKE_DEAD: &str = "SELECT vtq.dead_letter('q', r.msg_id, r.read_ct) FROM vtq.read('q', qty => 9) AS r";
 
 /// A session with a queue `q` that has these options, beside a queue `slow`.
 async fn with_two(options: &str) -> Session {
@@ -109,7 +109,7 @@ async fn undo_leaves_the_message_of_a_new_queue_that_has_the_same_name_and_id() 
 #[tokio::test]
 async fn redriven_letters_return_as_they_were_from_either_queue() {
     let s = with_two("{}").await;
-    s.run(&format!("SELECT vtq.send_batch('q', '{{1,2}}'::jsonb[]); {BURY}")).await;
+    s.run(&format!("SELECT vtq.send_batch('q', '{{1,2}}'::jsonb[]); {MAKE_DEAD}")).await;
     let before = s.rows("TABLE vtq.q_dlq ORDER BY msg_id").await;
 
     for to in ["NULL", "'slow'"] {
@@ -125,7 +125,7 @@ async fn redriven_letters_return_as_they_were_from_either_queue() {
 async fn a_group_pauses_again_when_the_redrive_of_its_letter_is_taken_back() {
     let s = with_two(r#"{"group_on_dead": "pause"}"#).await;
     s.run("SELECT vtq.send('q', to_jsonb(n), group_key => 'g') FROM generate_series(1, 2) AS n").await;
-    s.run(&format!("{BURY}; SELECT vtq.redrive_with('q', '{{}}')")).await;
+    s.run(&format!("{MAKE_DEAD}; SELECT vtq.redrive_with('q', '{{}}')")).await;
     s.run("SELECT vtq.fail('q', r.msg_id, r.read_ct, 'no', '1 h') FROM vtq.read('q') AS r").await;
 
     assert_eq!(undo(&s).await, [1, 0]);

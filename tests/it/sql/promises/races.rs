@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 use crate::sql::session::Session;
 
 /// Starts a query in a session of its own, which the first one's open transaction will block.
-pub(super) async fn started(s: &Session, sql: &'static str) -> JoinHandle<Value> {
+pub(super) async fn spawn_blocked(s: &Session, sql: &'static str) -> JoinHandle<Value> {
     let session = s.another().await;
     let pid: i32 = session.value("SELECT pg_backend_pid()").await;
     let query = tokio::spawn(async move { session.rows(sql).await });
@@ -27,7 +27,7 @@ async fn a_failure_sent_twice_is_recorded_once_and_answered_alike() {
 
     s.run("BEGIN").await;
     let first = s.rows(call).await;
-    let second = started(&s, call).await;
+    let second = spawn_blocked(&s, call).await;
     s.run("COMMIT").await;
 
     assert_eq!(second.await.unwrap(), first);
@@ -42,7 +42,7 @@ async fn a_last_failure_sent_twice_makes_one_dead_letter() {
 
     s.run("BEGIN").await;
     let first = s.rows(call).await;
-    let second = started(&s, call).await;
+    let second = spawn_blocked(&s, call).await;
     s.run("COMMIT").await;
 
     assert_eq!(first, json!([{"outcome": "dead", "vt": null}]));
@@ -56,7 +56,7 @@ async fn an_ack_that_waits_for_a_cancellation_is_stale() {
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
 
     s.run("BEGIN; SELECT vtq.cancel('q', 1)").await;
-    let ack = started(&s, "SELECT vtq.ack('q', '{1}', '{1}') AS id OFFSET 0").await;
+    let ack = spawn_blocked(&s, "SELECT vtq.ack('q', '{1}', '{1}') AS id OFFSET 0").await;
     s.run("COMMIT").await;
 
     assert_eq!(ack.await.unwrap(), json!([]));
@@ -69,7 +69,7 @@ async fn a_failure_that_waits_for_an_ack_is_stale() {
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
 
     s.run("BEGIN; SELECT vtq.ack('q', '{1}', '{1}')").await;
-    let failure = started(&s, "SELECT outcome FROM vtq.fail('q', 1, 1)").await;
+    let failure = spawn_blocked(&s, "SELECT outcome FROM vtq.fail('q', 1, 1)").await;
     s.run("COMMIT").await;
 
     assert_eq!(failure.await.unwrap(), json!([{"outcome": "stale"}]));
@@ -82,7 +82,7 @@ async fn an_ack_whose_rival_rolls_back_is_good() {
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
 
     s.run("BEGIN; SELECT vtq.cancel('q', 1)").await;
-    let ack = started(&s, "SELECT vtq.ack('q', '{1}', '{1}') AS id OFFSET 0").await;
+    let ack = spawn_blocked(&s, "SELECT vtq.ack('q', '{1}', '{1}') AS id OFFSET 0").await;
     s.run("ROLLBACK").await;
 
     assert_eq!(ack.await.unwrap(), json!([{"id": 1}]));
@@ -94,7 +94,7 @@ async fn a_letter_is_redriven_by_one_of_two() {
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q'); SELECT vtq.dead_letter('q', 1, 1)").await;
 
     s.run("BEGIN; SELECT vtq.redrive('q', 1)").await;
-    let second = started(&s, "SELECT vtq.redrive('q', 1) AS moved").await;
+    let second = spawn_blocked(&s, "SELECT vtq.redrive('q', 1) AS moved").await;
     s.run("COMMIT").await;
 
     assert_eq!(second.await.unwrap(), json!([{"moved": false}]));

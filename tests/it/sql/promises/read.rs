@@ -50,10 +50,10 @@ async fn levels_are_served_in_the_order_the_queue_lists_them() {
 }
 
 #[tokio::test]
-async fn a_floor_holds_for_its_own_level_only() {
+async fn a_read_position_holds_for_its_own_level_only() {
     let s = Session::with_queue(r#"{"priorities": [1, 0]}"#).await;
     s.run("SELECT vtq.send_batch('q', '{1,2,3}', priority => 1), vtq.send_batch('q', '{4,5,6}')").await;
-    let floors = |first: &str, second: &str| {
+    let positions = |first: &str, second: &str| {
         format!(
             "SELECT r.msg_id FROM vtq.read('q', '1 min', 9,
                 ARRAY[
@@ -64,20 +64,20 @@ async fn a_floor_holds_for_its_own_level_only() {
         )
     };
 
-    let behind = s.values::<i64>(&floors("2", "NULL")).await;
+    let behind = s.values::<i64>(&positions("2", "NULL")).await;
 
     assert_eq!(behind, [3, 4, 5, 6]);
-    assert_eq!(s.read(9).await, [1, 2], "what lies before a floor is found from the front");
+    assert_eq!(s.read(9).await, [1, 2], "what lies before a read position is found from the start");
 }
 
 #[tokio::test]
-async fn missing_floors_mean_the_front() {
+async fn missing_read_positions_mean_the_start() {
     let s = Session::with_queue(r#"{"priorities": [1, 0]}"#).await;
     s.run("SELECT vtq.send('q', '1', priority => 1), vtq.send('q', '2')").await;
 
-    for floors in ["'{}', '{}'", "'{NULL}', '{NULL}'", "'{NULL,NULL}', NULL"] {
-        let sql = format!("SELECT msg_id FROM vtq.read('q', '1 min', 9, {floors})");
-        assert_eq!(s.values::<i64>(&sql).await, [1, 2], "{floors}");
+    for positions in ["'{}', '{}'", "'{NULL}', '{NULL}'", "'{NULL,NULL}', NULL"] {
+        let sql = format!("SELECT msg_id FROM vtq.read('q', '1 min', 9, {positions})");
+        assert_eq!(s.values::<i64>(&sql).await, [1, 2], "{positions}");
         s.run("SELECT vtq.release('q', array_agg(msg_id), array_agg(read_ct)) FROM vtq.q").await;
     }
 }
@@ -202,9 +202,9 @@ async fn a_message_that_commits_late_is_found_from_the_front() {
 
     a.run("BEGIN").await;
     assert_eq!((a.send().await, b.send().await), (1, 2));
-    let floor =
+    let position =
         "SELECT r.msg_id FROM vtq.read('q', '1 min', 9, ARRAY['-infinity']::timestamptz[], '{0}') AS r";
-    assert_eq!(b.values::<i64>(floor).await, [2]);
+    assert_eq!(b.values::<i64>(position).await, [2]);
     a.run("COMMIT").await;
 
     assert_eq!(b.read(9).await, [1]);

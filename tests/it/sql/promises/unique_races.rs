@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::races::started;
+use super::races::spawn_blocked;
 use super::unique::{archived, live, send};
 use crate::sql::session::Session;
 
@@ -92,7 +92,7 @@ async fn a_second_sender_waits_for_the_first_ones_transaction() {
     let s = Session::with_queue("{}").await;
 
     s.run("BEGIN; SELECT vtq.send('q', '1', unique_key => 'k')").await;
-    let second = started(&s, SEND).await;
+    let second = spawn_blocked(&s, SEND).await;
     s.run("COMMIT").await;
 
     assert_eq!(second.await.unwrap(), json!([{"msg_id": 1, "outcome": "skipped"}]));
@@ -103,7 +103,7 @@ async fn a_second_sender_goes_in_when_the_first_one_is_undone() {
     let s = Session::with_queue("{}").await;
 
     s.run("BEGIN; SELECT vtq.send('q', '1', unique_key => 'k')").await;
-    let second = started(&s, SEND).await;
+    let second = spawn_blocked(&s, SEND).await;
     s.run("ROLLBACK").await;
 
     assert_eq!(second.await.unwrap()[0]["outcome"], "sent");
@@ -153,7 +153,7 @@ async fn a_failure_that_meets_a_sender_yields_once_it_has_committed() {
         s.read(1).await;
 
         s.run("BEGIN; SELECT vtq.send('q', '2', unique_key => 'k', unique_until => 'started')").await;
-        let failure = started(&s, "SELECT outcome FROM vtq.fail('q', 1, 1, NULL, '1 h')").await;
+        let failure = spawn_blocked(&s, "SELECT outcome FROM vtq.fail('q', 1, 1, NULL, '1 h')").await;
         s.run(end).await;
 
         assert_eq!(failure.await.unwrap(), json!([{"outcome": outcome}]), "{end}");
@@ -167,7 +167,7 @@ async fn a_replacement_that_meets_a_reader_is_skipped_and_not_lost_on_it() {
     send(&s, 1, "").await;
 
     s.run("BEGIN; SELECT vtq.read('q')").await;
-    let replacement = started(
+    let replacement = spawn_blocked(
         &s,
         "SELECT msg_id, outcome FROM vtq.send_report('q', '2', unique_key => 'k', on_conflict => 'replace')",
     )
@@ -186,7 +186,7 @@ async fn two_who_supersede_one_retry_make_one_message() {
     s.run("SELECT vtq.fail('q', 1, 1, NULL, '1 h')").await;
 
     s.run("BEGIN; SELECT vtq.send('q', '2', unique_key => 'k', unique_until => 'started')").await;
-    let second = started(&s, SEND).await;
+    let second = spawn_blocked(&s, SEND).await;
     s.run("COMMIT").await;
 
     let winner = s.value::<i64>("SELECT msg_id FROM vtq.q").await;
@@ -201,7 +201,7 @@ async fn a_redrive_that_meets_a_sender_is_refused_in_words() {
     s.run("SELECT vtq.read('q'); SELECT vtq.dead_letter('q', 1, 1)").await;
 
     s.run("BEGIN; SELECT vtq.send('q', '2', unique_key => 'k')").await;
-    let redrive = started(&s, "SELECT vtq.redrive_all('q') AS moved OFFSET 0").await;
+    let redrive = spawn_blocked(&s, "SELECT vtq.redrive_all('q') AS moved OFFSET 0").await;
     s.run("COMMIT").await;
 
     assert_eq!(redrive.await.unwrap(), json!([{"moved": 0}]));
