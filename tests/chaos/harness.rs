@@ -1,7 +1,7 @@
 //! What every test stands on: a cluster, the workers on it, the load, and dice.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -13,7 +13,7 @@ use vtq::{
     Capsule, ConnectOptions, Context, Message, QueueOptions, Stopped, Vtq, Worker, WorkerBuilder, WorkerEvent,
 };
 use vtq_dev::{Builder, Cluster};
-use vtq_tests::{connect, wait_until};
+use vtq_tests::{Events, connect, wait_until};
 
 use crate::clock::{Micros, now};
 use crate::producer::{Load, Producer};
@@ -192,7 +192,13 @@ impl<C> Stage<C> {
         let vtq = options.lazy().unwrap();
         let builder =
             Worker::builder(&vtq).capsule(Capsule::new(["q"], handler).concurrency(self.concurrency));
-        let worker = setup(builder).on_event(move |event| seen.push(event)).build().unwrap();
+        let record = move |event: &WorkerEvent| {
+            // These two come for each run: they are too many to keep, and `Runs` has them.
+            if !matches!(event, WorkerEvent::RunStarted { .. } | WorkerEvent::Settled { .. }) {
+                seen.push(event);
+            }
+        };
+        let worker = setup(builder).on_event(record).build().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(worker.run(async move {
             let _ = stopped.await;
@@ -246,38 +252,5 @@ impl Running {
         drop(self.stop);
         let limit = Duration::from_secs(60);
         tokio::time::timeout(limit, self.task).await.expect("the worker ends").unwrap().expect("no error")
-    }
-}
-
-/// Everything that a worker told.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Events(Arc<Mutex<Vec<WorkerEvent>>>);
-
-impl Events {
-    fn push(&self, event: &WorkerEvent) {
-        // One for each run: too many to keep, and `Runs` has them.
-        if !matches!(event, WorkerEvent::RunStarted { .. } | WorkerEvent::Settled { .. }) {
-            self.0.lock().unwrap().push(event.clone());
-        }
-    }
-
-    pub(crate) fn count(&self, is_meant: impl Fn(&WorkerEvent) -> bool) -> usize {
-        self.0.lock().unwrap().iter().filter(|event| is_meant(event)).count()
-    }
-
-    /// Whether it went to sleep after it told that its listener hears again.
-    pub(crate) fn has_slept_since_hearing(&self) -> bool {
-        let events = self.0.lock().unwrap();
-        let mut since = events.iter().skip_while(|event| !matches!(event, WorkerEvent::ListenerHears));
-        since.any(|event| matches!(event, WorkerEvent::Asleep))
-    }
-
-    /// What it said each time when it told that the database is gone.
-    pub(crate) fn losses(&self) -> Vec<String> {
-        let told = |event: &WorkerEvent| match event {
-            WorkerEvent::DatabaseLost { part, error } => Some(format!("{part}: {error}")),
-            _ => None,
-        };
-        self.0.lock().unwrap().iter().filter_map(told).collect()
     }
 }

@@ -12,53 +12,31 @@ mod worker;
 
 use std::error::Error as StdError;
 use std::fmt::{Debug, Write as _};
-use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use serde_json::{Map, Value, json};
 use tokio_postgres::Client;
 use tracing_subscriber::filter::LevelFilter;
 use vtq::{ConnectOptions, Outgoing, Queue, QueueOptions, SendOptions, Vtq};
-use vtq_tests::TestDb;
+use vtq_tests::{Log, TestDb};
 
 /// In every body, header and password of these tests. Not in names and keys: those are shown.
 const MARKER: &str = "S3CRET";
 
-/// All that was logged, by all tests of this process.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl Log {
-    /// The one of the process, which begins with the first call.
-    fn of_the_process() -> Self {
-        static LOG: OnceLock<Log> = OnceLock::new();
-        LOG.get_or_init(|| {
-            let log = Self::default();
-            let writer = log.clone();
-            tracing_subscriber::fmt()
-                .with_max_level(LevelFilter::TRACE)
-                .with_ansi(false)
-                .with_writer(move || writer.clone())
-                .init();
-            log
-        })
-        .clone()
-    }
-
-    fn text(&self) -> String {
-        String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
-    }
-}
-
-impl io::Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// All that the tests of this process log, from the first call on.
+fn process_log() -> Log {
+    static LOG: OnceLock<Log> = OnceLock::new();
+    LOG.get_or_init(|| {
+        let log = Log::default();
+        let writer = log.clone();
+        tracing_subscriber::fmt()
+            .with_max_level(LevelFilter::TRACE)
+            .with_ansi(false)
+            .with_writer(move || writer.clone())
+            .init();
+        log
+    })
+    .clone()
 }
 
 /// A queue `q`, and all that a user of it might log.
@@ -74,7 +52,7 @@ struct Fixture {
 
 impl Fixture {
     async fn new(options: QueueOptions) -> Self {
-        let log = Log::of_the_process();
+        let log = process_log();
         let db = TestDb::new().await;
         let shown = Arc::default();
         let connect = ConnectOptions::from_url(db.url()).unwrap();

@@ -13,6 +13,8 @@
 
 mod cluster;
 mod database;
+mod events;
+mod log;
 mod message;
 mod pgmq;
 mod plan;
@@ -23,6 +25,8 @@ mod wait;
 
 pub use cluster::own_cluster;
 pub use database::{TestDb, connect};
+pub use events::Events;
+pub use log::Log;
 pub use message::make_visible;
 pub use pgmq::pgmq_itself;
 pub use plan::{explain, seq_scans};

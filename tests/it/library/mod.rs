@@ -9,3 +9,14 @@ mod restored;
 mod transaction;
 mod unique;
 mod verbs;
+
+use vtq::{Queue, QueueOptions, Vtq};
+use vtq_tests::TestDb;
+
+/// A database with a queue `q` that has the default options.
+async fn queue() -> (TestDb, Queue) {
+    let db = TestDb::new().await;
+    let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
+    queue.create(&QueueOptions::new()).await.unwrap();
+    (db, queue)
+}

@@ -3,15 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-use vtq::{ErrorKind, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions, Vtq};
-use vtq_tests::TestDb;
+use vtq::{ErrorKind, Outgoing, ReadOptions, SendOptions};
 
-async fn queue() -> (TestDb, Queue) {
-    let db = TestDb::new().await;
-    let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
-    queue.create(&QueueOptions::new()).await.unwrap();
-    (db, queue)
-}
+use super::queue;
 
 #[tokio::test]
 async fn json_of_every_kind_comes_back_digit_for_digit() {

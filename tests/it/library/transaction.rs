@@ -1,13 +1,11 @@
 //! The verbs in a transaction of the caller's.
 
 use tokio_postgres::Client;
-use vtq::{Queue, QueueOptions, ReadOptions, Settled, Vtq};
+use vtq::{Queue, ReadOptions, Settled};
 use vtq_tests::TestDb;
 
 async fn fixture() -> (TestDb, Queue, Client) {
-    let db = TestDb::new().await;
-    let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
-    queue.create(&QueueOptions::new()).await.unwrap();
+    let (db, queue) = super::queue().await;
     let client = db.client().await;
     client.batch_execute("CREATE TABLE effect (id bigint)").await.unwrap();
     (db, queue, client)

@@ -3,17 +3,10 @@
 use std::time::Duration;
 
 use vtq::{
-    ErrorKind, Failure, Fate, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions,
-    SendOutcome, UniqueUntil, Vtq,
+    ErrorKind, Failure, Fate, OnConflict, Outgoing, Queue, ReadOptions, SendOptions, SendOutcome, UniqueUntil,
 };
-use vtq_tests::TestDb;
 
-async fn queue() -> (TestDb, Queue) {
-    let db = TestDb::new().await;
-    let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
-    queue.create(&QueueOptions::new()).await.unwrap();
-    (db, queue)
-}
+use super::queue;
 
 fn message(body: impl serde::Serialize, key: &str) -> Outgoing {
     Outgoing::new(&body).unwrap().unique_key(key)

@@ -4,16 +4,10 @@ use std::time::Duration;
 
 use vtq::{
     Created, ErrorKind, Exact, Failure, Fate, Lease, OnAck, Outgoing, Purge, Queue, QueueOptions,
-    ReadOptions, Reason, RedriveFilter, SendOptions, Settled, Vtq,
+    ReadOptions, Reason, RedriveFilter, SendOptions, Settled,
 };
-use vtq_tests::TestDb;
 
-async fn queue() -> (TestDb, Queue) {
-    let db = TestDb::new().await;
-    let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
-    queue.create(&QueueOptions::new()).await.unwrap();
-    (db, queue)
-}
+use super::queue;
 
 async fn leased(queue: &Queue) -> Lease {
     queue.send(&1).await.unwrap();

@@ -143,6 +143,11 @@ impl Session {
         vtq_tests::make_visible(&self.client, "q", msg_id).await;
     }
 
+    /// The number of the last act on queue `q`, as `vtq.undo` takes it.
+    pub(crate) async fn last_act(&self) -> i64 {
+        self.value("SELECT max(act) FROM vtq.acts('q')").await
+    }
+
     /// Counts the rows of a table.
     pub(crate) async fn count(&self, table: &str) -> i64 {
         self.value(&format!("SELECT count(*) FROM {table}")).await

@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Message, Outgoing, QueueOptions, SendOptions, WorkerEvent, handler_fn};
+use vtq::{Message, QueueOptions, WorkerEvent, handler_fn};
 
 use super::{Fixture, LONG_LEASE, gated, until};
 
 async fn fixture(max_attempts: u16, count: usize) -> Fixture {
     let options = QueueOptions::new().visibility_timeout(Duration::from_secs(1)).max_attempts(max_attempts);
     let fixture = Fixture::new(options).await;
-    let batch: Vec<Outgoing> = (0..count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.send_all(0..count).await;
     fixture
 }
 
@@ -63,7 +62,7 @@ async fn restart_until_settled(fixture: &Fixture, runs: &Arc<AtomicUsize>) {
         die_of_message_1(fixture, runs).await;
     }
     let last = fixture.start(handler_fn(|_, _| async {}), |b| b.visibility_timeout(LONG_LEASE));
-    until("all to be settled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("all to be settled", async || fixture.live().await == 0).await;
     last.stop().await;
 }
 
@@ -82,8 +81,8 @@ async fn message_that_kills_its_worker_at_once_is_dead_after_its_budget() {
         ["never_started abandoned abandoned", "abandoned abandoned abandoned"].contains(&&*told),
         "{told}"
     );
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 4);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_dlq").await, 1);
+    assert_eq!(fixture.archived().await, 4);
+    assert_eq!(fixture.dead().await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,8 +105,7 @@ async fn run_that_is_known_to_have_started_counts_when_its_worker_dies() {
 async fn suspect_runs_alone() {
     let fixture = fixture(3, 1).await;
     fixture.queue.read(&vtq::ReadOptions::new().visibility_timeout(Duration::from_millis(1))).await.unwrap();
-    let batch: Vec<Outgoing> = (0..20).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.send_all(0..20).await;
     let (running, beside_suspect) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (count, most) = (running.clone(), beside_suspect.clone());
     let handler = handler_fn(move |message: Message, _| {
@@ -161,7 +159,7 @@ async fn neighbours_of_a_poison_are_all_handled() {
 
     restart_until_settled(&fixture, &runs).await;
 
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 39);
+    assert_eq!(fixture.archived().await, 39);
     assert_eq!(runs.load(Ordering::SeqCst), 3);
     let most = "SELECT coalesce(max(ct), 0) FROM (SELECT count(*) AS ct FROM vtq.q_attempts \
                 WHERE msg_id <> 1 AND outcome <> 'released' GROUP BY msg_id) AS per_message";

@@ -52,7 +52,7 @@ async fn message_that_dies_makes_room_for_the_next_under_a_limit() {
 
     open.add_permits(1);
 
-    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the second to run", async || fixture.live().await == 0).await;
     assert_eq!(worker.stop().await.dead, 1);
 }
 
@@ -67,7 +67,7 @@ async fn message_of_another_that_dies_or_is_cancelled_makes_room_under_a_limit()
 
     fixture.text(&format!("SELECT vtq.dead_letter('q', {}, 1)", held.id())).await;
 
-    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the second to run", async || fixture.live().await == 0).await;
     worker.stop().await;
 
     fixture.queue.send(&3).await.unwrap();
@@ -78,7 +78,7 @@ async fn message_of_another_that_dies_or_is_cancelled_makes_room_under_a_limit()
 
     fixture.text(&format!("SELECT vtq.cancel('q', {})::text", held.id())).await;
 
-    until("the fourth to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the fourth to run", async || fixture.live().await == 0).await;
     worker.stop().await;
 }
 
@@ -92,7 +92,7 @@ async fn queue_made_anew_wakes_the_worker_that_slept_on_the_old_one() {
     fixture.queue.create(&QueueOptions::new()).await.unwrap();
     fixture.queue.send(&1).await.unwrap();
 
-    until("it to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("it to run", async || fixture.live().await == 0).await;
     worker.stop().await;
 }
 
@@ -122,10 +122,7 @@ async fn message_of_a_queue_made_anew_is_not_settled_by_the_run_of_an_old_one() 
 
     fixture.queue.send(&"new").await.unwrap();
 
-    until("the new one to be settled", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1
-    })
-    .await;
+    until("the new one to be settled", async || fixture.archived().await == 1).await;
     assert_eq!(ran.load(Ordering::Relaxed), 1);
     open.add_permits(1);
     assert_eq!(worker.stop().await.done, 1);
@@ -142,7 +139,7 @@ async fn a_limit_that_is_lifted_wakes_the_worker() {
 
     fixture.queue.set(&QueueOptions::new().max_in_flight(2)).await.unwrap();
 
-    until("the second to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 1).await;
+    until("the second to run", async || fixture.live().await == 1).await;
     worker.stop().await;
 }
 
@@ -160,7 +157,7 @@ async fn a_queue_that_cannot_be_served_keeps_no_other_from_being_served() {
 
     for left in [2, 1, 0] {
         fixture.queue.send(&left).await.unwrap();
-        until("it to run", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        until("it to run", async || fixture.live().await == 0).await;
         sleeps_again(&worker).await;
     }
     let wasted = fixture.number(errors).await - before;

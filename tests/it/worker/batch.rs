@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use vtq::{Backoff, Failure, Outcome, Outgoing, QueueOptions, SendOptions, batch_fn};
+use vtq::{Backoff, Failure, Outcome, QueueOptions, batch_fn};
 
 use super::{Fixture, until};
 
@@ -15,8 +15,7 @@ const UNTIL_FULL: Duration = Duration::from_secs(3600);
 async fn with_messages(count: i64) -> Fixture {
     let hour = Backoff::fixed(Duration::from_secs(3600));
     let fixture = Fixture::new(QueueOptions::new().backoff(&hour)).await;
-    let messages: Vec<Outgoing> = (1..=count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&messages, &SendOptions::new()).await.unwrap();
+    fixture.send_all(1..=count).await;
     fixture
 }
 
@@ -42,8 +41,7 @@ async fn of_a_batch_only_what_failed_is_retried_with_its_own_error() {
 
     let worker = fixture.start_with(handler, 10, |builder| builder);
     until("eight to be archived and two to be retried", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await == 8
-            && fixture.number("SELECT count(*) FROM vtq.q_attempts").await == 2
+        fixture.archived().await == 8 && fixture.number("SELECT count(*) FROM vtq.q_attempts").await == 2
     })
     .await;
     worker.stop().await;
@@ -67,8 +65,7 @@ async fn a_batch_that_does_not_fill_starts_after_its_linger() {
 
     let worker = fixture.start_with(handler, 100, |builder| builder);
 
-    until("all to be archived", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 3)
-        .await;
+    until("all to be archived", async || fixture.archived().await == 3).await;
     worker.stop().await;
 }
 

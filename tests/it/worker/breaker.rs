@@ -30,14 +30,6 @@ async fn send(fixture: &Fixture, body: &str, count: u32) {
     fixture.number(&sql).await;
 }
 
-async fn done(fixture: &Fixture) -> i64 {
-    fixture.number("SELECT count(*) FROM vtq.q_archive").await
-}
-
-async fn dead(fixture: &Fixture) -> i64 {
-    fixture.number("SELECT count(*) FROM vtq.q_dlq").await
-}
-
 /// A handler that fails as long as something outside is down.
 fn dependent(is_up: &Arc<AtomicBool>) -> impl Handler {
     let is_up = is_up.clone();
@@ -61,9 +53,9 @@ async fn outage_costs_a_message_one_attempt_and_dead_letters_none() {
         .number("SELECT count(*) FROM vtq.q_attempts WHERE ended_at > clock_timestamp() - interval '3 s'")
         .await;
     is_up.store(true, Ordering::Relaxed);
-    until("all to be done", async || done(&fixture).await == 600).await;
+    until("all to be done", async || fixture.archived().await == 600).await;
 
-    assert_eq!(dead(&fixture).await, 0);
+    assert_eq!(fixture.dead().await, 0);
     assert_eq!(fixture.number("SELECT max(read_ct - refunded_ct)::bigint FROM vtq.q_archive").await, 2);
     assert!((1..=5).contains(&tried), "{tried} tries in three seconds");
     let told = worker.events.picked(|event| match event {
@@ -88,9 +80,9 @@ async fn outage_dead_letters_none_where_several_workers_serve_the_queue() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     is_up.store(true, Ordering::Relaxed);
-    until("all to be done", async || done(&fixture).await == 600).await;
+    until("all to be done", async || fixture.archived().await == 600).await;
 
-    assert_eq!(dead(&fixture).await, 0);
+    assert_eq!(fixture.dead().await, 0);
     for worker in workers {
         worker.stop().await;
     }
@@ -105,8 +97,8 @@ async fn queue_with_many_bad_messages_among_good_ones_never_rests() {
         send(&fixture, "false", 3).await;
         send(&fixture, "true", 7).await;
     }
-    until("the good ones to be done", async || done(&fixture).await == 700).await;
-    until("the bad ones to be dead", async || dead(&fixture).await == 300).await;
+    until("the good ones to be done", async || fixture.archived().await == 700).await;
+    until("the bad ones to be dead", async || fixture.dead().await == 300).await;
 
     assert_eq!(rests(&worker.events), 0);
     assert_eq!(fixture.number("SELECT min(read_ct - refunded_ct)::bigint FROM vtq.q_dlq").await, 5);
@@ -120,7 +112,7 @@ async fn few_bad_messages_alone_die_after_their_attempts() {
     let worker = fixture.start(picky(), |builder| builder);
 
     send(&fixture, "false", 9).await;
-    until("all to be dead", async || dead(&fixture).await == 9).await;
+    until("all to be dead", async || fixture.dead().await == 9).await;
 
     assert_eq!(rests(&worker.events), 0);
     assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_dlq").await, 5);
@@ -134,9 +126,9 @@ async fn good_messages_do_not_wait_behind_a_crowd_of_bad_ones() {
     send(&fixture, "true", 20).await;
     let worker = fixture.start(picky(), |builder| builder);
 
-    until("the good ones to be done", async || done(&fixture).await == 20).await;
+    until("the good ones to be done", async || fixture.archived().await == 20).await;
 
-    let dead = dead(&fixture).await;
+    let dead = fixture.dead().await;
     assert!(dead < 2000, "all bad ones had their attempts first");
     worker.stop().await;
 }
@@ -153,12 +145,12 @@ async fn good_message_does_not_wait_in_a_queue_that_rests() {
 
     let sent_at = Instant::now();
     send(&fixture, "true", 1).await;
-    until("the good one to be done", async || done(&fixture).await == 1).await;
+    until("the good one to be done", async || fixture.archived().await == 1).await;
 
     assert!(sent_at.elapsed() < Duration::from_secs(5), "it took {:?}", sent_at.elapsed());
     let goes_on = |event: &WorkerEvent| matches!(event, WorkerEvent::QueueGoesOn { .. });
     until("the queue to go on", async || worker.events.count(goes_on) == 1).await;
-    until("the bad ones to be dead", async || dead(&fixture).await == 300).await;
+    until("the bad ones to be dead", async || fixture.dead().await == 300).await;
     worker.stop().await;
 }
 
@@ -168,7 +160,7 @@ async fn worker_without_a_breaker_lets_no_queue_rest() {
     let worker = fixture.start(picky(), |builder| builder.circuit_breaker(false));
 
     send(&fixture, "false", 50).await;
-    until("all to be dead", async || dead(&fixture).await == 50).await;
+    until("all to be dead", async || fixture.dead().await == 50).await;
 
     assert_eq!(rests(&worker.events), 0);
     worker.stop().await;

@@ -20,8 +20,7 @@ async fn a_killed_worker_is_missed_and_its_queue_is_served_by_nobody() {
     fixture.vtq = unnamed;
     fixture.queue.send(&1).await.unwrap();
     until("the worker to have nothing to do", async || {
-        worker.events.count(|event| matches!(event, WorkerEvent::Asleep)) > 0
-            && fixture.number("SELECT count(*) FROM vtq.q").await == 0
+        worker.events.count(|event| matches!(event, WorkerEvent::Asleep)) > 0 && fixture.live().await == 0
     })
     .await;
     assert_eq!(found(&fixture).await, []);

@@ -27,7 +27,7 @@ async fn run_one(options: QueueOptions, message: serde_json::Value, handler: imp
     let fixture = Fixture::new(options).await;
     fixture.queue.send(&message).await.unwrap();
     let worker = fixture.start(handler, |builder| builder.grace(Duration::from_millis(100)));
-    until("the queue to be empty", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the queue to be empty", async || fixture.live().await == 0).await;
     worker.stop().await;
     fixture
 }
@@ -146,7 +146,7 @@ async fn deferred_run_does_not_count() {
     let fixture = run_one(quick(), value!(1), handler).await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 6);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 1);
+    assert_eq!(fixture.archived().await, 1);
     assert_eq!(outcomes(&fixture).await, "deferred deferred deferred deferred deferred");
 }
 
@@ -189,8 +189,7 @@ async fn message_with_a_timeout_of_its_own_has_that() {
 #[tokio::test]
 async fn every_ending_is_told_once() {
     let fixture = Fixture::new(quick().max_attempts(1)).await;
-    let batch: Vec<Outgoing> = (0..40).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.send_all(0..40).await;
     let handler =
         json(|n: u32, _| async move { if n.is_multiple_of(4) { Err(Failure::new("four")) } else { Ok(()) } });
 

@@ -3,15 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use vtq::{Context, Failure, Message, Outgoing, QueueOptions, SendOptions, handler_fn};
+use vtq::{Context, Failure, Message, QueueOptions, handler_fn};
 
 use super::{Fixture, until};
-
-/// Messages that say what is to become of them.
-async fn send(fixture: &Fixture, bodies: &[&str]) {
-    let batch: Vec<Outgoing> = bodies.iter().map(|body| Outgoing::new(body).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
-}
 
 async fn obey(message: Message, _: Context) -> Result<(), Failure> {
     match message.decode::<String>().unwrap().as_str() {
@@ -28,13 +22,13 @@ async fn obey(message: Message, _: Context) -> Result<(), Failure> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_stops_has_handed_in_what_it_did() {
     let fixture = Fixture::new(QueueOptions::new().on_ack(vtq::OnAck::Delete)).await;
-    send(&fixture, &["be done", "fail once", "die", "take long", "take long", "take long"]).await;
+    fixture.send_all(["be done", "fail once", "die", "take long", "take long", "take long"]).await;
 
     for _ in 0..2 {
         let worker = fixture.start(handler_fn(obey), |b| b);
-        until("all to be settled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        until("all to be settled", async || fixture.live().await == 0).await;
         worker.stop().await;
-        send(&fixture, &["be done"]).await;
+        fixture.send_all(["be done"]).await;
     }
 
     let hour = Duration::from_secs(3600);

@@ -6,9 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{
-    CancelCause, Context, Message, MessageId, Outgoing, QueueOptions, SendOptions, WorkerEvent, handler_fn,
-};
+use vtq::{CancelCause, Context, Message, MessageId, QueueOptions, WorkerEvent, handler_fn};
 
 use super::{Fixture, LONG_LEASE, SHORT_LEASE, gated, until};
 
@@ -16,15 +14,10 @@ fn short_lease() -> QueueOptions {
     QueueOptions::new().visibility_timeout(SHORT_LEASE).max_attempts(3)
 }
 
-async fn send(fixture: &Fixture, count: usize) {
-    let batch: Vec<Outgoing> = (0..count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn job_longer_than_its_lease_runs_once() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     let runs = Arc::new(AtomicUsize::new(0));
     let handler = || {
         let runs = runs.clone();
@@ -35,8 +28,7 @@ async fn job_longer_than_its_lease_runs_once() {
     };
 
     let workers = [fixture.start(handler(), |b| b), fixture.start(handler(), |b| b)];
-    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
-        .await;
+    until("the archive to have it", async || fixture.archived().await == 1).await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 1);
     assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
@@ -49,12 +41,11 @@ async fn job_longer_than_its_lease_runs_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn handler_that_blocks_its_runtime_keeps_its_lease() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     let worker =
         fixture.start(handler_fn(|_, _| async { std::thread::sleep(Duration::from_secs(3)) }), |b| b);
 
-    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
-        .await;
+    until("the archive to have it", async || fixture.archived().await == 1).await;
 
     assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.stop().await.lost, 0);
@@ -63,7 +54,7 @@ async fn handler_that_blocks_its_runtime_keeps_its_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn message_of_a_dead_worker_goes_to_another() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     let dying = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), |b| {
         b.visibility_timeout(Duration::from_secs(1))
     });
@@ -73,8 +64,7 @@ async fn message_of_a_dead_worker_goes_to_another() {
 
     dying.kill();
     let heir = fixture.start(handler_fn(|_, _| async {}), |b| b.visibility_timeout(LONG_LEASE));
-    until("the archive to have it", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
-        .await;
+    until("the archive to have it", async || fixture.archived().await == 1).await;
 
     assert_eq!(fixture.text("SELECT outcome FROM vtq.q_attempts WHERE read_ct = 1").await, "abandoned");
     assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q_archive").await, 2);
@@ -84,7 +74,7 @@ async fn message_of_a_dead_worker_goes_to_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_lapsed_runs_alone_and_everybody_can_see_why() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     // A reader that dies.
     fixture.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
 
@@ -102,7 +92,7 @@ async fn message_that_lapsed_runs_alone_and_everybody_can_see_why() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_run_that_was_cut_short_does_not_hold_up_the_others() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     fixture.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
     let handler = handler_fn(|message: Message, _| async move {
         if message.id() == 1 {
@@ -114,18 +104,17 @@ async fn long_run_that_was_cut_short_does_not_hold_up_the_others() {
     until("the run to start", async || events.count(|e| matches!(e, WorkerEvent::RunStarted { .. })) == 1)
         .await;
 
-    send(&fixture, 3).await;
+    fixture.send_all(0..3).await;
 
-    until("the others to run", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 3)
-        .await;
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 1);
+    until("the others to run", async || fixture.archived().await == 3).await;
+    assert_eq!(fixture.live().await, 1);
     worker.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_message_stops_its_handler() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     let cause = Arc::new(Mutex::new(None));
     let seen = cause.clone();
     let handler = handler_fn(move |_, context: Context| {
@@ -151,7 +140,7 @@ async fn cancelled_message_stops_its_handler() {
 #[tokio::test(flavor = "multi_thread")]
 async fn message_that_waits_for_a_slot_does_not_lapse() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 30).await;
+    fixture.send_all(0..30).await;
     let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))));
 
     let worker = vtq::Worker::builder(&fixture.vtq).capsule(capsule.concurrency(1)).once().build().unwrap();
@@ -164,7 +153,7 @@ async fn message_that_waits_for_a_slot_does_not_lapse() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_workers_run_each_of_3000_messages_once() {
     let fixture = Fixture::new(QueueOptions::new()).await;
-    send(&fixture, 3000).await;
+    fixture.send_all(0..3000).await;
     let runs: Arc<Mutex<HashMap<MessageId, usize>>> = Arc::default();
     let handler = || {
         let runs = runs.clone();
@@ -175,8 +164,7 @@ async fn three_workers_run_each_of_3000_messages_once() {
     };
 
     let workers = [(); 3].map(|()| fixture.start(handler(), |b| b));
-    until("all to be archived", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 3000)
-        .await;
+    until("all to be archived", async || fixture.archived().await == 3000).await;
     for worker in workers {
         worker.stop().await;
     }
@@ -189,7 +177,7 @@ async fn three_workers_run_each_of_3000_messages_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn taken_over_run_cannot_settle() {
     let fixture = Fixture::new(short_lease()).await;
-    send(&fixture, 1).await;
+    fixture.send_all(0..1).await;
     let gate = Arc::new(Semaphore::new(0));
     // Without a slot for it the worker does not look for the message itself.
     let worker = fixture.start_with(gated(gate.clone()), 1, |b| b);
@@ -258,10 +246,7 @@ async fn claim_that_was_undone_and_comes_back_starts_no_second_run() {
     fixture.queue.send(&2).await.unwrap();
     until("the next run to start", async || starts() >= 2).await;
     gate.add_permits(3);
-    until("the archive to have them", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await == 2
-    })
-    .await;
+    until("the archive to have them", async || fixture.archived().await == 2).await;
 
     assert_eq!(starts(), 2);
     assert_eq!(worker.stop().await.done, 2);

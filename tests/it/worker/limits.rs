@@ -26,8 +26,7 @@ async fn four_workers_together_hold_no_more_than_max_in_flight() {
     };
 
     let workers = [(); 4].map(|()| fixture.start(handler(), |builder| builder));
-    until("all to be archived", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 100)
-        .await;
+    until("all to be archived", async || fixture.archived().await == 100).await;
     let mut done = 0;
     for worker in workers {
         done += worker.stop().await.done;

@@ -1,48 +1,25 @@
 //! What a worker logs by itself, in a service that has set up a subscriber and nothing else.
 
 use std::io;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use tracing::Dispatch;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use vtq::{Backoff, Ending, Failure, QueueOptions, WorkerEvent, handler_fn};
+use vtq_tests::Log;
 
 use super::{Fixture, until};
 
-/// What the default subscriber writes, for all that happens on this thread and in the workers that it runs.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl Log {
-    fn start() -> (Self, DefaultGuard, Dispatch) {
-        // A subscriber that is the only one passes for that of every thread, and what other tests log first is then never
-        // heard: so there are two.
-        let other = Dispatch::new(NoSubscriber::new());
-        let log = Self::default();
-        let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
-        (log, tracing::subscriber::set_default(subscriber.finish()), other)
-    }
-
-    /// The lines with this in them, without their time.
-    fn lines(&self, part: &str) -> Vec<String> {
-        let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
-        let lines = text.lines().filter(|line| line.contains(part));
-        lines.map(|line| line.split_once(' ').unwrap().1.trim_start().to_owned()).collect()
-    }
-}
-
-impl io::Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// Records what is logged on this thread, and by the workers that it runs.
+fn start_log() -> (Log, DefaultGuard, Dispatch) {
+    // With a single subscriber, `tracing` disables for all threads a log line that another test reaches first. A second
+    // subscriber prevents that.
+    let other = Dispatch::new(NoSubscriber::new());
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
+    (log, tracing::subscriber::set_default(subscriber.finish()), other)
 }
 
 fn quick() -> QueueOptions {
@@ -58,12 +35,12 @@ async fn charge(order: u64) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn failures_and_deaths_are_logged_with_their_cause_and_what_a_handler_logs_with_its_message() {
-    let (log, _logging, _other) = Log::start();
+    let (log, _logging, _other) = start_log();
     let fixture = Fixture::new(quick()).await;
     fixture.queue.send(&7).await.unwrap();
 
     let worker = fixture.start(handler_fn(|_, _| charge(7)), |builder| builder);
-    until("the message to be dead", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+    until("the message to be dead", async || fixture.live().await == 0).await;
     worker.stop().await;
 
     let error = r#"class="std::io::error::Error" error="cannot charge order 7: the bank is closed""#;
@@ -107,7 +84,7 @@ async fn events_say_why_a_run_failed_before_they_say_that_it_ended() {
 
 #[tokio::test]
 async fn deaths_without_a_run_that_failed_are_logged_with_their_messages() {
-    let (log, _logging, _other) = Log::start();
+    let (log, _logging, _other) = start_log();
     let fixture = Fixture::new(quick().max_attempts(1)).await;
     // The first two are read by somebody who never says what became of them; the third expires.
     let lost = "SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', '1 ms', 2);
@@ -116,7 +93,7 @@ async fn deaths_without_a_run_that_failed_are_logged_with_their_messages() {
     fixture.client.batch_execute(lost).await.unwrap();
 
     let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
-    until("them to be dead", async || fixture.number("SELECT count(*) FROM vtq.q_dlq").await == 3).await;
+    until("them to be dead", async || fixture.dead().await == 3).await;
     worker.stop().await;
 
     let mut told = log.lines("messages are dead");

@@ -22,16 +22,18 @@ mod trace;
 mod transaction;
 mod wake_up;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
 use vtq::{
-    Handler, Lease, Queue, QueueOptions, ReadOptions, Stopped, Vtq, Worker, WorkerBuilder, WorkerEvent,
+    Handler, Lease, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions, Stopped, Vtq, Worker,
+    WorkerBuilder,
 };
-use vtq_tests::TestDb;
+use vtq_tests::{Events, TestDb};
 
 /// A lease that runs outlast, and that does not lapse when a heartbeat is a second late.
 const SHORT_LEASE: Duration = Duration::from_secs(2);
@@ -96,6 +98,27 @@ impl Fixture {
         read[0].lease
     }
 
+    /// Sends one batch with a message for each body.
+    async fn send_all(&self, bodies: impl IntoIterator<Item = impl Serialize>) {
+        let batch: Vec<Outgoing> = bodies.into_iter().map(|body| Outgoing::new(&body).unwrap()).collect();
+        self.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    }
+
+    /// How many messages are in the queue.
+    async fn live(&self) -> i64 {
+        self.number("SELECT count(*) FROM vtq.q").await
+    }
+
+    /// How many messages are in the archive.
+    async fn archived(&self) -> i64 {
+        self.number("SELECT count(*) FROM vtq.q_archive").await
+    }
+
+    /// How many messages are in the dead letters.
+    async fn dead(&self) -> i64 {
+        self.number("SELECT count(*) FROM vtq.q_dlq").await
+    }
+
     /// One number out of the database.
     pub(crate) async fn number(&self, sql: &str) -> i64 {
         self.client.query_one(sql, &[]).await.unwrap().get(0)
@@ -104,25 +127,6 @@ impl Fixture {
     /// One text out of the database.
     pub(crate) async fn text(&self, sql: &str) -> String {
         self.client.query_one(sql, &[]).await.unwrap().get(0)
-    }
-}
-
-/// Everything that a worker told.
-#[derive(Clone, Default)]
-pub(crate) struct Events(Arc<Mutex<Vec<WorkerEvent>>>);
-
-impl Events {
-    fn push(&self, event: &WorkerEvent) {
-        self.0.lock().unwrap().push(event.clone());
-    }
-
-    pub(crate) fn count(&self, is_meant: impl Fn(&WorkerEvent) -> bool) -> usize {
-        self.0.lock().unwrap().iter().filter(|event| is_meant(event)).count()
-    }
-
-    /// What is worth telling of some of them, in the order in which they came.
-    pub(crate) fn picked<T>(&self, pick: impl Fn(&WorkerEvent) -> Option<T>) -> Vec<T> {
-        self.0.lock().unwrap().iter().filter_map(pick).collect()
     }
 }
 

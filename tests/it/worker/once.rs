@@ -33,7 +33,7 @@ async fn once_leaves_what_is_not_ready() {
     let stopped = fixture.start(idle(), |builder| builder.once()).ended().await;
 
     assert_eq!(stopped.done, 5);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 1);
+    assert_eq!(fixture.live().await, 1);
 }
 
 /// The look that sweeps the first of the group away lets the second be due, and has read by then.
@@ -51,8 +51,8 @@ async fn once_does_what_its_own_sweep_lets_run() {
     let stopped = fixture.start(idle(), |builder| builder.once()).ended().await;
 
     assert_eq!(stopped.done, 1);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 0);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_dlq").await, 1);
+    assert_eq!(fixture.live().await, 0);
+    assert_eq!(fixture.dead().await, 1);
 }
 
 /// One admission takes in 40 lanes, and these go before the one that is free.

@@ -35,10 +35,7 @@ async fn worker_whose_connections_go_on_being_cut_works_beside_a_dead_one() {
         }
     });
 
-    until("the others to be handled", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await >= 100
-    })
-    .await;
+    until("the others to be handled", async || fixture.archived().await >= 100).await;
 
     is_over.store(true, Ordering::Relaxed);
     cutter.await.unwrap();
@@ -62,7 +59,7 @@ async fn connections_that_are_cut_again_and_again_are_told_of_once() {
     };
     let handle_one = async || {
         fixture.client.batch_execute("SELECT vtq.send('q', '1')").await.unwrap();
-        until("it to be handled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0).await;
+        until("it to be handled", async || fixture.live().await == 0).await;
     };
     handle_one().await;
     let mut last = 0;
@@ -80,7 +77,7 @@ async fn connections_that_are_cut_again_and_again_are_told_of_once() {
         handle_one().await;
     }
 
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 5);
+    assert_eq!(fixture.archived().await, 5);
     let count = |is_meant: fn(&WorkerEvent) -> bool| worker.events.count(is_meant);
     assert_eq!(count(|event| matches!(event, WorkerEvent::DatabaseLost { .. })), 0);
     assert!(count(|event| matches!(event, WorkerEvent::ConnectionCut { .. })) <= 1);
@@ -216,10 +213,7 @@ async fn queue_that_is_locked_holds_up_no_other() {
     let other = Capsule::new(["locked"], handler_fn(|_, _| async {}));
     let worker = fixture.start(handler, |builder| builder.capsule(other));
 
-    until("the others to be handled", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await == MESSAGES
-    })
-    .await;
+    until("the others to be handled", async || fixture.archived().await == MESSAGES).await;
 
     locker.batch_execute("COMMIT").await.unwrap();
     until("the locked one to be handled", async || {

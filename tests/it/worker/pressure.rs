@@ -44,8 +44,7 @@ async fn fetching_that_paused_for_the_settler_goes_on_when_it_has_settled() {
 
     locker.batch_execute("ROLLBACK").await.unwrap();
 
-    until("all messages to be settled", async || fixture.number("SELECT count(*) FROM vtq.q").await == 0)
-        .await;
+    until("all messages to be settled", async || fixture.live().await == 0).await;
     assert_eq!(worker.stop().await.done, MESSAGES.unsigned_abs());
 }
 
@@ -71,7 +70,7 @@ async fn reads_in_open_transactions_hold_up_their_own_messages_alone() {
 
     let worker = fixture.start_with(handler_fn(async |_: Message, _| {}), 50, |builder| builder);
 
-    let left = async || fixture.number("SELECT count(*) FROM vtq.q").await;
+    let left = async || fixture.live().await;
     // Whether the worker gets the last ones, between a rollback and the next read, would be left to chance.
     until("all messages to be settled but those that the readers lock", async || left().await <= 4 * 20)
         .await;

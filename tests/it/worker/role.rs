@@ -37,10 +37,7 @@ async fn a_worker_granted_work_alone_maintains_its_queue_and_fires_its_schedules
 
     let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
 
-    until("three ticks to be handled", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await >= 3
-    })
-    .await;
+    until("three ticks to be handled", async || fixture.archived().await >= 3).await;
     let maintained = "SELECT count(*) FROM vtq._queue WHERE maintained_at IS NOT NULL AND queue = 'q'";
     until("it to maintain its queue", async || fixture.number(maintained).await == 1).await;
     assert_eq!(fixture.number("SELECT count(*) FROM vtq.other").await, 0, "it does not serve that queue");
@@ -82,7 +79,7 @@ async fn a_worker_that_lacks_some_rights_names_them_and_works_on() {
         |event: &WorkerEvent| matches!(event, WorkerEvent::SchedulesRefused { error } if says(error));
     until("it to say so", async || worker.events.count(is_meant) == 1).await;
     fixture.queue.send(&1).await.unwrap();
-    until("it to work", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1).await;
+    until("it to work", async || fixture.archived().await == 1).await;
 
     fixture.vtq = owner;
     let other = fixture.start(handler_fn(|_, _| async {}), |builder| builder);

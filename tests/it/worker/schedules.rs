@@ -100,8 +100,7 @@ async fn a_schedule_whose_queue_is_gone_says_so_and_sends_again_when_it_is_back(
     .await;
     let error = fixture.vtq.schedules().await.unwrap()[0].error.clone().unwrap();
     fixture.queue.send(&1).await.unwrap();
-    until("the worker to work", async || fixture.number("SELECT count(*) FROM vtq.q_archive").await == 1)
-        .await;
+    until("the worker to work", async || fixture.archived().await == 1).await;
     queue.create(&QueueOptions::new()).await.unwrap();
     until("it to send again", async || sent(&fixture).await > 0).await;
     until("it to say so", async || events.count(|e| matches!(e, WorkerEvent::ScheduleBack { .. })) > 0).await;

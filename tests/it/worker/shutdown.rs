@@ -4,15 +4,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{ErrorKind, Outgoing, QueueOptions, SendOptions, Vtq, Worker, WorkerEvent, handler_fn};
+use vtq::{ErrorKind, QueueOptions, Vtq, Worker, WorkerEvent, handler_fn};
 use vtq_tests::TestDb;
 
 use super::{Fixture, gated, until};
 
 async fn with_messages(count: usize) -> Fixture {
     let fixture = Fixture::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3))).await;
-    let batch: Vec<Outgoing> = (0..count).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.send_all(0..count).await;
     fixture
 }
 

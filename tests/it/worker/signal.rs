@@ -73,7 +73,7 @@ async fn service_that_is_told_to_stop_finishes_what_it_runs() {
         fixture.client.batch_execute("DROP TABLE busy").await.unwrap();
 
         assert_eq!(exit_code(&mut service).await, Some(0), "{signal}");
-        assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_archive").await, 1);
+        assert_eq!(fixture.archived().await, 1);
     }
 }
 

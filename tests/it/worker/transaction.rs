@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use vtq::{
-    Context, Ending, ErrorKind, Failure, Handler, Message, Outgoing, QueueOptions, SendOptions, Vtq,
-    WorkerEvent, handler_fn,
+    Context, Ending, ErrorKind, Failure, Handler, Message, QueueOptions, Vtq, WorkerEvent, handler_fn,
 };
 
 use super::{Fixture, LONG_LEASE, SHORT_LEASE, until};
@@ -15,13 +14,8 @@ use super::{Fixture, LONG_LEASE, SHORT_LEASE, until};
 async fn fixture(messages: i64) -> Fixture {
     let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
     fixture.client.batch_execute("CREATE TABLE public.effect (id bigint)").await.unwrap();
-    let batch: Vec<Outgoing> = (0..messages).map(|n| Outgoing::new(&n).unwrap()).collect();
-    fixture.queue.send_batch(&batch, &SendOptions::new()).await.unwrap();
+    fixture.send_all(0..messages).await;
     fixture
-}
-
-async fn archived(fixture: &Fixture) -> i64 {
-    fixture.number("SELECT count(*) FROM vtq.q_archive").await
 }
 
 async fn effects(fixture: &Fixture) -> i64 {
@@ -65,7 +59,7 @@ async fn neighbours_of_a_handler_that_acks_first_run_once() {
     let other =
         fixture.start_with(acks_first(&fixture, runs.clone()), 5, |b| b.visibility_timeout(SHORT_LEASE));
 
-    until("the archive to have them", async || archived(&fixture).await == 5).await;
+    until("the archive to have them", async || fixture.archived().await == 5).await;
 
     assert_eq!(runs.load(Ordering::SeqCst), 5);
     for worker in [worker, other] {
@@ -90,7 +84,7 @@ async fn effect_and_end_are_one() {
     });
     let worker = fixture.start(handler, |b| b);
 
-    until("the archive to have them", async || archived(&fixture).await == 4).await;
+    until("the archive to have them", async || fixture.archived().await == 4).await;
 
     assert_eq!(effects(&fixture).await, 4, "what a run wrote that failed is gone");
     assert_eq!(fixture.number("SELECT sum(id)::bigint FROM public.effect").await, 6);
@@ -116,7 +110,7 @@ async fn what_a_handler_returns_after_its_commit_changes_nothing() {
     let done = |event: &WorkerEvent| matches!(event, WorkerEvent::Settled { ending: Ending::Done, .. });
     until("the run to end", async || worker.events.count(done) == 1).await;
 
-    assert_eq!((archived(&fixture).await, effects(&fixture).await), (1, 1));
+    assert_eq!((fixture.archived().await, effects(&fixture).await), (1, 1));
     assert_eq!(fixture.number("SELECT count(*) FROM vtq.q_attempts").await, 0);
     assert_eq!(worker.events.count(is_loss), 0);
     let told = |event: &WorkerEvent| matches!(event, WorkerEvent::Failed { error, ending: Ending::Done, .. } if error == "too late");
@@ -147,7 +141,7 @@ async fn statement_that_failed_unnoticed_commits_nothing() {
 
     worker.stop().await;
     assert_eq!(kinds.lock().unwrap()[..2], [Some("25P02".to_owned()), Some("25P02".to_owned())]);
-    assert_eq!((archived(&fixture).await, effects(&fixture).await), (0, 0));
+    assert_eq!((fixture.archived().await, effects(&fixture).await), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +168,7 @@ async fn message_that_was_cancelled_meanwhile_commits_nothing() {
     let (kind, text) = kind.lock().unwrap().take().unwrap();
     assert_eq!(kind, ErrorKind::Refused);
     assert_eq!(text, "message 1 of queue `q` was delivered again or cancelled: nothing is committed");
-    assert_eq!((archived(&fixture).await, effects(&fixture).await), (0, 0));
+    assert_eq!((fixture.archived().await, effects(&fixture).await), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +189,7 @@ async fn handlers_with_transactions_share_the_pool() {
     // More than may have a transaction at once.
     let worker = fixture.start_with(handler, 60, |b| b.visibility_timeout(SHORT_LEASE));
 
-    until("the archive to have them", async || archived(&fixture).await == 80).await;
+    until("the archive to have them", async || fixture.archived().await == 80).await;
 
     assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.stop().await.done, 80);
@@ -226,10 +220,10 @@ async fn locked_message_holds_up_no_other() {
     lock.execute("SELECT FROM vtq.q WHERE message = '5' FOR UPDATE", &[]).await.unwrap();
     open.add_permits(30);
 
-    until("the others to be archived", async || archived(&fixture).await == 29).await;
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q").await, 1);
+    until("the others to be archived", async || fixture.archived().await == 29).await;
+    assert_eq!(fixture.live().await, 1);
     lock.rollback().await.unwrap();
-    until("the last one to be archived", async || archived(&fixture).await == 30).await;
+    until("the last one to be archived", async || fixture.archived().await == 30).await;
 
     assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 1);
     assert_eq!(worker.events.count(is_loss), 0);
@@ -260,7 +254,7 @@ async fn failures_of_locked_messages_hold_up_no_other() {
     lock.execute("SELECT FROM vtq.q WHERE msg_id % 3 = 0 FOR UPDATE", &[]).await.unwrap();
     open.add_permits(40);
 
-    let dead = async || fixture.number("SELECT count(*) FROM vtq.q_dlq").await;
+    let dead = async || fixture.dead().await;
     until("the others to be dead", async || dead().await == 27).await;
     lock.rollback().await.unwrap();
     until("all to be dead", async || dead().await == 40).await;
@@ -280,7 +274,7 @@ async fn queue_that_goes_while_a_message_is_locked_ends_the_wait() {
     until("both to run", async || runs().await == 2).await;
     let lock = other.transaction().await.unwrap();
     lock.execute("SELECT FROM vtq.q WHERE message = '0' FOR UPDATE", &[]).await.unwrap();
-    until("the other to be archived", async || archived(&fixture).await == 1).await;
+    until("the other to be archived", async || fixture.archived().await == 1).await;
     // Long enough to have been set aside.
     tokio::time::sleep(Duration::from_secs(3)).await;
 

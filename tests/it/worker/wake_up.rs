@@ -16,11 +16,8 @@ async fn asleep(fixture: &Fixture) -> Running {
     worker
 }
 
-async fn archived(fixture: &Fixture, count: i64) {
-    until("the archive to have it", async || {
-        fixture.number("SELECT count(*) FROM vtq.q_archive").await == count
-    })
-    .await;
+async fn until_archived(fixture: &Fixture, count: i64) {
+    until("the archive to have it", async || fixture.archived().await == count).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,7 +27,7 @@ async fn sleeping_worker_is_woken_by_a_send() {
 
     fixture.queue.send(&1).await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     worker.stop().await;
 }
 
@@ -42,7 +39,7 @@ async fn delayed_message_wakes_the_worker_when_it_is_due() {
 
     fixture.queue.send_with(&Outgoing::new(&1).unwrap(), &later).await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     worker.stop().await;
 }
 
@@ -55,7 +52,7 @@ async fn lease_of_a_dead_reader_wakes_the_worker_when_it_lapses() {
 
     let worker = asleep(&fixture).await;
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     worker.stop().await;
 }
 
@@ -68,7 +65,7 @@ async fn send_that_commits_after_the_announcement_is_not_missed() {
 
     fixture.client.batch_execute("COMMIT").await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     worker.stop().await;
 }
 
@@ -88,7 +85,7 @@ async fn message_that_commits_late_is_not_passed_over() {
 
     fixture.client.batch_execute("COMMIT").await.unwrap();
 
-    archived(&fixture, 2).await;
+    until_archived(&fixture, 2).await;
     worker.stop().await;
 }
 
@@ -111,7 +108,7 @@ async fn large_batch_that_commits_late_is_not_passed_over_by_busy_workers() {
     fixture.client.batch_execute("COMMIT").await.unwrap();
     flow.await.unwrap();
 
-    archived(&fixture, 3100).await;
+    until_archived(&fixture, 3100).await;
     let mut done = 0;
     for worker in workers {
         done += worker.stop().await.done;
@@ -138,7 +135,7 @@ async fn killed_listener_comes_back() {
     .await;
     fixture.queue.send(&1).await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     until("the status to say that it listens", async || {
         wake_up(&fixture).await.as_deref() == Some("listening")
     })
@@ -164,7 +161,7 @@ async fn deaf_listener_shows_in_the_status_and_the_work_goes_on() {
 
     fixture.queue.send(&1).await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     until("the status to say so", async || wake_up(&fixture).await.as_deref() == Some("deaf")).await;
     worker.stop().await;
 }
@@ -178,7 +175,7 @@ async fn worker_that_only_polls_has_no_listener() {
 
     fixture.queue.send(&1).await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     let listeners = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE '%LISTEN%' \
                      AND pid <> pg_backend_pid()";
     assert_eq!(fixture.number(listeners).await, 0);
@@ -196,6 +193,6 @@ async fn paused_queue_hands_out_nothing_until_it_is_resumed() {
 
     fixture.queue.resume().await.unwrap();
 
-    archived(&fixture, 1).await;
+    until_archived(&fixture, 1).await;
     worker.stop().await;
 }

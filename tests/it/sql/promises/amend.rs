@@ -21,10 +21,6 @@ async fn make_dead(s: &Session) {
     s.run("SELECT vtq.fail('q', r.msg_id, r.read_ct, '\"x\"') FROM vtq.read('q', qty => 9) AS r").await;
 }
 
-async fn act(s: &Session) -> i64 {
-    s.value("SELECT max(act) FROM vtq.acts('q')").await
-}
-
 #[tokio::test]
 async fn a_patch_is_merged_as_the_rfc_says() {
     let s = Session::new().await;
@@ -60,7 +56,7 @@ async fn a_letter_goes_back_with_a_patched_body_and_undo_brings_the_old_one() {
     let sent = r#"SELECT * FROM vtq.redrive_with('q', '{"msg_id": 1}', patch => '{"customer": {"id": 7}, "n": null}')"#;
     assert_eq!(s.row(sent).await, json!({"msg_ids": [1], "taken": 0}));
 
-    let act = act(&s).await;
+    let act = s.last_act().await;
     assert_eq!(
         s.row("SELECT msg_id, message, headers FROM vtq.q").await,
         json!({"msg_id": 1, "message": {"customer": {"id": 7, "name": "ann"}},
@@ -83,7 +79,7 @@ async fn one_that_died_again_has_its_old_body_and_its_fence_does_not_fall() {
     make_dead(&s).await;
     assert_eq!(s.value::<i32>("SELECT read_ct FROM vtq.q_dlq WHERE msg_id = 2 AND message = '[]'").await, 2);
 
-    s.run(&format!("SELECT vtq.undo('q', {})", act(&s).await)).await;
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
     let row = "SELECT read_ct, read_ct - refunded_ct AS attempts, message -> 'n' AS n FROM vtq.q_dlq WHERE msg_id = 2";
     assert_eq!(s.row(row).await, json!({"read_ct": 2, "attempts": 1, "n": 2}));
@@ -96,7 +92,7 @@ async fn what_runs_or_is_done_stays() {
     s.run("SELECT vtq.ack_one('q', r.msg_id, r.read_ct) FROM vtq.read('q', qty => 1) AS r").await;
     s.run("SELECT vtq.read('q', '1 h', 1)").await;
 
-    let undone = s.row(&format!("SELECT * FROM vtq.undo('q', {})", act(&s).await)).await;
+    let undone = s.row(&format!("SELECT * FROM vtq.undo('q', {})", s.last_act().await)).await;
 
     assert_eq!(undone, json!({"restored": 1, "taken": 2}));
     assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.q_dlq").await, [3]);
@@ -113,7 +109,7 @@ async fn from_another_queue_it_comes_back_too() {
     let moved = s
         .rows("SELECT headers -> 'vtq_moved_from' AS f, message -> 'z' AS z FROM vtq.slow WHERE msg_id > 1")
         .await;
-    s.run(&format!("SELECT vtq.undo('q', {})", act(&s).await)).await;
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
     assert_eq!(moved, json!([{"f": "q/1", "z": 1}, {"f": "q/2", "z": 1}]));
     assert_eq!(s.rows("SELECT * FROM vtq.q_dlq ORDER BY msg_id").await, before);

@@ -5,11 +5,6 @@ use serde_json::{Value, json};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
-/// The number of the last act.
-async fn act(s: &Session) -> i64 {
-    s.value("SELECT max(act) FROM vtq.acts('q')").await
-}
-
 /// What is in a table, but for columns that an undo may change.
 async fn rows(s: &Session, table: &str) -> Value {
     s.rows(&format!(
@@ -32,7 +27,7 @@ async fn cancelled_messages_return_as_they_were() {
     s.run(r#"SELECT vtq.cancel_all('q', '{"state": ["ready", "delayed", "in_flight"]}')"#).await;
     assert_eq!(s.count("vtq.q").await, 0);
 
-    let undone = s.row(&format!("SELECT * FROM vtq.undo('q', {})", act(&s).await)).await;
+    let undone = s.row(&format!("SELECT * FROM vtq.undo('q', {})", s.last_act().await)).await;
 
     assert_eq!(undone, json!({"restored": 3, "taken": 0}));
     assert_eq!(rows(&s, "q").await, before);
@@ -54,7 +49,7 @@ async fn purged_dead_letters_return_as_they_were() {
     let before = rows(&s, "q_dlq").await;
     s.run("SELECT vtq.dlq_purge_all('q', '{}')").await;
 
-    let act = act(&s).await;
+    let act = s.last_act().await;
     let calls = [2, 2, 2].map(|qty| format!("SELECT restored FROM vtq.undo('q', {act}, {qty})"));
     let mut restored = Vec::new();
     for call in &calls {
@@ -116,7 +111,7 @@ async fn group_goes_on_in_order_with_what_returns() {
     assert_eq!(s.read(9).await, [1]);
     s.run("SELECT vtq.cancel_all('q', '{}')").await;
 
-    s.run(&format!("SELECT vtq.undo('q', {})", act(&s).await)).await;
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
     for id in 1..=3 {
         assert_eq!(s.read(9).await, [id]);
