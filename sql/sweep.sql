@@ -127,3 +127,119 @@ $$;
 
 COMMENT ON FUNCTION vtq.sweep(text, integer)
     IS 'Dead-letters the exhausted and the expired, records deliveries that left no outcome, and lets lanes go on that stand still.';
+
+-- vtq._move_each_to_dlq: moves messages to the dead letters one by one, after one of them has made a common move fail.
+--   queue            queue name
+--   msg_ids, reasons paired by position; the caller holds the rows' locks
+--   returns  how many were moved
+--   writes   as vtq._move_to_dlq; those that cannot be moved are held back, with a WARNING that says why
+CREATE OR REPLACE FUNCTION vtq._move_each_to_dlq(queue text, msg_ids bigint[], reasons text[])
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    moved_ct bigint := 0;
+    refused bigint[] := '{}';
+    why text;
+BEGIN
+    FOR place IN 1..cardinality(msg_ids) LOOP
+        BEGIN
+            PERFORM vtq._move_to_dlq(queue, ARRAY[msg_ids[place]], ARRAY[reasons[place]], 'sweep');
+            moved_ct := moved_ct + 1;
+        EXCEPTION WHEN OTHERS THEN
+            -- Another session holds a lock for a moment, or transactions are in conflict: the next sweep tries again.
+            CONTINUE WHEN SQLSTATE ~ '^(40|55)';
+            refused := refused || msg_ids[place];
+            why := SQLERRM;
+        END;
+    END LOOP;
+    IF why IS NOT NULL THEN
+        RAISE WARNING '%', why USING ERRCODE = 'VT004', HINT = 'What is in the way: SELECT * FROM vtq.doctor();';
+        PERFORM vtq._postpone_without_dlq(queue, refused);
+    END IF;
+    RETURN moved_ct;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._move_each_to_dlq(text, bigint[], text[])
+    IS 'Internal: moves doomed messages to the dead letters one by one.';
+
+-- vtq._postpone_without_dlq: hides messages from readers that cannot be moved to the dead letters.
+--   queue    queue name
+--   msg_ids  messages locked by the caller
+--   writes   vtq.<queue>: hidden for as long again as since the last delivery, from 5 s up to an hour
+-- A message is never destroyed because there is no place to put it, and never stops the others. If it has no lease, its
+-- ready_at moves as well: a vt that differs from ready_at would look like a lease, and make that of a settled delivery
+-- good again.
+CREATE OR REPLACE FUNCTION vtq._postpone_without_dlq(queue text, msg_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+AS $$
+DECLARE
+    started timestamptz := clock_timestamp();
+BEGIN
+    EXECUTE format($sql$
+        UPDATE vtq.%1$I AS m
+        SET vt = held.until,
+            ready_at = CASE WHEN m.vt = m.ready_at THEN held.until ELSE m.ready_at END
+        FROM (
+            SELECT h.msg_id, $2 + least(
+                interval '1 hour', greatest(interval '5 s', $2 - coalesce(h.last_read_at, h.enqueued_at))
+            ) AS until
+            FROM vtq.%1$I AS h
+            WHERE h.msg_id = ANY ($1)
+        ) AS held
+        WHERE m.msg_id = held.msg_id
+    $sql$, queue) USING msg_ids, started;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._postpone_without_dlq(text, bigint[])
+    IS 'Internal: keeps doomed messages out of the way that cannot be moved to the dead letters.';
+
+-- vtq._sweep_superseded: takes out messages whose worker died and that a newer copy has superseded meanwhile.
+--   queue    queue name
+--   at       the instant to judge at
+--   qty      how many at the most
+--   writes   vtq.<queue>, vtq.<queue>_archive, vtq.<queue>_attempts
+--   index    _<queue>_freed: the messages whose key is free, and no other: those in flight, and a few that have expired
+-- No statement runs when a lease lapses, and reads pass such messages over, so a sweep takes them out. Messages that
+-- have expired are left out here: the sweep finds them in the line and moves them to the dead letters.
+CREATE OR REPLACE FUNCTION vtq._sweep_superseded(queue text, at timestamptz, qty integer)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+SET enable_bitmapscan = off
+AS $$
+DECLARE
+    lapsed record;
+BEGIN
+    FOR lapsed IN EXECUTE format($sql$
+        SELECT m.msg_id, vtq._superseder($3, m.msg_id, m.unique_key) AS newer
+        FROM vtq.%1$I AS m
+        WHERE m.is_key_free AND m.vt <= $1 AND (m.expires_at <= $1) IS NOT TRUE
+            AND vtq._superseder($3, m.msg_id, m.unique_key) IS NOT NULL
+        LIMIT $2
+        FOR UPDATE SKIP LOCKED
+    $sql$, queue) USING at, qty, queue LOOP
+        BEGIN
+            PERFORM vtq._supersede(queue, lapsed.msg_id, lapsed.newer);
+        EXCEPTION WHEN OTHERS THEN
+            -- Reads call this function. An archive that refuses this message must not keep readers from the others.
+            IF NOT vtq._is_refusal(SQLSTATE) THEN
+                RAISE;
+            END IF;
+            RAISE WARNING 'queue "%" has an archive that refuses a message, so it stays in the queue: %', queue, SQLERRM
+                USING ERRCODE = 'VT004', HINT = 'What is in the way: SELECT * FROM vtq.doctor();';
+        END;
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._sweep_superseded(text, timestamptz, integer)
+    IS 'Internal: takes out messages whose worker died and that a newer copy has superseded meanwhile.';

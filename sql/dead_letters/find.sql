@@ -193,31 +193,6 @@ $$;
 
 COMMENT ON FUNCTION vtq._dlq_filter(jsonb) IS 'Internal: takes a filter of dead letters apart.';
 
--- vtq._filter_instant: reads an instant from a filter.
---   filter     a filter of vtq.redrive_all
---   key        the key to read
---   otherwise  the value where the key is absent
---   raises   22023 for a filter that is no object, or a value that is no instant
-CREATE OR REPLACE FUNCTION vtq._filter_instant(filter jsonb, key text, otherwise timestamptz)
-RETURNS timestamptz
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-AS $$
-BEGIN
-    IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
-        RAISE EXCEPTION 'filter % is not allowed: give an object such as {"reason": "worker_died"}',
-            coalesce(left(filter::text, 80), 'null') USING ERRCODE = '22023';
-    END IF;
-    RETURN coalesce((filter ->> key)::timestamptz, otherwise);
-EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
-    RAISE EXCEPTION 'filter key "%" is %, which is not an instant', key, left((filter -> key)::text, 80)
-        USING ERRCODE = '22023';
-END;
-$$;
-
-COMMENT ON FUNCTION vtq._filter_instant(jsonb, text, timestamptz) IS 'Internal: reads an instant from a filter.';
-
 -- vtq._dlq_condition: the condition by which dead letters fit a filter.
 --   returns  SQL about a row d, with $1 to $3 for dead_before, dead_after and rest of vtq._dlq_filter
 CREATE OR REPLACE FUNCTION vtq._dlq_condition()

@@ -176,6 +176,39 @@ $$;
 COMMENT ON FUNCTION vtq._redrive_some(text, text, integer, jsonb, jsonb, bigint, interval)
     IS 'Internal: moves dead letters back into their queue, or into another one, the oldest first.';
 
+-- vtq._untaken: picks the dead letters that may go into a queue: no other message there has their unique key or their id.
+--   queue     the queue whose dead letters they are
+--   to_queue  the queue that they go into; where it is another one they get new ids
+--   msg_ids   the dead letters
+--   returns   their msg_ids in order; of several with one key the first
+--   index     primary keys, _<to_queue>_unique, _taken_pk
+CREATE OR REPLACE FUNCTION vtq._untaken(queue text, to_queue text, msg_ids bigint[])
+RETURNS bigint[]
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    ids bigint[];
+BEGIN
+    EXECUTE format($sql$
+        SELECT array_agg(d.msg_id ORDER BY d.msg_id)
+        FROM (
+            SELECT l.msg_id, l.unique_key, row_number() OVER (PARTITION BY l.unique_key ORDER BY l.msg_id) AS nth
+            FROM vtq.%1$I AS l
+            WHERE l.msg_id = ANY ($1)
+        ) AS d
+        WHERE (d.unique_key IS NULL OR d.nth = 1) AND NOT %2$s
+    $sql$, queue || '_dlq', vtq._taken_condition(queue, to_queue)) INTO ids USING msg_ids;
+    RETURN ids;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._untaken(text, text, bigint[])
+    IS 'Internal: those of some dead letters whose unique key and id nobody has in a queue.';
+
 -- vtq._taken_ct: counts the dead letters that cannot be moved, since another message has their unique_key or id.
 --   queue, to_queue, filter   as in vtq._redrive_some
 --   index    _<queue>_dlq_age, _<to_queue>_unique

@@ -167,39 +167,6 @@ $$;
 
 COMMENT ON FUNCTION vtq._key_holder(text, text) IS 'Internal: which message has a unique key.';
 
--- vtq._untaken: picks the dead letters that may go into a queue: no other message there has their unique key or their id.
---   queue     the queue whose dead letters they are
---   to_queue  the queue that they go into; where it is another one they get new ids
---   msg_ids   the dead letters
---   returns   their msg_ids in order; of several with one key the first
---   index     primary keys, _<to_queue>_unique, _taken_pk
-CREATE OR REPLACE FUNCTION vtq._untaken(queue text, to_queue text, msg_ids bigint[])
-RETURNS bigint[]
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-DECLARE
-    ids bigint[];
-BEGIN
-    EXECUTE format($sql$
-        SELECT array_agg(d.msg_id ORDER BY d.msg_id)
-        FROM (
-            SELECT l.msg_id, l.unique_key, row_number() OVER (PARTITION BY l.unique_key ORDER BY l.msg_id) AS nth
-            FROM vtq.%1$I AS l
-            WHERE l.msg_id = ANY ($1)
-        ) AS d
-        WHERE (d.unique_key IS NULL OR d.nth = 1) AND NOT %2$s
-    $sql$, queue || '_dlq', vtq._taken_condition(queue, to_queue)) INTO ids USING msg_ids;
-    RETURN ids;
-END;
-$$;
-
-COMMENT ON FUNCTION vtq._untaken(text, text, bigint[])
-    IS 'Internal: those of some dead letters whose unique key and id nobody has in a queue.';
-
 -- vtq._retake_key: a message that was started waits again: it takes its key back, or gives way to a newer copy.
 --   queue    queue name
 --   msg_id   the message, locked by the caller; its lease has ended and its key is free
@@ -346,50 +313,6 @@ $$;
 
 COMMENT ON FUNCTION vtq._superseder(text, bigint, text)
     IS 'Internal: the newer copy that a message gives way to, if it should run again.';
-
--- vtq._sweep_superseded: takes out messages whose worker died and that a newer copy has superseded meanwhile.
---   queue    queue name
---   at       the instant to judge at
---   qty      how many at the most
---   writes   vtq.<queue>, vtq.<queue>_archive, vtq.<queue>_attempts
---   index    _<queue>_freed: the messages whose key is free, and no other: those in flight, and a few that have expired
--- No statement runs when a lease lapses, and reads pass such messages over, so a sweep takes them out. Messages that
--- have expired are left out here: the sweep finds them in the line and moves them to the dead letters.
-CREATE OR REPLACE FUNCTION vtq._sweep_superseded(queue text, at timestamptz, qty integer)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-SET enable_bitmapscan = off
-AS $$
-DECLARE
-    lapsed record;
-BEGIN
-    FOR lapsed IN EXECUTE format($sql$
-        SELECT m.msg_id, vtq._superseder($3, m.msg_id, m.unique_key) AS newer
-        FROM vtq.%1$I AS m
-        WHERE m.is_key_free AND m.vt <= $1 AND (m.expires_at <= $1) IS NOT TRUE
-            AND vtq._superseder($3, m.msg_id, m.unique_key) IS NOT NULL
-        LIMIT $2
-        FOR UPDATE SKIP LOCKED
-    $sql$, queue) USING at, qty, queue LOOP
-        BEGIN
-            PERFORM vtq._supersede(queue, lapsed.msg_id, lapsed.newer);
-        EXCEPTION WHEN OTHERS THEN
-            -- Reads call this function. An archive that refuses this message must not keep readers from the others.
-            IF NOT vtq._is_refusal(SQLSTATE) THEN
-                RAISE;
-            END IF;
-            RAISE WARNING 'queue "%" has an archive that refuses a message, so it stays in the queue: %', queue, SQLERRM
-                USING ERRCODE = 'VT004', HINT = 'What is in the way: SELECT * FROM vtq.doctor();';
-        END;
-    END LOOP;
-END;
-$$;
-
-COMMENT ON FUNCTION vtq._sweep_superseded(text, timestamptz, integer)
-    IS 'Internal: takes out messages whose worker died and that a newer copy has superseded meanwhile.';
 
 -- vtq._local_key: makes a key of vtq's own hold on each shard by itself, so that every shard takes it.
 CREATE OR REPLACE FUNCTION vtq._local_key(key text)

@@ -264,3 +264,50 @@ $$;
 
 COMMENT ON FUNCTION vtq._last_try(timestamptz, timestamptz, timestamptz)
     IS 'Internal: when a message runs once more before its deadline, where the backoff would end past it.';
+
+-- vtq._fail_without_dlq: settles a failed delivery whose message should die while its table of dead letters is missing.
+--   queue, msg_id, read_ct, holder   the lease
+--   reason   as in vtq.dead_letter; null: no attempt is left
+--   error    as in vtq.fail
+--   returns  whether the lease was held
+--   writes   vtq.<queue>, vtq.<queue>_attempts
+--   index    primary key
+-- The error is recorded, and no attempt is left. A sweep moves the message to the dead letters once their table is
+-- there, and hides it until then.
+CREATE OR REPLACE FUNCTION vtq._fail_without_dlq(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    reason text,
+    error jsonb,
+    holder integer
+)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+AS $$
+DECLARE
+    lease record;
+BEGIN
+    SELECT l.* INTO lease FROM vtq._lock_lease(queue, msg_id, read_ct, holder) AS l;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    PERFORM vtq._record(
+        queue, msg_id, read_ct, lease.attempt, lease.started,
+        coalesce(
+            (SELECT r.outcome FROM vtq._reasons() AS r WHERE r.reason = _fail_without_dlq.reason),
+            (vtq._clean_error(error)).outcome
+        ), NULL, NULL, error
+    );
+    PERFORM vtq._end_lease(queue, msg_id, clock_timestamp() + interval '5 s', false);
+    -- The message counts as exhausted, as if every attempt that it had left had been spent.
+    EXECUTE format('UPDATE vtq.%I AS m SET unstarted_ct = $2 WHERE m.msg_id = $1', queue)
+    USING msg_id, least(lease.max_attempts, 32767)::smallint;
+    RETURN true;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._fail_without_dlq(text, bigint, integer, text, jsonb, integer)
+    IS 'Internal: settles a failed delivery whose message should die while its table of dead letters is missing.';
