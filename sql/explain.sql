@@ -22,7 +22,7 @@ DECLARE
     setting vtq._queue;
     m record;
     found_ct bigint;
-    is_unburied boolean;
+    waits_for_dlq boolean;
     limited_by text;
     next_token timestamptz;
     answer jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
@@ -45,7 +45,7 @@ BEGIN
     FROM vtq.attempts(queue, msg_id) AS a;
     IF found_ct > 0 THEN
         -- vtq._postpone_without_dlq has hidden the message, though no reader holds it.
-        is_unburied := to_regclass(format('vtq.%I', queue || '_dlq')) IS NULL AND m.vt > at
+        waits_for_dlq := to_regclass(format('vtq.%I', queue || '_dlq')) IS NULL AND m.vt > at
             AND (m.vt = m.ready_at OR history @> jsonb_build_array(jsonb_build_object('read_ct', m.read_ct)))
             AND (
                 coalesce(m.deadline <= at, false)
@@ -61,13 +61,13 @@ BEGIN
             'why', CASE
                 WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.arrives_at, at)
                 WHEN limited_by IS NOT NULL THEN limited_by
-                WHEN is_unburied THEN format(
+                WHEN waits_for_dlq THEN format(
                     'it is to be a dead letter, and its queue has no table %s; SELECT vtq.create_queue(%L) builds it',
                     format('vtq.%I', queue || '_dlq'), queue
                 )
                 ELSE vtq._explain_state(setting, m.state, m.ready_at, m.vt, m.deadline, m.read_ct, m.unstarted_ct, at)
             END || CASE
-                WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder IS NOT NULL AND NOT is_unburied THEN
+                WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder IS NOT NULL AND NOT waits_for_dlq THEN
                     '; its last delivery left no outcome, so its worker starts nothing beside it for 5 s'
                 ELSE ''
             END,
@@ -91,7 +91,7 @@ BEGIN
             'priority', m.priority,
             'policy', vtq._option_layers(setting, m.max_attempts, m.policy)
         );
-        IF m.state = 'in_flight' AND NOT is_unburied THEN
+        IF m.state = 'in_flight' AND NOT waits_for_dlq THEN
             answer := answer || jsonb_build_object('holder', vtq._holder(m.holder, m.last_read_at, m.vt, at));
         ELSIF m.state = 'ready' THEN
             answer := answer || jsonb_build_object('ahead', vtq._count_ahead(queue, setting, m.priority, m.ready_at, msg_id, at));

@@ -92,9 +92,9 @@ SET enable_hashjoin = off
 SET enable_mergejoin = off
 AS $$
 DECLARE
-    keeper name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
+    owner_name name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
     -- The queue that is told of this one's dead letters. Where there is none, no relation is called so.
-    told text := coalesce((
+    notice_queue text := coalesce((
         SELECT vtq._told(q.options -> 'on_dead') FROM vtq._queue AS q WHERE q.queue = _grants.queue
     ), '_nobody');
 BEGIN
@@ -108,11 +108,11 @@ BEGIN
     ), false
     WHERE queue IS NULL;
     RETURN QUERY
-    SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq GRANT EXECUTE ON FUNCTIONS TO %I;', keeper, role),
-        pg_has_role(role, keeper, 'USAGE') OR EXISTS (
+    SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq GRANT EXECUTE ON FUNCTIONS TO %I;', owner_name, role),
+        pg_has_role(role, owner_name, 'USAGE') OR EXISTS (
             SELECT FROM pg_catalog.pg_default_acl AS d CROSS JOIN LATERAL aclexplode(d.defaclacl) AS a
             WHERE d.defaclnamespace = 'vtq'::regnamespace AND d.defaclobjtype = 'f'
-                AND d.defaclrole = quote_ident(keeper)::regrole AND a.grantee = quote_ident(role)::regrole
+                AND d.defaclrole = quote_ident(owner_name)::regrole AND a.grantee = quote_ident(role)::regrole
         ), true
     WHERE queue IS NULL;
     RETURN QUERY
@@ -162,9 +162,9 @@ BEGIN
         ('{work}', '_figure', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_hand_in', '{SELECT,INSERT,UPDATE,DELETE}'),
         -- Whoever finds a message dead tells the queue that is to know.
-        ('{work,operate}', told, '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work,operate}', told || '_archive', '{SELECT,INSERT}'),
-        ('{work,operate}', told || '_attempts', '{SELECT,UPDATE}'),
+        ('{work,operate}', notice_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
+        ('{work,operate}', notice_queue || '_archive', '{SELECT,INSERT}'),
+        ('{work,operate}', notice_queue || '_attempts', '{SELECT,UPDATE}'),
         ('{fire}', '_schedule', '{SELECT,UPDATE}'),
         ('{fire}', '_tick', '{SELECT,INSERT,DELETE}'),
         ('{plan}', '_schedule', '{SELECT,INSERT,UPDATE,DELETE}'),

@@ -17,7 +17,7 @@ AS $$
 DECLARE
     setting vtq._queue;
     dead_ct bigint := 0;
-    tidied jsonb;
+    report jsonb;
     is_owner boolean;
 BEGIN
     SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = maintain.queue;
@@ -44,8 +44,8 @@ BEGIN
     END IF;
     PERFORM vtq._fix_priority(queue);
     -- Last, for compaction locks the queue until the transaction ends.
-    tidied := CASE WHEN is_owner THEN vtq._maintain_tables(queue) ELSE vtq._maintain_tables_as_owner(queue) END;
-    RETURN tidied || jsonb_build_object('ran', true, 'dead_removed', dead_ct);
+    report := CASE WHEN is_owner THEN vtq._maintain_tables(queue) ELSE vtq._maintain_tables_as_owner(queue) END;
+    RETURN report || jsonb_build_object('ran', true, 'dead_removed', dead_ct);
 END;
 $$;
 
@@ -293,7 +293,7 @@ COMMENT ON FUNCTION vtq._remove_taken(text)
 
 -- vtq._fix_priority: gives messages whose priority is no level of the queue the last level, where readers find them.
 --   queue    queue name
---   returns  how many were adopted
+--   returns  how many were changed
 --   writes   vtq.<queue>
 --   index    _<queue>_line: one probe above, below and between the levels
 -- They come from a plain INSERT, or from a send that ran at the same time as vtq.set_queue.
@@ -306,7 +306,7 @@ SET enable_bitmapscan = off
 SET jit = off
 AS $$
 DECLARE
-    adopted_ct bigint;
+    changed_ct bigint;
 BEGIN
     EXECUTE format($sql$
         UPDATE vtq.%1$I AS m
@@ -330,8 +330,8 @@ BEGIN
             ) AS s
         ))
     $sql$, queue) USING queue;
-    GET DIAGNOSTICS adopted_ct = ROW_COUNT;
-    RETURN adopted_ct;
+    GET DIAGNOSTICS changed_ct = ROW_COUNT;
+    RETURN changed_ct;
 END;
 $$;
 

@@ -68,7 +68,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     holder oid := (SELECT r.oid FROM pg_catalog.pg_roles AS r WHERE r.rolname = role);
-    keeper name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
+    owner_name name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
     granted record;
     has_others boolean := false;
 BEGIN
@@ -106,11 +106,11 @@ BEGIN
         WHERE p.pronamespace = 'vtq'::regnamespace AND p.proowner <> holder AND a.grantee = holder
     );
     RETURN QUERY
-    SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq REVOKE ALL ON FUNCTIONS FROM %I;', keeper, role)
+    SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq REVOKE ALL ON FUNCTIONS FROM %I;', owner_name, role)
     WHERE EXISTS (
         SELECT FROM pg_catalog.pg_default_acl AS d CROSS JOIN LATERAL aclexplode(d.defaclacl) AS a
         WHERE d.defaclnamespace = 'vtq'::regnamespace AND d.defaclobjtype = 'f'
-            AND d.defaclrole = quote_ident(keeper)::regrole AND a.grantee = holder
+            AND d.defaclrole = quote_ident(owner_name)::regrole AND a.grantee = holder
     );
     RETURN QUERY
     SELECT format('REVOKE ALL ON SCHEMA vtq FROM %I;', role)

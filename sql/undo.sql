@@ -415,7 +415,7 @@ AS $$
 DECLARE
     store CONSTANT text := format('vtq.%I', '_' || queue || '_removed');
     letters CONSTANT regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
-    keeper CONSTANT name := (SELECT pg_get_userbyid(c.relowner) FROM pg_catalog.pg_class AS c WHERE c.oid = letters);
+    owner_name CONSTANT name := (SELECT pg_get_userbyid(c.relowner) FROM pg_catalog.pg_class AS c WHERE c.oid = letters);
     operator text;
 BEGIN
     IF to_regclass(store) IS NOT NULL THEN
@@ -436,8 +436,8 @@ BEGIN
         COMMENT ON COLUMN %1$s.content IS 'The row as it was.'
     $sql$, store, '_' || queue || '_removed_pkey');
     -- The role that builds it need not own the queue's tables.
-    IF keeper <> current_user THEN
-        EXECUTE format('ALTER TABLE %s OWNER TO %I', store, keeper);
+    IF owner_name <> current_user THEN
+        EXECUTE format('ALTER TABLE %s OWNER TO %I', store, owner_name);
     END IF;
     FOR operator IN
         SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END

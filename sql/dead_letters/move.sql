@@ -104,11 +104,11 @@ BEGIN
     EXECUTE format($sql$
         WITH removed AS (
             DELETE FROM vtq.%1$I AS m
-            USING (SELECT d.msg_id, d.reason FROM unnest($1, $2) AS d (msg_id, reason) ORDER BY d.msg_id) AS doomed
-            WHERE m.msg_id = doomed.msg_id
+            USING (SELECT d.msg_id, d.reason FROM unnest($1, $2) AS d (msg_id, reason) ORDER BY d.msg_id) AS given
+            WHERE m.msg_id = given.msg_id
             RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.expires_at, m.read_ct, m.refunded_ct,
                 m.max_attempts, m.priority, m.unique_key, m.unique_until, m.unique_for, m.group_key, m.exclusive_key,
-                m.retry_until, m.policy, m.headers, m.message, doomed.reason,
+                m.retry_until, m.policy, m.headers, m.message, given.reason,
                 m.vt <> m.ready_at AND m.started_read_ct < m.read_ct AS is_unstarted
         )
         INSERT INTO vtq.%2$I (

@@ -13,7 +13,7 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 AS $$
 DECLARE
-    told text := vtq._told(on_dead);
+    to_queue text := vtq._told(on_dead);
     every interval := vtq._seconds('every', on_dead -> 'every', '1 s', '365 days');
     notices jsonb[];
     notice jsonb;
@@ -23,7 +23,7 @@ BEGIN
         FROM vtq.%I AS d WHERE d.msg_id = ANY ($1)
     $sql$, queue || '_dlq') INTO notices USING msg_ids, queue;
     IF every IS NULL THEN
-        PERFORM vtq.send_batch(told, notices);
+        PERFORM vtq.send_batch(to_queue, notices);
         RETURN;
     END IF;
     FOR notice IN
@@ -31,7 +31,7 @@ BEGIN
     LOOP
         -- The key stays taken for this long after the notice was handled: until then nobody is told of the cause again.
         PERFORM vtq.send(
-            told, notice, unique_key => vtq._local_key(format('%s %s', queue, notice ->> 'cause')), unique_for => every,
+            to_queue, notice, unique_key => vtq._local_key(format('%s %s', queue, notice ->> 'cause')), unique_for => every,
             on_conflict => 'skip'
         );
     END LOOP;
@@ -40,7 +40,7 @@ EXCEPTION WHEN OTHERS THEN
     IF SQLSTATE ~ '^40' THEN
         RAISE;
     END IF;
-    RAISE WARNING 'queue "%" cannot tell queue "%" of % that died: %', queue, told,
+    RAISE WARNING 'queue "%" cannot tell queue "%" of % that died: %', queue, to_queue,
         vtq._number(cardinality(msg_ids), 'message'), SQLERRM
         USING ERRCODE = 'VT004', HINT = format('SELECT vtq.set_queue(%L, ''{"on_dead": null}''); ends the notices.', queue);
 END;
@@ -78,17 +78,17 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     on_dead jsonb := vtq.queue_options(queue) -> 'on_dead';
-    told text := vtq._told(on_dead);
+    to_queue text := vtq._told(on_dead);
 BEGIN
-    IF told IS NULL THEN
+    IF to_queue IS NULL THEN
         RAISE EXCEPTION 'queue "%" tells nobody of its dead letters', queue
             USING ERRCODE = '22023', HINT = format('Name a queue: SELECT vtq.set_queue(%L, ''{"on_dead": "alerts"}'');', queue);
     END IF;
-    PERFORM vtq.send(told, vtq._notice(queue, 0, jsonb_build_object(
+    PERFORM vtq.send(to_queue, vtq._notice(queue, 0, jsonb_build_object(
         'reason', 'by_operator', 'cause', '00000000', 'attempts', 1, 'error_class', 'Trial',
         'error_message', 'nothing has died: this is a trial of on_dead', 'dead_lettered_at', vtq._iso(clock_timestamp())
     )));
-    RETURN told;
+    RETURN to_queue;
 END;
 $$;
 
@@ -136,18 +136,18 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    told text := vtq._told(on_dead);
-    teller text := vtq._teller(queue);
+    to_queue text := vtq._told(on_dead);
+    from_queue text := vtq._teller(queue);
 BEGIN
-    IF told IS NULL THEN
+    IF to_queue IS NULL THEN
         RETURN;
     END IF;
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = told) THEN
-        PERFORM vtq._no_queue(told);
+    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue) THEN
+        PERFORM vtq._no_queue(to_queue);
     END IF;
-    IF told = queue OR teller IS NOT NULL OR EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = told AND q.options -> 'on_dead' <> 'null') THEN
-        RAISE EXCEPTION 'option on_dead of queue "%" is "%": a queue that is told of dead letters must tell nobody itself%', queue, told,
-            CASE WHEN teller IS NULL THEN '' ELSE format(', and queue "%s" tells "%s"', teller, queue) END USING ERRCODE = '22023';
+    IF to_queue = queue OR from_queue IS NOT NULL OR EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue AND q.options -> 'on_dead' <> 'null') THEN
+        RAISE EXCEPTION 'option on_dead of queue "%" is "%": a queue that is told of dead letters must tell nobody itself%', queue, to_queue,
+            CASE WHEN from_queue IS NULL THEN '' ELSE format(', and queue "%s" tells "%s"', from_queue, queue) END USING ERRCODE = '22023';
     END IF;
 END;
 $$;

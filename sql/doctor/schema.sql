@@ -22,7 +22,7 @@ AS $$
         WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'p')
             AND (c.relname ~ '^_[a-z]+$' OR q.queue = ANY (queues) OR cardinality(queues) = 0 AND q.queue IS NOT NULL)
     ),
-    secured AS (
+    row_security AS (
         SELECT 1 AS place, 'error' AS severity, o.name,
             'row level security is on and no policy lets anybody through: whoever does not own it sees no rows, without an error, and cannot add any' AS says,
             format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY;', o.name) AS remedy
@@ -42,7 +42,7 @@ AS $$
                 WHERE p.oid = t.tgfoid AND p.pronamespace = to_regnamespace('pgmq') AND p.proname = 'notify_queue_listeners'
             )
     ),
-    unwoken AS (
+    no_wake_trigger AS (
         SELECT 3, 'error', o.name,
             'its trigger wake is missing or disabled, so workers that sleep are not told of new messages, and find them late',
             CASE
@@ -94,7 +94,7 @@ AS $$
                 '{msg_id,ready_at,vt,enqueued_at,priority,message,headers,read_ct,refunded_ct,dead_lettered_at,archived_at,attempt,outcome,ended_at}'
             ))
     ),
-    unnumbered AS (
+    no_identity AS (
         SELECT 7, 'error', o.name, 'its column msg_id does not count by itself any more: nothing can be sent',
             format(
                 'DROP SEQUENCE IF EXISTS vtq.%1$I; ALTER TABLE %2$s ALTER COLUMN msg_id DROP DEFAULT, ALTER COLUMN msg_id ADD GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME vtq.%1$I); SELECT vtq.create_queue(%3$L);',
@@ -104,7 +104,7 @@ AS $$
         JOIN pg_catalog.pg_attribute AS a ON a.attrelid = o.oid AND a.attname = 'msg_id'
         WHERE o.part = '' AND a.attidentity = '' AND NOT a.atthasdef
     ),
-    keyless AS (
+    no_primary_key AS (
         SELECT 8, 'error', o.name, 'its primary key is missing: what needs it fails, or reads the whole table',
             format(
                 'ALTER TABLE %s ADD CONSTRAINT %I PRIMARY KEY (%s);', o.name, '_' || o.relname || '_pkey',
@@ -115,7 +115,7 @@ AS $$
             AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint AS k WHERE k.conrelid = o.oid AND k.contype = 'p')
     ),
     -- The server refuses to change a row of a published table that it could not name to a subscriber.
-    unnamed AS (
+    no_replica_identity AS (
         SELECT 9, 'error', o.name,
             format('publication %I publishes its changes, and its replica identity is %s: rows can be neither changed nor removed', p.pubname,
                 CASE o.relreplident WHEN 'n' THEN 'NOTHING' ELSE 'a key that it does not have' END),
@@ -129,7 +129,7 @@ AS $$
         ) AS p
         WHERE p.pubname IS NOT NULL AND (o.relreplident = 'n' OR o.relreplident = 'd' AND k.oid IS NULL)
     ),
-    unvacuumed AS (
+    no_autovacuum AS (
         SELECT 10, 'error', o.name, 'autovacuum is switched off for it: nobody removes the dead rows that each message leaves, and reading gets slower',
             format('ALTER TABLE %s RESET (autovacuum_enabled);', o.name)
         FROM ours AS o
@@ -143,7 +143,7 @@ AS $$
         WHERE o.relpersistence = 'u' AND o.queue IS NOT NULL AND NOT (o.part = '' AND coalesce(q.unlogged, false))
     ),
     -- An ack may have to make today's partition. It does so with the rights of the owner of vtq._archive_ahead.
-    unowned AS (
+    wrong_owner AS (
         SELECT 12, 'error', o.name,
             format('it belongs to role %I, and vtq._archive_ahead, which makes its partitions, to role %I, which may not: in some days nothing can be settled as done', pg_get_userbyid(o.relowner), pg_get_userbyid(p.proowner)),
             format('ALTER TABLE %s OWNER TO %I;', o.name, pg_get_userbyid(p.proowner))
@@ -163,7 +163,7 @@ AS $$
             WHERE a.attrelid = o.oid AND a.attnum = ANY (x.indkey) AND a.attname = ANY ('{vt,read_ct,last_read_at,holder,started_read_ct}')
         )
     ),
-    hardened AS (
+    altered_function AS (
         SELECT 14, 'error', p.oid::regprocedure::text,
             'it runs as its owner, or with another search_path than it was built with: rights are not those of whoever calls it',
             format('SELECT vtq._create_verbs(%L);', split_part(substr(p.proname, 2), '.', 1))
@@ -174,11 +174,11 @@ AS $$
     )
     SELECT f.severity, CASE WHEN f.name LIKE '%(%' THEN 'function ' ELSE 'table ' END || f.name, f.says, f.remedy
     FROM (
-        SELECT * FROM secured UNION ALL SELECT * FROM triggered UNION ALL SELECT * FROM unwoken
+        SELECT * FROM row_security UNION ALL SELECT * FROM triggered UNION ALL SELECT * FROM no_wake_trigger
         UNION ALL SELECT * FROM constrained UNION ALL SELECT * FROM referenced UNION ALL SELECT * FROM required
-        UNION ALL SELECT * FROM unnumbered UNION ALL SELECT * FROM keyless UNION ALL SELECT * FROM unnamed
-        UNION ALL SELECT * FROM unvacuumed UNION ALL SELECT * FROM unlogged UNION ALL SELECT * FROM unowned
-        UNION ALL SELECT * FROM indexed UNION ALL SELECT * FROM hardened
+        UNION ALL SELECT * FROM no_identity UNION ALL SELECT * FROM no_primary_key UNION ALL SELECT * FROM no_replica_identity
+        UNION ALL SELECT * FROM no_autovacuum UNION ALL SELECT * FROM unlogged UNION ALL SELECT * FROM wrong_owner
+        UNION ALL SELECT * FROM indexed UNION ALL SELECT * FROM altered_function
     ) AS f
     ORDER BY f.place, f.name
     LIMIT 50

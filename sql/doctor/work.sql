@@ -266,10 +266,10 @@ DECLARE
     at timestamptz := clock_timestamp();
     -- Twice the number of dead rows that makes autovacuum look at a queue.
     many CONSTANT integer := 10000;
-    suffering text;
+    bloated text;
 BEGIN
     SELECT string_agg(format('vtq.%I has %s dead rows in %s', q.queue, q.dead, pg_size_pretty(pg_relation_size(q.live))), ', ')
-    INTO suffering
+    INTO bloated
     FROM (
         SELECT n.queue, r.live, pg_stat_get_dead_tuples(r.live) AS dead
         FROM unnest(queues) AS n (queue)
@@ -279,11 +279,11 @@ BEGIN
         LIMIT 3
     ) AS q;
     RETURN QUERY
-    SELECT CASE WHEN suffering IS NOT NULL AND h.is_long THEN 'warning' ELSE 'note' END,
+    SELECT CASE WHEN bloated IS NOT NULL AND h.is_long THEN 'warning' ELSE 'note' END,
         h.object,
         format(
             '%s, and vacuum removes no row that it may still see: %s', h.story,
-            coalesce(suffering || ', and reading gets slower', 'no queue suffers yet')
+            coalesce(bloated || ', and reading gets slower', 'no queue suffers yet')
         ),
         h.remedy
     FROM (
@@ -331,14 +331,14 @@ BEGIN
             WHERE a.datid IS NULL AND a.backend_xmin IS NOT NULL
         ) AS o
     ) AS h
-    WHERE h.is_very_long OR (suffering IS NOT NULL AND (h.is_long OR h.since < at - interval '1 s'))
+    WHERE h.is_very_long OR (bloated IS NOT NULL AND (h.is_long OR h.since < at - interval '1 s'))
     ORDER BY h.since, h.xids DESC
     LIMIT 5;
     RETURN QUERY
     SELECT 'note', format('role %s', current_user),
-        format('%s, and this role does not see since when others have a transaction open, which may be why', suffering),
+        format('%s, and this role does not see since when others have a transaction open, which may be why', bloated),
         format('GRANT pg_read_all_stats TO %I;', current_user)
-    WHERE suffering IS NOT NULL AND NOT pg_has_role('pg_read_all_stats', 'USAGE');
+    WHERE bloated IS NOT NULL AND NOT pg_has_role('pg_read_all_stats', 'USAGE');
 END;
 $$;
 

@@ -39,9 +39,8 @@ AS $$
 DECLARE
     due record;
     message record;
-    sent record;
     has_keys boolean := num_nonnulls(VARIADIC unique_keys) > 0;
-    how text := coalesce(on_conflict, 'skip');
+    conflict_action text := coalesce(on_conflict, 'skip');
     -- A debounce promises that the latest payload wins: a message that runs already must not hold the key.
     until text := coalesce(unique_until, CASE WHEN on_conflict = 'replace' AND delay IS NOT NULL THEN 'started' ELSE 'done' END);
     ids bigint[];
@@ -86,8 +85,10 @@ BEGIN
         WHILE msg_id IS NULL LOOP
             taken := NULL;
             SELECT t.msg_id, t.outcome INTO taken
-            FROM vtq._take_unique(queue, message.unique_key, how, message.message, message.headers, delay, max_wait) AS t;
-            IF how = 'error' AND taken.outcome = 'skipped' THEN
+            FROM vtq._take_unique(
+                queue, message.unique_key, conflict_action, message.message, message.headers, delay, max_wait
+            ) AS t;
+            IF conflict_action = 'error' AND taken.outcome = 'skipped' THEN
                 RAISE EXCEPTION '%unique_key "%" of queue "%" is taken by message %',
                     CASE WHEN cardinality(messages) > 1 THEN format('message %s: ', place) ELSE '' END,
                     message.unique_key, queue, taken.msg_id USING ERRCODE = 'VT007';

@@ -121,14 +121,14 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 DECLARE
-    is_followed boolean := false;
+    has_older_copy boolean := false;
 BEGIN
     IF unique_for IS NULL THEN
         EXECUTE format(
             'SELECT EXISTS (SELECT FROM vtq.%I AS o WHERE o.unique_key = $1 AND o.is_key_free AND o.msg_id < $2)', queue
-        ) INTO is_followed USING unique_key, msg_id;
+        ) INTO has_older_copy USING unique_key, msg_id;
     END IF;
-    IF unique_for IS NOT NULL OR is_followed THEN
+    IF unique_for IS NOT NULL OR has_older_copy THEN
         INSERT INTO vtq._taken (queue, unique_key, msg_id, until)
         VALUES (_keep_key.queue, _keep_key.unique_key, _keep_key.msg_id, done_at + coalesce(unique_for, '0'));
     END IF;

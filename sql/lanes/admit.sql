@@ -55,20 +55,20 @@ BEGIN
             arrived bigint[];
             lanes text[];
             lane text;
-            first text;
-            before text;
-            is_around boolean := false;
+            first_lane text;
+            previous_lane text;
+            has_wrapped boolean := false;
             arrival record;
             last record;
             head_ct integer;
             locked bigint[];
-            is_first boolean;
-            running_at bigint;
+            is_first_to_wait boolean;
+            head_place bigint;
         BEGIN
             -- Takes the lane of the oldest arrival and those that follow it in the index, which begins again after its
             -- end. So no lane is left behind, and one with a million arrivals holds up no other. The number is limited
             -- because each lock is held until the commit, and the server has room for some thousands.
-            SELECT m.lane INTO first
+            SELECT m.lane INTO first_lane
             FROM {queue} AS m
             WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= at
             ORDER BY m.arrives_at, m.msg_id
@@ -77,21 +77,21 @@ BEGIN
             IF NOT vtq._sees_all() THEN
                 RETURN;
             END IF;
-            lane := first;
+            lane := first_lane;
             FOR i IN 1..40 LOOP
                 EXIT WHEN lane IS NULL;
                 IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || lane, 0)) THEN
                     lanes := lanes || lane;
                 END IF;
-                before := lane;
+                previous_lane := lane;
                 SELECT m.lane INTO lane FROM {queue} AS m
-                WHERE m.arrives_at IS NOT NULL AND m.lane > before ORDER BY m.lane LIMIT 1;
-                IF lane IS NULL AND NOT is_around THEN
-                    is_around := true;
+                WHERE m.arrives_at IS NOT NULL AND m.lane > previous_lane ORDER BY m.lane LIMIT 1;
+                IF lane IS NULL AND NOT has_wrapped THEN
+                    has_wrapped := true;
                     SELECT m.lane INTO lane FROM {queue} AS m
                     WHERE m.arrives_at IS NOT NULL AND m.lane > '' ORDER BY m.lane LIMIT 1;
                 END IF;
-                EXIT WHEN is_around AND lane >= first;
+                EXIT WHEN has_wrapped AND lane >= first_lane;
             END LOOP;
             SELECT array_agg(a.msg_id) INTO arrived
             FROM unnest(lanes) AS l
@@ -145,13 +145,13 @@ BEGIN
                     );
                     CONTINUE WHEN cardinality(locked) < head_ct;
                 END IF;
-                is_first := locked <> '{}' AND NOT EXISTS (
+                is_first_to_wait := locked <> '{}' AND NOT EXISTS (
                     SELECT FROM {queue} AS m
                     WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at = 'infinity'
                 );
-                running_at := NULL;
+                head_place := NULL;
                 IF arrival.is_redriven THEN
-                    SELECT {place} INTO running_at
+                    SELECT {place} INTO head_place
                     FROM {queue} AS m
                     WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
                     ORDER BY {place}, m.msg_id
@@ -162,11 +162,11 @@ BEGIN
                     lane_place = CASE
                         -- A redriven message for which its group has waited. If another message of the group runs all
                         -- the same, this one is next: when that one ends, the search begins at its place.
-                        WHEN m.lane_place IS NOT NULL THEN greatest(m.lane_place, running_at)
+                        WHEN m.lane_place IS NOT NULL THEN greatest(m.lane_place, head_place)
                         WHEN m.msg_id < last.place THEN last.place + 1
                     END
                 WHERE m.msg_id = ANY (arrival.ids);
-                IF {queue.fill}(ARRAY[arrival.lane]) < cardinality(arrival.ids) AND is_first THEN
+                IF {queue.fill}(ARRAY[arrival.lane]) < cardinality(arrival.ids) AND is_first_to_wait THEN
                     UPDATE {queue} AS m SET vt = m.vt WHERE m.msg_id = ANY (locked);
                 END IF;
             END LOOP;

@@ -23,8 +23,8 @@ BEGIN
             ended record;
             next bigint;
             due timestamptz;
-            is_any boolean := false;
-            most integer := (SELECT q.exclusive_limit FROM vtq._queue AS q WHERE q.queue = {name});
+            has_promoted boolean := false;
+            max_heads integer := (SELECT q.exclusive_limit FROM vtq._queue AS q WHERE q.queue = {name});
         BEGIN
             -- In the order of the lanes, so that two sessions cannot wait for each other.
             FOR ended IN SELECT e.lane, e.place FROM unnest(lanes, places) AS e (lane, place) ORDER BY e.lane, e.place LOOP
@@ -40,12 +40,12 @@ BEGIN
                 ELSE
                     -- The limit may have been lowered, and as many messages as it allows may run already.
                     CONTINUE WHEN (
-                        SELECT count(*) FILTER (WHERE f.ready_at < 'infinity') >= most
+                        SELECT count(*) FILTER (WHERE f.ready_at < 'infinity') >= max_heads
                         FROM (
                             SELECT m.ready_at FROM {queue} AS m
                             WHERE m.lane = ended.lane AND m.arrives_at IS NULL
                             ORDER BY {place}, m.msg_id
-                            LIMIT most
+                            LIMIT max_heads
                         ) AS f
                     );
                     -- One that is locked is being promoted for another head.
@@ -61,9 +61,9 @@ BEGIN
                 due := vtq._key_slot({name}, ended.lane, at);
                 CONTINUE WHEN due IS NULL;
                 UPDATE {queue} AS m SET ready_at = due, vt = due WHERE m.msg_id = next;
-                is_any := true;
+                has_promoted := true;
             END LOOP;
-            IF is_any THEN
+            IF has_promoted THEN
                 PERFORM vtq._notify({name});
             END IF;
         END;
@@ -140,8 +140,8 @@ BEGIN
             at timestamptz := clock_timestamp();
             setting record;
             waiting record;
-            first text;
-            looked record;
+            first_lane text;
+            scanned record;
             left_ct integer := qty;
             standing text[] := '{}';
             lanes text[];
@@ -164,7 +164,7 @@ BEGIN
             IF NOT FOUND THEN
                 RETURN 0;
             END IF;
-            SELECT m.lane INTO first
+            SELECT m.lane INTO first_lane
             FROM {queue} AS m
             WHERE m.priority = waiting.level AND m.ready_at = 'infinity'
                 AND m.msg_id >= waiting.oldest + floor(random() * (waiting.newest - waiting.oldest))::bigint
@@ -175,7 +175,7 @@ BEGIN
                 WITH RECURSIVE walk AS (
                     (
                         SELECT m.lane, m.ready_at FROM {queue} AS m
-                        WHERE m.lane >= CASE turn WHEN 1 THEN coalesce(first, '') ELSE '' END AND m.arrives_at IS NULL
+                        WHERE m.lane >= CASE turn WHEN 1 THEN coalesce(first_lane, '') ELSE '' END AND m.arrives_at IS NULL
                         ORDER BY m.lane, {place}, m.msg_id LIMIT 1
                     )
                     UNION ALL
@@ -186,7 +186,7 @@ BEGIN
                         WHERE m.lane > w.lane AND m.arrives_at IS NULL
                         ORDER BY m.lane, {place}, m.msg_id LIMIT 1
                     ) AS n
-                    WHERE turn = 1 OR w.lane < first
+                    WHERE turn = 1 OR w.lane < first_lane
                 )
                 SELECT count(*) AS ct, array_agg(w.lane) FILTER (
                     WHERE (
@@ -209,11 +209,11 @@ BEGIN
                             SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(w.lane, 3)
                         ))
                 ) AS standing
-                INTO looked
+                INTO scanned
                 FROM (SELECT * FROM walk LIMIT left_ct) AS w;
-                standing := standing || coalesce(looked.standing, '{}');
-                left_ct := left_ct - looked.ct;
-                EXIT WHEN left_ct <= 0 OR first IS NULL;
+                standing := standing || coalesce(scanned.standing, '{}');
+                left_ct := left_ct - scanned.ct;
+                EXIT WHEN left_ct <= 0 OR first_lane IS NULL;
             END LOOP;
             IF standing = '{}' OR NOT vtq._sees_all() THEN
                 RETURN 0;
@@ -265,7 +265,7 @@ BEGIN
             at timestamptz := clock_timestamp();
             setting record;
             lane text;
-            most integer;
+            max_heads integer;
             head_ct integer;
             next bigint;
             due timestamptz;
@@ -273,21 +273,21 @@ BEGIN
         BEGIN
             SELECT q.exclusive_limit, q.group_on_dead INTO setting FROM vtq._queue AS q WHERE q.queue = {name};
             FOREACH lane IN ARRAY lanes LOOP
-                most := CASE WHEN starts_with(lane, 'g:') THEN 1 ELSE setting.exclusive_limit END;
+                max_heads := CASE WHEN starts_with(lane, 'g:') THEN 1 ELSE setting.exclusive_limit END;
                 IF setting.group_on_dead = 'pause' AND starts_with(lane, 'g:') THEN
                     CONTINUE WHEN EXISTS (SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(lane, 3));
                 END IF;
                 SELECT count(*) INTO head_ct FROM (
                     SELECT FROM {queue} AS m
                     WHERE m.lane = lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
-                    ORDER BY {place}, m.msg_id LIMIT most
+                    ORDER BY {place}, m.msg_id LIMIT max_heads
                 ) AS h;
                 -- If a group has waited for a redriven message, that one comes first, once it is admitted.
                 CONTINUE WHEN head_ct = 0 AND setting.group_on_dead = 'pause' AND EXISTS (
                     SELECT FROM {queue} AS m
                     WHERE m.lane = lane AND m.arrives_at IS NOT NULL AND m.lane_place IS NOT NULL
                 );
-                FOR i IN 1..most - head_ct LOOP
+                FOR i IN 1..max_heads - head_ct LOOP
                     SELECT m.msg_id INTO next
                     FROM {queue} AS m
                     WHERE m.lane = lane AND m.arrives_at IS NULL AND m.ready_at = 'infinity'
@@ -386,13 +386,13 @@ BEGIN
             SELECT d.tid
             FROM unnest($1) AS l (level)
             CROSS JOIN LATERAL (
-                SELECT w.ctid AS tid, w.ready_at, w.lane IS NOT NULL AND w.read_ct = 0 AND w.unique_key IS NULL AS is_meant
+                SELECT w.ctid AS tid, w.ready_at, w.lane IS NOT NULL AND w.read_ct = 0 AND w.unique_key IS NULL AS waits_for_rate
                 FROM vtq.%1$I AS w
                 WHERE w.priority = l.level AND w.ready_at > $2 AND w.ready_at < 'infinity'
                 ORDER BY w.ready_at, w.msg_id
                 LIMIT 10000
             ) AS d
-            WHERE d.is_meant AND d.ready_at > $3
+            WHERE d.waits_for_rate AND d.ready_at > $3
         )) AND m.read_ct = 0 AND m.ready_at > $3
     $sql$, queue) USING setting.priorities, at, at + setting.longest;
 END;

@@ -77,14 +77,14 @@ SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
 DECLARE
-    teller text;
+    from_queue text;
 BEGIN
     PERFORM vtq._check_queue(queue);
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || queue, 0));
-    teller := vtq._teller(queue);
-    IF teller IS NOT NULL THEN
-        RAISE EXCEPTION 'queue "%" cannot go: queue "%" tells it of its dead letters', queue, teller
-            USING ERRCODE = 'VT005', HINT = format('SELECT vtq.set_queue(%L, ''{"on_dead": null}''); ends that.', teller);
+    from_queue := vtq._teller(queue);
+    IF from_queue IS NOT NULL THEN
+        RAISE EXCEPTION 'queue "%" cannot go: queue "%" tells it of its dead letters', queue, from_queue
+            USING ERRCODE = 'VT005', HINT = format('SELECT vtq.set_queue(%L, ''{"on_dead": null}''); ends that.', from_queue);
     END IF;
     DELETE FROM vtq._queue AS q WHERE q.queue = drop_queue.queue;
     IF NOT FOUND THEN

@@ -146,30 +146,30 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     live regclass := to_regclass(format('vtq.%I', queue));
-    keeper text;
-    claimer text;
+    owner_name text;
+    reader_role text;
 BEGIN
     IF live IS NULL OR to_regclass(format('vtq.%I', '_' || queue || '_front')) IS NOT NULL THEN
         RETURN;
     END IF;
-    SELECT quote_ident(pg_get_userbyid(c.relowner)) INTO keeper FROM pg_catalog.pg_class AS c WHERE c.oid = live;
+    SELECT quote_ident(pg_get_userbyid(c.relowner)) INTO owner_name FROM pg_catalog.pg_class AS c WHERE c.oid = live;
     EXECUTE format('CREATE SEQUENCE vtq.%I', '_' || queue || '_front');
     -- The role that builds the sequence need not own the queue's table, and a sequence can belong only to a table of
     -- the same owner.
-    EXECUTE format('ALTER SEQUENCE vtq.%I OWNER TO %s', '_' || queue || '_front', keeper);
+    EXECUTE format('ALTER SEQUENCE vtq.%I OWNER TO %s', '_' || queue || '_front', owner_name);
     EXECUTE format('ALTER SEQUENCE vtq.%I OWNED BY vtq.%I.ready_at', '_' || queue || '_front', queue);
     EXECUTE format(
         'COMMENT ON SEQUENCE vtq.%1$I IS %2$L', '_' || queue || '_front',
         'How far the line is handed out to workers: a ready_at, in microseconds since 1970. A hint, which may be wrong.'
     );
-    FOR claimer IN
+    FOR reader_role IN
         SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
         FROM pg_catalog.pg_class AS c
         CROSS JOIN LATERAL aclexplode(c.relacl) AS a
         WHERE c.oid = live AND a.privilege_type = 'UPDATE' AND a.grantee <> c.relowner
         ORDER BY 1
     LOOP
-        EXECUTE format('GRANT USAGE, UPDATE ON SEQUENCE vtq.%I TO %s', '_' || queue || '_front', claimer);
+        EXECUTE format('GRANT USAGE, UPDATE ON SEQUENCE vtq.%I TO %s', '_' || queue || '_front', reader_role);
     END LOOP;
 END;
 $$;

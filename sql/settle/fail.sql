@@ -31,7 +31,7 @@ AS $$
 DECLARE
     lease record;
     wait interval := vtq._check_length('retry_after', retry_after, interval '0', interval '36500 days');
-    death text;
+    dead_reason text;
     deadline timestamptz;
 BEGIN
     SELECT l.* INTO lease FROM vtq._lock_lease(queue, msg_id, read_ct, holder) AS l;
@@ -46,19 +46,19 @@ BEGIN
     IF vt >= deadline AND wait IS NULL AND lease.backoff ->> 'on_deadline' = 'clamp' THEN
         vt := coalesce(vtq._last_try(deadline, lease.enqueued_at, clock_timestamp()), vt);
     END IF;
-    death := CASE
+    dead_reason := CASE
         WHEN lease.attempt >= lease.max_attempts THEN 'attempts_exhausted'
         WHEN vt >= deadline THEN 'expired'
     END;
-    vt := CASE WHEN death IS NULL THEN vt END;
+    vt := CASE WHEN dead_reason IS NULL THEN vt END;
     PERFORM vtq._record(
         queue, msg_id, read_ct, lease.attempt, lease.started, (vtq._clean_error(error)).outcome, vt, NULL, error
     );
-    IF death IS NULL THEN
+    IF dead_reason IS NULL THEN
         outcome := coalesce(vtq._end_lease(queue, msg_id, vt, false), 'retry');
         vt := CASE outcome WHEN 'retry' THEN vt END;
     ELSE
-        PERFORM vtq._move_to_dlq(queue, ARRAY[msg_id], ARRAY[death], 'worker');
+        PERFORM vtq._move_to_dlq(queue, ARRAY[msg_id], ARRAY[dead_reason], 'worker');
         outcome := 'dead';
     END IF;
 END;

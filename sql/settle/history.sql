@@ -385,13 +385,13 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    keeper name := (SELECT pg_get_userbyid(c.relowner) FROM pg_catalog.pg_class AS c WHERE c.oid = relation);
+    owner_name name := (SELECT pg_get_userbyid(c.relowner) FROM pg_catalog.pg_class AS c WHERE c.oid = relation);
 BEGIN
-    IF keeper = current_user THEN
+    IF owner_name = current_user THEN
         RETURN;
     END IF;
     IF current_setting('transaction_isolation') <> 'read committed' THEN
-        RAISE EXCEPTION 'table % belongs to role "%": this can be done under READ COMMITTED only', relation, keeper
+        RAISE EXCEPTION 'table % belongs to role "%": this can be done under READ COMMITTED only', relation, owner_name
             USING ERRCODE = '25001';
     END IF;
     EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', relation);
@@ -408,7 +408,7 @@ BEGIN
         WHERE a.attrelid = relation AND t.typnamespace <> 'pg_catalog'::regnamespace
     ) THEN
         RAISE EXCEPTION 'table % belongs to role "%" and has expressions or types of its own, which would run as role "%"',
-            relation, keeper, current_user USING ERRCODE = '42501';
+            relation, owner_name, current_user USING ERRCODE = '42501';
     END IF;
 END;
 $$;

@@ -134,13 +134,13 @@ SET jit = off
 AS $$
 DECLARE
     started timestamptz := clock_timestamp();
-    letters regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
+    dlq regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
     archive text := '';
     done record;
 BEGIN
     -- A role whose grants are older than this function may add dead letters and no more.
-    IF letters IS NULL
-        OR (SELECT bool_and(has_table_privilege(letters, v)) FROM unnest('{SELECT,UPDATE,DELETE}'::text[]) AS v) IS NOT TRUE
+    IF dlq IS NULL
+        OR (SELECT bool_and(has_table_privilege(dlq, v)) FROM unnest('{SELECT,UPDATE,DELETE}'::text[]) AS v) IS NOT TRUE
     THEN
         RETURN NULL;
     END IF;

@@ -136,20 +136,20 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 AS $$
 DECLARE
-    receipt record;
+    recorded record;
     live record;
-    letters regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
+    dlq regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
     is_superseded boolean;
     is_dead boolean := false;
 BEGIN
     outcome := 'stale';
     EXECUTE format(
         'SELECT a.outcome, a.vt, a.reason FROM vtq.%I AS a WHERE a.msg_id = $1 AND a.read_ct = $2', queue || '_attempts'
-    ) INTO receipt USING msg_id, read_ct;
+    ) INTO recorded USING msg_id, read_ct;
     IF (CASE asked
-            WHEN 'fail' THEN receipt.outcome IN ('failed', 'panicked', 'timed_out')
-            WHEN 'defer' THEN receipt.outcome IN ('deferred', 'expired')
-            ELSE receipt.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r)
+            WHEN 'fail' THEN recorded.outcome IN ('failed', 'panicked', 'timed_out')
+            WHEN 'defer' THEN recorded.outcome IN ('deferred', 'expired')
+            ELSE recorded.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r)
         END) IS NOT TRUE
     THEN
         RETURN;
@@ -161,11 +161,11 @@ BEGIN
         WHERE m.msg_id = $1
     $sql$, queue) INTO live USING msg_id, read_ct;
     IF live.is_waiting IS NOT NULL THEN
-        IF receipt.vt IS NOT NULL THEN
+        IF recorded.vt IS NOT NULL THEN
             -- The message waits for its next run, or another reader has got it since.
             outcome := CASE asked WHEN 'fail' THEN 'retry' ELSE 'deferred' END;
-            vt := CASE WHEN live.is_waiting THEN coalesce(live.due, receipt.vt) ELSE receipt.vt END;
-        ELSIF live.is_waiting AND letters IS NULL THEN
+            vt := CASE WHEN live.is_waiting THEN coalesce(live.due, recorded.vt) ELSE recorded.vt END;
+        ELSIF live.is_waiting AND dlq IS NULL THEN
             -- The message is to become a dead letter, and waits for the table; see vtq._fail_without_dlq.
             outcome := 'dead';
         END IF;
@@ -173,17 +173,17 @@ BEGIN
     END IF;
     -- vtq._supersede removes the due time of the next run from the row of the attempt, and adds a reason. Nothing else
     -- gives a failed delivery a reason.
-    is_superseded := receipt.vt IS NULL AND CASE asked
-        WHEN 'fail' THEN receipt.reason IS NOT NULL
-        ELSE receipt.outcome = 'deferred'
+    is_superseded := recorded.vt IS NULL AND CASE asked
+        WHEN 'fail' THEN recorded.reason IS NOT NULL
+        ELSE recorded.outcome = 'deferred'
     END;
-    IF has_table_privilege(letters, 'SELECT') THEN
-        EXECUTE format('SELECT EXISTS (SELECT FROM %s AS d WHERE d.msg_id = $1 AND d.read_ct = $2)', letters)
+    IF has_table_privilege(dlq, 'SELECT') THEN
+        EXECUTE format('SELECT EXISTS (SELECT FROM %s AS d WHERE d.msg_id = $1 AND d.read_ct = $2)', dlq)
         INTO is_dead USING msg_id, read_ct;
-    ELSIF letters IS NOT NULL THEN
+    ELSIF dlq IS NOT NULL THEN
         -- A role whose grants are older than this function may lack the right to read the dead letters. It is told what
         -- the first call did.
-        is_dead := receipt.vt IS NULL AND NOT is_superseded;
+        is_dead := recorded.vt IS NULL AND NOT is_superseded;
     END IF;
     outcome := CASE WHEN is_dead THEN 'dead' WHEN is_superseded THEN 'superseded' ELSE 'stale' END;
 END;
@@ -206,7 +206,7 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 AS $$
 DECLARE
-    requeued record;
+    updated record;
 BEGIN
     -- A group waits until its message has run again. A message with an exclusive_key gives its slot away, and arrives
     -- in its lane again when it is due.
@@ -227,13 +227,13 @@ BEGIN
         ) AS held
         WHERE m.msg_id = $1
         RETURNING m.is_key_free, held.is_exclusive, held.lane, held.place
-    $sql$, queue) INTO requeued USING msg_id, due, is_refunded::integer;
-    IF requeued.is_exclusive THEN
-        PERFORM vtq._promote(queue, ARRAY[requeued.lane], ARRAY[requeued.place]);
+    $sql$, queue) INTO updated USING msg_id, due, is_refunded::integer;
+    IF updated.is_exclusive THEN
+        PERFORM vtq._promote(queue, ARRAY[updated.lane], ARRAY[updated.place]);
     END IF;
     -- A sleeping worker has worked out when to wake, and must learn of an earlier due time.
     PERFORM vtq._notify(queue);
-    RETURN CASE WHEN requeued.is_key_free THEN vtq._retake_key(queue, msg_id) END;
+    RETURN CASE WHEN updated.is_key_free THEN vtq._retake_key(queue, msg_id) END;
 END;
 $$;
 

@@ -26,11 +26,11 @@ SET enable_seqscan = off
 AS $$
 DECLARE
     attempt integer;
-    is_spared boolean;
+    is_refunded boolean;
 BEGIN
     SELECT l.attempt INTO attempt FROM vtq._lock_lease(queue, msg_id, read_ct, holder) AS l;
-    is_spared := coalesce(attempt > 1, false);
-    IF is_spared THEN
+    is_refunded := coalesce(attempt > 1, false);
+    IF is_refunded THEN
         -- For vtq.fail this is the attempt before: there is one left, and the message waits as long as it did then.
         EXECUTE format('UPDATE vtq.%I AS m SET refunded_ct = m.refunded_ct + 1 WHERE m.msg_id = $1', queue) USING msg_id;
     END IF;
@@ -42,7 +42,7 @@ BEGIN
             SET attempt = $3, reason = CASE WHEN a.vt IS NULL THEN a.reason ELSE $4 END
             WHERE a.msg_id = $1 AND a.read_ct = $2
         $sql$, queue || '_attempts')
-        USING msg_id, read_ct, attempt, vtq._rest_reason() || CASE WHEN is_spared THEN ', so this is no attempt' ELSE '' END;
+        USING msg_id, read_ct, attempt, vtq._rest_reason() || CASE WHEN is_refunded THEN ', so this is no attempt' ELSE '' END;
     END IF;
 END;
 $$;
