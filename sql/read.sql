@@ -174,10 +174,8 @@ DECLARE
                 started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
                 -- A delivery that lapsed before its run had started is no attempt, and is counted in
                 -- unstarted_ct.
-                refunded_ct
-                    = m.refunded_ct + (m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)::integer,
-                unstarted_ct
-                    = m.unstarted_ct + (m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)::integer,
+                refunded_ct = m.refunded_ct + {is_unstarted}::integer,
+                unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
                 is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
                 -- If this changes nothing, the update touches no index (HOT).
                 is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'

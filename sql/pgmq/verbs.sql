@@ -197,8 +197,8 @@ BEGIN
                 last_read_at = started,
                 holder = NULL,
                 started_read_ct = m.read_ct + 1,
-                refunded_ct = m.refunded_ct + (m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)::integer,
-                unstarted_ct = m.unstarted_ct + (m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)::integer,
+                refunded_ct = m.refunded_ct + {is_unstarted}::integer,
+                unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
                 is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
                 is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
             WHERE m.msg_id = ANY (ids) AND {is_ready}

@@ -46,8 +46,8 @@ COMMENT ON FUNCTION vtq._create_verbs(text) IS 'Internal: builds a queue''s own 
 --              {queue.read} and so on                                 its own functions
 --              {queue_front}                                          the sequence of vtq._create_front
 --              {name}                                                 its name, as a text
---              {is_ready} {is_held}                                   vtq._ready_condition, vtq._held_condition
---              {fence}                                                vtq._fence, for a variable reader
+--              {is_ready}                                             vtq._ready_condition
+--              {is_unstarted}                                         whether m has a delivery whose run has not started
 --              {place}                                                the place of a message m in its lane
 --              {by_index}                                             the language, and settings by which rows are found
 --                 through an index only. A table may be empty when a session plans and full a second later, so the
@@ -67,8 +67,8 @@ BEGIN
         FROM (
             SELECT s.step, p.key, p.value FROM jsonb_each_text(parts) AS p CROSS JOIN generate_series(0, 1) AS s (step)
             UNION ALL
-            VALUES (2, 'is_ready', vtq._ready_condition()), (2, 'is_held', vtq._held_condition()),
-                (2, 'fence', vtq._fence('reader')), (2, 'place', 'coalesce(m.lane_place, m.msg_id)'),
+            VALUES (2, 'is_ready', vtq._ready_condition()), (2, 'place', 'coalesce(m.lane_place, m.msg_id)'),
+                (2, 'is_unstarted', '(m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)'),
                 (2, 'by_index', 'LANGUAGE plpgsql SET search_path = pg_catalog SET plan_cache_mode = force_generic_plan'
                     ' SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off')
             UNION ALL

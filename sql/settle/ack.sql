@@ -182,6 +182,7 @@ BEGIN
         END;
         $body$
     $template$, jsonb_build_object(
+        'fence', vtq._fence('reader'), 'is_held', vtq._held_condition(),
         'delete', format(settle, '', ''),
         'archive', format(
             settle,
@@ -325,7 +326,7 @@ BEGIN
             ORDER BY msg_id;
         END;
         $body$
-    $template$);
+    $template$, jsonb_build_object('is_held', vtq._held_condition()));
 END;
 $$;
 
