@@ -197,7 +197,6 @@ SET enable_seqscan = off
 AS $$
 DECLARE
     queue text;
-    is_waiting boolean := false;
     waiting text;
 BEGIN
     IF NOT EXISTS (SELECT FROM vtq._isolation()) THEN
@@ -206,12 +205,9 @@ BEGIN
     FOREACH queue IN ARRAY queues LOOP
         CONTINUE WHEN to_regclass(format('vtq.%I', queue)) IS NULL;
         EXECUTE format(
-            'SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.arrives_at IS NOT NULL AND m.arrives_at < $1)', queue
-        ) INTO is_waiting USING clock_timestamp() - interval '10 s';
-        IF is_waiting THEN
-            waiting := queue;
-            EXIT;
-        END IF;
+            'SELECT $2 FROM vtq.%I AS m WHERE m.arrives_at IS NOT NULL AND m.arrives_at < $1 LIMIT 1', queue
+        ) INTO waiting USING clock_timestamp() - interval '10 s', queue;
+        EXIT WHEN waiting IS NOT NULL;
     END LOOP;
     RETURN QUERY
     SELECT CASE WHEN waiting IS NULL THEN 'note' ELSE 'warning' END, i.object,

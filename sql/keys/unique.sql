@@ -54,6 +54,7 @@ BEGIN
             IF msg_id IS NULL THEN
                 RETURN;
             END IF;
+            EXIT;
         ELSIF (has_run OR holder.is_expired) AND NOT holder.is_in_flight THEN
             -- The message gives its key to the new one. If it has run already, it does not take the new payload: it leaves
             -- the queue, and the new message has a budget of its own. If it has expired, it will not run again, and a
@@ -80,17 +81,14 @@ BEGIN
                 WHERE m.msg_id = $1 AND m.read_ct = $2 AND m.vt = $3 AND NOT m.is_key_free
             $sql$, queue) USING msg_id, holder.read_ct, holder.vt, message, headers,
                 CASE WHEN delay IS NOT NULL THEN due END, max_wait;
+        ELSE
+            EXIT;
         END IF;
-        IF outcome IS NOT NULL THEN
-            GET DIAGNOSTICS changed_ct = ROW_COUNT;
-            IF changed_ct > 0 THEN
-                RETURN NEXT;
-                RETURN;
-            END IF;
-            outcome := NULL;
-            CONTINUE;
+        GET DIAGNOSTICS changed_ct = ROW_COUNT;
+        IF changed_ct > 0 THEN
+            RETURN NEXT;
+            RETURN;
         END IF;
-        EXIT;
     END LOOP;
     outcome := 'skipped';
     RETURN NEXT;
