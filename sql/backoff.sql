@@ -117,7 +117,7 @@ BEGIN
         RAISE EXCEPTION 'messages % is not allowed: it must be from 1 to 1000000000', messages USING ERRCODE = '22023';
     END IF;
     RETURN QUERY
-    -- Every kind of jitter spreads a wait evenly between a least and a most, so that two calls tell all of them.
+    -- Every kind of jitter is uniform between a lower and an upper bound, so two calls give the whole distribution.
     WITH bound AS MATERIALIZED (
         SELECT f.f, extract(epoch FROM vtq.backoff(policy, f.f, 0))::double precision AS least,
             extract(epoch FROM vtq.backoff(policy, f.f, 1))::double precision AS most

@@ -204,8 +204,8 @@ COMMENT ON FUNCTION vtq._last_minute(text) IS 'Internal: what workers got done i
 --   figures      [{"queue", "done_ct", "failed_ct", "dead_ct", "waited", "waited_for", "ran", "ran_for"}], as in vtq._figure
 --   writes   vtq._figure, vtq._hand_in
 --   index    _figure_pk
--- Rows are locked in the order of their key, so that two workers never wait for each other. A worker hands in at each
--- quarter of a minute: half of that time back lies the minute in which it counted.
+-- Rows are locked in the order of their key, so that two workers cannot deadlock. A worker hands in every 15 s, and its
+-- counts go to the minute in which the middle of counted_for lies.
 CREATE OR REPLACE FUNCTION vtq._hand_in(worker_id text, turn integer, counted_for interval, figures jsonb)
 RETURNS void
 LANGUAGE plpgsql
@@ -220,7 +220,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    -- Of workers that were killed.
+    -- Removes the rows that killed workers have left behind.
     DELETE FROM vtq._hand_in AS h
     WHERE h.worker_id IN (
         SELECT g.worker_id FROM vtq._hand_in AS g WHERE g.at < started - interval '1 day' FOR UPDATE SKIP LOCKED

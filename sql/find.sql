@@ -229,7 +229,7 @@ $$;
 COMMENT ON FUNCTION vtq._check_filter(jsonb, text[], text[])
     IS 'Internal: refuses a filter that has an unknown key or a value against its rule.';
 
--- vtq._few: the messages that are found at once, for a filter that lets through few of those that are in the queue.
+-- vtq._few: narrows a selective filter down to a short list of candidate ids, mostly by an index.
 --   queue    queue name
 --   rest, states, at   of vtq._filter
 --   returns  ids, among which are those of all live messages that fit; null where nothing knows them, or where they are many
@@ -268,7 +268,7 @@ BEGIN
     ELSIF rest ?| '{error_class,error_code}'
         AND pg_relation_size(format('vtq.%I', queue || '_attempts')::regclass) <= pg_relation_size(format('vtq.%I', queue)::regclass)
     THEN
-        -- No index knows them, but one look at all attempts takes less than one for each message.
+        -- No index covers errors, but one scan of the attempts is cheaper than a lookup for each message.
         found := 'SELECT a.msg_id FROM vtq.%2$I AS a WHERE ($6 IS NULL OR a.error_class = $6) AND ($7 IS NULL OR a.error_code = $7)';
     ELSE
         RETURN NULL;
@@ -342,7 +342,7 @@ AS $$
                 AND ($1 -> 'exclusive_key' IS NULL OR m.exclusive_key = $1 ->> 'exclusive_key')
                 AND ($1 -> 'is_due' IS NULL OR ($1 -> 'is_due')::boolean
                     <> (m.ready_at > $2 AND m.ready_at < 'infinity' OR coalesce(m.arrives_at > $2, false)))
-                -- In these states a message is hidden, which takes less to see than its state.
+                -- All these states imply that vt is in the future, which is cheaper to test than the state.
                 AND (NOT coalesce($4 <@ '{in_flight,delayed,retrying,waiting}', false) OR m.vt > $2)
                 AND ($4 IS NULL OR %2$s = ANY ($4))
                 AND (NOT $1 ?| '{error_class,error_code}' OR m.read_ct > 0 AND %3$s)$sql$,
@@ -370,7 +370,7 @@ $$;
 
 COMMENT ON FUNCTION vtq._archived_condition(text) IS 'Internal: the condition by which archived messages fit a filter.';
 
--- vtq._common_condition: what live and archived messages are asked alike.
+-- vtq._common_condition: the part of a filter's condition that is the same for live and archived messages.
 --   returns  SQL about a row m, with $1, $6 and $7 as in vtq._live_condition
 CREATE OR REPLACE FUNCTION vtq._common_condition()
 RETURNS text
@@ -412,8 +412,8 @@ COMMENT ON FUNCTION vtq._error_condition(text)
 --   queue    queue name
 --   returns  a subquery about a row m, of one row or none
 --   index    primary key of vtq.<queue>_attempts, one look for each message
--- The row of the delivery after which a message died has no vt. If that is the last one that tells anything, the errors are
--- those of before the redrive.
+-- The delivery after which a message died has no vt in its row. If no error was recorded after that row, all errors
+-- date from before the redrive, and none is returned.
 CREATE OR REPLACE FUNCTION vtq._last_error(queue text)
 RETURNS text
 LANGUAGE sql

@@ -93,7 +93,7 @@ SET enable_mergejoin = off
 AS $$
 DECLARE
     owner_name name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
-    -- The queue that is told of this one's dead letters. Where there is none, no relation is called so.
+    -- The queue that on_dead names. Without that option it is a name that no table has, so nothing is granted.
     notice_queue text := coalesce((
         SELECT vtq._told(q.options -> 'on_dead') FROM vtq._queue AS q WHERE q.queue = _grants.queue
     ), '_nobody');
@@ -161,7 +161,7 @@ BEGIN
         ('{work}', '_taken', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_figure', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_hand_in', '{SELECT,INSERT,UPDATE,DELETE}'),
-        -- Whoever finds a message dead tells the queue that is to know.
+        -- A role that moves a message to the dead letters also sends the notice of on_dead.
         ('{work,operate}', notice_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{work,operate}', notice_queue || '_archive', '{SELECT,INSERT}'),
         ('{work,operate}', notice_queue || '_attempts', '{SELECT,UPDATE}'),
@@ -180,7 +180,7 @@ BEGIN
         ('{operate,read}', '_taken', '{SELECT}'),
         ('{operate,read}', '_figure', '{SELECT}'),
         ('{operate,read}', '_rate', '{SELECT}'),
-        -- Not the messages in it, which may be those of other queues.
+        -- The messages of the schedules are left out, because they may belong to other queues.
         ('{operate,read}', '_schedule', ARRAY['SELECT (name, queue, next_at, due_at, paused_until, error, error_at, added_at)']),
         ('{read}', queue, '{SELECT}'),
         ('{read}', queue || '_dlq', '{SELECT}'),

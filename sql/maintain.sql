@@ -226,7 +226,7 @@ COMMENT ON FUNCTION vtq._drop_archive(text, interval) IS 'Internal: drops the ar
 --   returns  how many were removed, at most 10000
 --   writes   vtq.<queue>_attempts
 --   index    _<queue>_attempts_age
--- The history of a message that is still live or dead is not touched: it tells why.
+-- The attempts of a live message or of a dead letter are kept, because they explain its state.
 CREATE OR REPLACE FUNCTION vtq._remove_attempts(queue text, retention interval)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -262,7 +262,7 @@ COMMENT ON FUNCTION vtq._remove_attempts(text, interval) IS 'Internal: removes a
 --   queue    queue name
 --   writes   vtq._taken, up to 10000 rows
 --   index    _taken_until, _<queue>_freed
--- So it is when the key is no longer taken, and no older copy runs that must not run again.
+-- A row can go when its key is no longer taken and no older copy of the message is left for it to supersede.
 CREATE OR REPLACE FUNCTION vtq._remove_taken(queue text)
 RETURNS void
 LANGUAGE plpgsql

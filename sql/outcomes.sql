@@ -49,7 +49,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
--- The planner expects as many steps as there are instants.
+-- The planner expects a group for each distinct instant, and would sort the rows instead of hashing them.
 SET enable_sort = off
 SET jit = off
 AS $$

@@ -28,7 +28,7 @@ CREATE OR REPLACE FUNCTION vtq._revoke(queues text[], role text, dry_run boolean
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
--- Whoever may not revoke a right gets no error but a WARNING. So what is still granted is looked up afterwards.
+-- A REVOKE that the caller may not do gives a WARNING and no error. So what is still granted is looked up afterwards.
 SET client_min_messages = error
 AS $$
 DECLARE

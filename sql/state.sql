@@ -1,5 +1,5 @@
--- What a read may hand out: messages whose state is ready, as far as the limits of their queue allow.
--- The state is the one rule for it, derived from a message's row and never stored. The limits are max_in_flight and rate.
+-- A read may hand out the messages whose state is ready, as far as the max_in_flight and the rate of their queue allow.
+-- This file has the rule for the state, and these two limits.
 
 -- vtq._state: the state of a live message, derived and never stored. The one place that says what a state is;
 -- vtq._ready_condition has a short form of ready.
@@ -8,9 +8,10 @@
 --   expires_at                 its deadline: see vtq._deadline
 --   at                         the instant to judge at
 --   returns  ready · in_flight · delayed · retrying · waiting, for its turn in a lane · exhausted · expired
--- A delivery that lapsed before its run had started is no attempt. Such deliveries are counted in unstarted_ct until a
--- run tells how it ended. They use up the budget together with the attempts, and five of them exhaust the message in
--- any case. So a crash loop ends, and a message that kills its worker does not start more often than it has attempts.
+-- A delivery is open while vt <> ready_at, and its run has not started while started_read_ct < read_ct. If it lapses in
+-- that state, it is no attempt. Such deliveries are counted in unstarted_ct until a run reports how it ended. They use
+-- up the budget together with the attempts, and five of them exhaust the message in any case. So a crash loop ends, and
+-- a message that kills its worker does not start more often than it has attempts.
 -- A plain SQL expression without SET, so that the planner folds it into the statement that uses it.
 CREATE OR REPLACE FUNCTION vtq._state(
     ready_at timestamptz,
@@ -199,7 +200,7 @@ COMMENT ON FUNCTION vtq._own_timeout(jsonb, interval)
 -- vtq._limit_available: how many messages a read may hand out under the limits of its queue.
 --   queue    queue name
 --   setting  its row of the catalogue
---   wanted   how many it would
+--   wanted   how many the read asks for
 --   at       now
 --   returns  0 to wanted. 0 also while another session's read of a limited queue has not committed: what that one hands
 --            out cannot be seen yet

@@ -1,4 +1,4 @@
--- What can no longer run is swept up.
+-- The sweep removes messages that can no longer run from their queue, and records the leases that lapsed.
 
 -- vtq.sweep: dead-letters the exhausted and the expired, records deliveries that left no outcome, and lets groups and
 --   exclusive keys go on that stand still.

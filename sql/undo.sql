@@ -28,7 +28,7 @@ AS $$
 BEGIN
     PERFORM vtq._check_removed(queue);
     RETURN QUERY EXECUTE format($sql$
-        -- From one act to the next, past all messages of each.
+        -- Skips through the index from one act to the next, without reading all messages of each.
         WITH RECURSIVE acts AS (
             SELECT max(r.act) AS act FROM vtq.%1$I AS r
             UNION ALL
@@ -155,8 +155,8 @@ COMMENT ON FUNCTION vtq.kept(text, bigint, integer, bigint)
 --   queue, act, msg_ids   as in vtq.undo; of several with one unique_key the last returns
 --   returns  how many were returned
 --   writes   vtq._<queue>_removed, vtq.<queue>; the insert wakes sleeping workers
--- One that waited in a lane, or was its head, arrives in it anew. The head of a group arrives at once, also if it waited for a
--- retry: else the others would pass it.
+-- A message of a lane must be admitted to it again. The head of a group arrives at once, even if it was waiting for a
+-- retry, or the other messages of the group would overtake it.
 CREATE OR REPLACE FUNCTION vtq._undo_cancel(queue text, act bigint, msg_ids bigint[])
 RETURNS bigint
 LANGUAGE plpgsql
@@ -201,7 +201,7 @@ BEGIN
                 WHEN m.ready_at < 'infinity' AND m.group_key IS NULL THEN greatest(m.ready_at, $4)
                 ELSE coalesce(m.arrives_at, $4)
             END,
-            -- jsonb_populate_record takes a body that is the JSON null for none.
+            -- jsonb_populate_record would turn a body that is JSON null into SQL null.
             m.retry_until, m.policy, m.headers, b.content -> 'message'
         FROM back AS b
         CROSS JOIN LATERAL jsonb_populate_record(NULL::vtq.%1$I, b.content) AS m
@@ -277,7 +277,7 @@ BEGIN
         )
         SELECT d.msg_id, d.dead_lettered_at, d.enqueued_at, d.last_read_at, d.expires_at, d.read_ct, d.refunded_ct,
             d.max_attempts, d.priority, d.unique_key, d.unique_until, d.unique_for, d.group_key, d.exclusive_key,
-            -- jsonb_populate_record takes a body that is the JSON null for none.
+            -- jsonb_populate_record would turn a body that is JSON null into SQL null.
             d.retry_until, d.policy, d.headers, l.letter -> 'message'
         FROM unnest($1) AS l (letter)
         CROSS JOIN LATERAL jsonb_populate_record(NULL::vtq.%1$I, l.letter) AS d
@@ -322,7 +322,7 @@ BEGIN
         'INSERT INTO vtq.%I (act, msg_id, verb, role, filter, content)
         SELECT $1, m.msg_id, $2, current_user, $3, to_jsonb(m) FROM vtq.%I AS m WHERE m.msg_id = ANY ($4) %s',
         '_' || queue || '_removed', vtq._kept_from(queue, verb),
-        -- One that died again meanwhile and goes back once more is kept as it was at first.
+        -- If a message dies again and the same act redrives it again, its first copy is kept.
         CASE WHEN verb IN ('patch', 'redrive') THEN 'ON CONFLICT DO NOTHING' ELSE '' END
     ) USING act, verb, filter, msg_ids;
 END;
@@ -406,7 +406,7 @@ COMMENT ON FUNCTION vtq._check_removed(text) IS 'Internal: refuses a queue that 
 -- vtq._create_removed: builds the table of what operators removed from a queue, unless it is there.
 --   queue    queue name, checked
 --   writes   the table vtq._<queue>_removed
--- It is as open as the dead letters are: whoever may delete those may write here, and see what was removed.
+-- Every role that may delete dead letters gets the rights to read and write this table.
 CREATE OR REPLACE FUNCTION vtq._create_removed(queue text)
 RETURNS void
 LANGUAGE plpgsql

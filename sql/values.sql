@@ -1,4 +1,4 @@
--- What is said in numbers, lengths, instants and texts: how it is read, and how it is written.
+-- Functions that check, parse and format numbers, lengths of time, instants and texts.
 
 -- vtq._check_qty: refuses a number of rows that makes no sense.
 --   qty      as given to a verb

@@ -93,7 +93,7 @@ BEGIN
             count(*) FILTER (WHERE NOT f.is_dead), s.done_of
         FROM fields AS f
         CROSS JOIN sizes AS s
-        -- One letter has its own id in common with itself.
+        -- It takes two dead letters: with only one, every value would count as common, even an id.
         WHERE s.done_of > 0 AND s.dead_of > 1
         GROUP BY f.part, f.key, f.value, s.dead_of, s.done_of
         HAVING count(*) FILTER (WHERE f.is_dead) > 0.9 * s.dead_of

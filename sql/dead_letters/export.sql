@@ -78,7 +78,7 @@ BEGIN
     PERFORM vtq._check_dlq(queue);
     PERFORM vtq._check_letters(queue, letters);
     PERFORM vtq._hold_letters(letters);
-    -- Who imports the same letters at the same time comes after, and finds them there.
+    -- Imports into one queue run one at a time, so a second import of the same letters finds them present.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.import.' || queue, 0));
     EXECUTE format($sql$
         SELECT l.place, l.msg_id
@@ -122,7 +122,7 @@ BEGIN
         ON CONFLICT DO NOTHING
     $sql$, queue || '_attempts') USING fresh;
     present := cardinality(letters) - imported;
-    -- A new message must not get the id of one that came.
+    -- A new message must not get the id of an imported dead letter.
     PERFORM vtq._advance_ids(queue);
 END;
 $$;

@@ -110,7 +110,7 @@ BEGIN
     END IF;
     RETURN QUERY EXECUTE format($sql$
         SELECT d.msg_id, d.dead_lettered_at, d.enqueued_at,
-            -- The last delivery of one that never started is no attempt, which only the block says.
+            -- The block has the exact count: unlike the columns, it leaves out a last delivery that never started.
             CASE jsonb_typeof(b.block -> 'attempts')
                 WHEN 'number' THEN (b.block ->> 'attempts')::integer ELSE d.read_ct - d.refunded_ct
             END, d.read_ct,

@@ -97,8 +97,8 @@ BEGIN
             format('vtq.%I', queue || '_dlq')
             USING ERRCODE = 'VT004', HINT = format('Build it again: SELECT vtq.create_queue(%L);', queue);
     END IF;
-    -- The lanes go on first, and only then does vtq._renumber give new ids to messages whose ids a dead letter has: a
-    -- message's place in its lane may be its id, and those that wait are looked for behind that place.
+    -- The places in the lanes are looked up before vtq._renumber changes any id: a message's place may be its id, and
+    -- the next message of its lane is searched for behind that place.
     ended := vtq._end_lanes(queue, msg_ids);
     msg_ids := vtq._renumber(queue, msg_ids);
     EXECUTE format($sql$
@@ -275,12 +275,12 @@ $$;
 
 COMMENT ON FUNCTION vtq._backtrace(text) IS 'Internal: the first 10 lines of an error''s detail.';
 
--- vtq._cause: what a message died of, so that those which died of the same have the same.
+-- vtq._cause: a fingerprint of why a message died, by which dead letters with the same error are grouped.
 --   reason .. error_message   of its block
 --   returns  eight hex digits
--- Addresses, ids and numbers are left out of the message, which differ from one run to the next: "order 7 of ann@a.example
--- not found" is "order # of # not found". The number of a status or an error stays. What has no error of its own, since its
--- worker died, goes by the reason alone: the block tells of an earlier run's.
+-- Addresses, ids and numbers differ from run to run, so they are masked: "order 7 of ann@a.example not found" becomes
+-- "order # of # not found". Status and error codes are kept. If the worker died, only the reason counts, because the
+-- error in the block is that of an earlier run.
 CREATE OR REPLACE FUNCTION vtq._cause(reason text, error_class text, error_code text, error_message text)
 RETURNS text
 LANGUAGE sql
@@ -293,14 +293,14 @@ AS $$
         ELSE concat_ws(chr(10), reason, coalesce(error_class, ''), coalesce(error_code, ''), (
             SELECT regexp_replace(
                 regexp_replace(l.line, CASE
-                    -- A word with a digit in it, unless it says which status or error it was: a short one behind such a word.
+                    -- Matches a word with a digit in it, except a short one after "status", "code" and the like.
                     WHEN l.line ~* 'status|code|http|error|exit|signal|errno|sqlstate' THEN
                         '(?<![[:alnum:]_-])((?<![[:<:]](status|code|http|http/[0-9.]+|error|exit|signal|errno|sqlstate)'
                             || '[^[:alnum:]]{1,3})|(?=[[:alnum:]_-]{6}))[[:alnum:]_-]*[0-9][[:alnum:]_-]*'
-                    -- The same for the many that hold no such word, in a quarter of the time.
+                    -- Most messages have none of these keywords, and this pattern is four times as fast.
                     ELSE '[[:alnum:]_-]*[0-9][[:alnum:]_-]*'
                 END, '#', 'gi'),
-                -- An instant or a network address is one thing.
+                -- The numbers of a timestamp or a network address collapse into one mask.
                 '#([-.:,/ +]{1,2}#)+', '#', 'g'
             )
             FROM (

@@ -1,4 +1,4 @@
--- Others are told of deaths: each becomes a message of another queue, in the transaction in which the message died.
+-- The option on_dead: a notice of each new dead letter is sent to another queue, in the same transaction.
 
 -- vtq._tell_of_deaths: sends a notice of dead letters to the queue that is to be told.
 --   queue    queue name
@@ -29,14 +29,14 @@ BEGIN
     FOR notice IN
         SELECT DISTINCT ON (n.notice ->> 'cause') n.notice FROM unnest(notices) AS n (notice) ORDER BY n.notice ->> 'cause'
     LOOP
-        -- The key stays taken for this long after the notice was handled: until then nobody is told of the cause again.
+        -- unique_for suppresses further notices of the same cause for this long after the first was handled.
         PERFORM vtq.send(
             to_queue, notice, unique_key => vtq._local_key(format('%s %s', queue, notice ->> 'cause')), unique_for => every,
             on_conflict => 'skip'
         );
     END LOOP;
 EXCEPTION WHEN OTHERS THEN
-    -- The transaction as a whole is to be run again.
+    -- After a deadlock or a serialization failure, the caller must repeat the whole transaction.
     IF SQLSTATE ~ '^40' THEN
         RAISE;
     END IF;
@@ -48,7 +48,7 @@ $$;
 
 COMMENT ON FUNCTION vtq._tell_of_deaths(text, bigint[], jsonb) IS 'Internal: sends a notice of dead letters to the queue that is to be told.';
 
--- vtq._notice: what is told of a dead letter. Not the message itself, which may be large or secret.
+-- vtq._notice: the body of a notice. It leaves out the dead letter's own body, which may be large or secret.
 --   queue, msg_id   the dead letter
 --   block           its vtq_dead_letter
 CREATE OR REPLACE FUNCTION vtq._notice(queue text, msg_id bigint, block jsonb)
@@ -128,7 +128,7 @@ COMMENT ON FUNCTION vtq._teller(text) IS 'Internal: a queue that tells this one 
 --   queue    queue name
 --   on_dead  null, the name of a queue, or {"queue", "every"}: then it is told of each cause once in so long
 --   raises   22023 with the rule; VT001 for a queue that does not exist
--- A queue that is told tells nobody, so that a notice that dies makes no other.
+-- A queue that receives notices may not have on_dead itself, so a notice that dies causes no further notice.
 CREATE OR REPLACE FUNCTION vtq._check_on_dead(queue text, on_dead jsonb)
 RETURNS void
 LANGUAGE plpgsql

@@ -28,7 +28,7 @@ BEGIN
         RETURN QUERY SELECT 'warning', format('role %s', current_user),
             format('it may not see which queues there are: %s. Their owner can grant that, for each', SQLERRM),
             format('SELECT vtq.grant(''QUEUE'', %L, ''read'');', current_user);
-    -- The session that has locked it is found below.
+    -- vtq._doctor_locks reports the session that holds the lock.
     WHEN lock_not_available THEN
         RETURN QUERY SELECT 'error', 'table vtq._queue',
             'another session holds an exclusive lock on it: no queue can be used, and none could be looked at', NULL;
@@ -69,8 +69,8 @@ DECLARE
     found jsonb;
 BEGIN
     EXECUTE format('SELECT jsonb_agg(f) FROM vtq.%I(%s) AS f', '_doctor_' || part, argument) INTO found USING queues, queue;
-    -- The error rolls back the look, and so gives up its locks: those of hundreds of queues would fill the server's
-    -- table of them.
+    -- The error rolls back this block, which releases its locks: those of hundreds of queues would fill the server's
+    -- lock table.
     RAISE EXCEPTION USING ERRCODE = 'VT000';
 EXCEPTION
     WHEN SQLSTATE 'VT000' THEN
@@ -381,7 +381,7 @@ BEGIN
             )
         ),
         CASE
-            -- To commit or to roll back is for whoever coordinates it to say.
+            -- Only the coordinator of a prepared transaction knows whether to commit it or to roll it back.
             WHEN p.pid = 0 THEN 'SELECT gid, prepared, owner FROM pg_prepared_xacts WHERE database = current_database();'
             ELSE format('SELECT pg_terminate_backend(%s);', p.pid)
         END

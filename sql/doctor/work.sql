@@ -66,7 +66,7 @@ BEGIN
                 ELSE format('they are too few, or their runs hang. Start more, or give them more slots, as in --queues "%s: 20"; here is what they do', queue)
             END,
             CASE
-                -- Somebody has chosen the limit, to spare what the handlers use.
+                -- There is no remedy: the limit was set on purpose, to protect what the handlers call.
                 WHEN m.in_flight >= setting.max_in_flight THEN NULL
                 ELSE 'SELECT worker_id, in_flight, last_claim_age FROM vtq.workers();'
             END
@@ -139,8 +139,8 @@ BEGIN
         format(t.remedy, array_agg(w.worker_id))
     FROM (
         SELECT k.*, k.heartbeat_at > at - vtq._silence() AS is_alive,
-            -- As of its last sign of life. A worker that sleeps asks every 40 s, unless it was told to poll more
-            -- slowly.
+            -- The last claim is compared with the last sign of life, which reported it. An idle worker claims every 40
+            -- s, unless its poll interval is longer.
             coalesce(k.last_claim_at, k.started_at) < k.heartbeat_at - vtq._silence() AS is_quiet,
             string_to_array(substring(k.version, '^[0-9.]+'), '.')::integer[]
                 < string_to_array(substring(installed, '^[0-9.]+'), '.')::integer[] AS is_old
@@ -300,7 +300,7 @@ BEGIN
             FROM pg_catalog.pg_stat_activity AS a
             CROSS JOIN LATERAL (SELECT greatest(age(a.backend_xmin), age(a.backend_xid)) AS xids) AS x
             WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND x.xids IS NOT NULL
-                -- Vacuum holds back no other. Not every role sees which process is an autovacuum worker.
+                -- A running VACUUM does not keep dead rows from being removed. Not every role may see backend_type.
                 AND a.backend_type IS DISTINCT FROM 'autovacuum worker'
                 AND a.pid NOT IN (SELECT v.pid FROM pg_catalog.pg_stat_progress_vacuum AS v)
             UNION ALL

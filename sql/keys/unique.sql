@@ -312,7 +312,7 @@ $$;
 COMMENT ON FUNCTION vtq._superseder(text, bigint, text)
     IS 'Internal: the newer copy that a message gives way to, if it should run again.';
 
--- vtq._local_key: makes a key of vtq's own hold on each shard by itself, so that every shard takes it.
+-- vtq._local_key: tags a key that vtq makes itself as local: every shard accepts it, and it is unique per shard.
 CREATE OR REPLACE FUNCTION vtq._local_key(key text)
 RETURNS text
 LANGUAGE plpgsql

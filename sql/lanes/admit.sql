@@ -1,5 +1,14 @@
 -- Messages that share a group or an exclusive key wait in a lane: how they get into it.
 -- What stands in braces is put in for each queue: see sql/queue/own.sql.
+--
+-- Two columns say how far a message of a lane has come. The conditions here and in promote.sql test for these stages:
+--
+--   stage      arrives_at       ready_at     next step
+--   arriving   when it is due   infinity     a read admits it: admit, admit_groups
+--   waiting    null             infinity     it becomes a head when one ends (promote) or is missing (fill)
+--   head       null             an instant   it is in the line, and is read and settled like any other message
+--
+-- A group has one head at the most, an exclusive key as many as the queue's exclusive_limit.
 
 -- vtq._lane: the lane that a message waits its turn in.
 --   group_key      the message's group

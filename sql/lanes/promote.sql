@@ -1,4 +1,4 @@
--- How the next messages of a lane are let run.
+-- Waiting messages become the heads of their lanes. admit.sql explains these stages.
 -- What stands in braces is put in for each queue: see sql/queue/own.sql.
 
 -- vtq._create_promote: builds a queue's own promote, which lets the next messages of lanes run.
@@ -48,7 +48,7 @@ BEGIN
                             LIMIT max_heads
                         ) AS f
                     );
-                    -- One that is locked is being promoted for another head.
+                    -- A locked message is skipped: another session, whose head has ended too, is promoting it.
                     SELECT m.msg_id INTO next
                     FROM {queue} AS m
                     WHERE m.lane = ended.lane AND m.arrives_at IS NULL AND {place} >= ended.place
@@ -170,7 +170,7 @@ BEGIN
                 AND m.msg_id >= waiting.oldest + floor(random() * (waiting.newest - waiting.oldest))::bigint
             ORDER BY m.ready_at, m.msg_id
             LIMIT 1;
-            -- From there to the last lane, then from the first one to there.
+            -- The first turn walks from first_lane to the last lane, the second from the start up to first_lane.
             FOR turn IN 1..2 LOOP
                 WITH RECURSIVE walk AS (
                     (
@@ -191,7 +191,7 @@ BEGIN
                 SELECT count(*) AS ct, array_agg(w.lane) FILTER (
                     WHERE (
                             w.ready_at = 'infinity'
-                            -- Of an exclusive key several may run, and one of them may have gone.
+                            -- An exclusive key may have several heads, and only some of them may be missing.
                             OR setting.exclusive_limit > 1 AND starts_with(w.lane, 'x:') AND EXISTS (
                                 SELECT FROM (
                                     SELECT m.ready_at FROM {queue} AS m WHERE m.lane = w.lane AND m.arrives_at IS NULL
@@ -223,7 +223,7 @@ BEGIN
             lanes := ARRAY(
                 SELECT s.lane FROM unnest(standing[:40]) AS s (lane)
                 WHERE pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || s.lane, 0))
-                -- The order in which every session takes tokens for several keys.
+                -- All sessions take the rate tokens of several keys in this order.
                 ORDER BY s.lane
             );
             IF NOT vtq._sees_all() THEN

@@ -122,7 +122,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    -- A queue may be called default, so of on_dead that word is a name.
+    -- The options to reset. For on_dead, "default" is no reset, because a queue may have that name.
     given_back text[];
 BEGIN
     IF options IS NULL OR jsonb_typeof(options) <> 'object' THEN

@@ -9,7 +9,7 @@
 -- vtq._create_verbs: builds a queue's own functions, or builds them anew, and what they share.
 --   queue    queue name; its four tables are there
 --   writes   the functions vtq."_<queue>.<verb>"; the sequence vtq."_<queue>_front"
--- Open to PUBLIC, so that they need no grants beside those of the verbs: a caller's rights on the tables decide.
+-- PUBLIC may execute them, so they need no grants of their own: the caller's rights on the tables decide.
 -- A role that may install vtq need not own every queue's functions: what it may not replace is left as it is.
 CREATE OR REPLACE FUNCTION vtq._create_verbs(queue text)
 RETURNS void
@@ -79,7 +79,7 @@ BEGIN
             UNION ALL
             VALUES (3, 'queue_front', format('vtq.%I', '_' || queue || '_front')), (3, 'name', quote_literal(queue))
         ) AS t (step, mark, text)
-        -- The text of a step may hold marks of the next.
+        -- The text that one step inserts may contain placeholders, which the later steps replace.
         ORDER BY t.step
     LOOP
         template := replace(template, '{' || part.mark || '}', part.text);
@@ -265,8 +265,8 @@ BEGIN
         PERFORM setval(format('vtq.%I', '_' || queue || '_seq'), ids.highest_id);
         begins_at := ids.highest_id + ids.step;
     END IF;
-    -- The error rolls back what was done here, and so gives up the locks: those of hundreds of queues would fill the
-    -- server's table of them. A sequence stays where it was set.
+    -- The error rolls back this block, which releases its locks: those of hundreds of queues would fill the server's
+    -- lock table. setval is not rolled back.
     RAISE EXCEPTION USING ERRCODE = 'VT000';
 EXCEPTION
     WHEN SQLSTATE 'VT000' THEN
@@ -302,7 +302,7 @@ SET enable_bitmapscan = off
 SET jit = off
 AS $$
 DECLARE
-    -- Names, not numbers: of a table that is dropped meanwhile PostgreSQL then says that it is missing.
+    -- Relations are given by name, not by OID, so that one that is dropped meanwhile raises undefined_table.
     ids text := format('vtq.%I', '_' || queue || '_seq');
     highest text;
 BEGIN

@@ -47,9 +47,9 @@ BEGIN
         EXECUTE statement;
     END LOOP;
     PERFORM vtq._rename_in_catalogue(queue, new_name);
-    -- They name the tables in their texts.
+    -- The queue's own functions contain the names of its tables, so they are built again.
     PERFORM vtq._create_verbs(new_name);
-    -- Who sleeps on either name looks again, and finds out.
+    -- Wakes the workers that sleep on either name, so that they notice the change.
     PERFORM pg_notify('vtq_' || n.name, '') FROM unnest(ARRAY[queue, new_name]) AS n (name);
     PERFORM pg_notify('vtq__schedule', '');
 END;
@@ -95,7 +95,7 @@ AS $$
     )
     SELECT format('ALTER %s vtq.%I RENAME TO %I', n.kind, n.old, n.new) FROM named AS n
     UNION ALL
-    -- They stay the same functions, with their owner and whoever was granted them.
+    -- Functions are renamed rather than dropped, so that they keep their owner and their grants.
     SELECT format('ALTER FUNCTION %s RENAME TO %I', p.oid::regprocedure, '_' || new_name || '.' || v.verb)
     FROM unnest(vtq._own_verbs()) AS v (verb)
     JOIN pg_catalog.pg_proc AS p ON p.pronamespace = 'vtq'::regnamespace AND p.proname = '_' || queue || '.' || v.verb
@@ -127,7 +127,7 @@ BEGIN
         ORDER BY c.relname
     LOOP
         IF is_key THEN
-            -- What a queue of that name has left behind that was dropped.
+            -- Removes the rows that a dropped queue with the new name has left behind.
             EXECUTE format('DELETE FROM %s AS t WHERE t.queue = $1', known) USING new_name;
         END IF;
         EXECUTE format('UPDATE %s AS t SET queue = $2 WHERE t.queue = $1', known) USING queue, new_name;

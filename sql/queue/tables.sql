@@ -204,7 +204,7 @@ AS $$
 DECLARE
     addition text;
 BEGIN
-    -- No queue can be called so.
+    -- These tables serve as the model. No real queue has a name that begins with "_".
     PERFORM vtq._create_live('_new', false), vtq._create_dlq('_new'), vtq._create_attempts('_new'), vtq._create_archive('_new');
     FOR addition IN
         SELECT format('ALTER TABLE %s ADD COLUMN %I %s', t.relation, a.attname, format_type(a.atttypid, a.atttypmod))

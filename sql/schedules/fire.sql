@@ -257,7 +257,7 @@ BEGIN
     END IF;
     PERFORM vtq._check_worker(target, vtq._caller());
     PERFORM vtq._lock_own(target);
-    -- From here on it cannot become the schedule of another queue.
+    -- The lock keeps the schedule from being changed to another queue than the one that was checked.
     SELECT s.added_at INTO added_at
     FROM vtq._schedule AS s
     WHERE s.name = _fire_as_owner.name AND s.queue = target

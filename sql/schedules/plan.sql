@@ -81,7 +81,7 @@ BEGIN
     IF was_there THEN
         SELECT o.cron, o.timezone, o.next_at INTO there
         FROM vtq._schedule AS o WHERE o.name = schedule_add.name FOR UPDATE;
-        -- The plan goes on where it is the same, so that adding it again at each start misses no tick.
+        -- next_at is kept if cron and timezone are unchanged, so adding the schedule at each start misses no tick.
         IF (there.cron, there.timezone) IS DISTINCT FROM (cron, timezone) THEN
             there.next_at := '-infinity';
         END IF;
@@ -329,13 +329,13 @@ DECLARE
 BEGIN
     IF cron IS NULL OR octet_length(cron) > 500 OR (field_ct NOT BETWEEN 5 AND 7 AND cron !~ '^@[a-zA-Z]+$') THEN
         RAISE EXCEPTION 'cron % is not allowed: it must have five fields (minute, hour, day, month, day of the week), six with seconds in front, seven with a year behind, or be a nickname such as @daily',
-            -- What follows is no field, and may be the command of a crontab with a password in it.
+            -- Only five fields are shown: the rest may be the command of a crontab, with a password in it.
             coalesce('"' || left(array_to_string(fields[1:5], ' '), 80) || CASE WHEN field_ct > 5 THEN ' ...' ELSE '' END || '"', 'null')
             USING ERRCODE = '22023';
     END IF;
     BEGIN
         is_zone := (timestamptz '2000-01-01 00:00:00+00' AT TIME ZONE timezone) IS NOT NULL
-            -- PostgreSQL knows abbreviations and offsets too, "UTC+2" west of Greenwich: a worker does not.
+            -- PostgreSQL also accepts abbreviations and offsets such as "UTC+2". Workers know only IANA names.
             AND (timezone ~ '/' OR upper(timezone) = 'UTC' OR EXISTS (
                 SELECT FROM pg_timezone_names AS z WHERE lower(z.name) = lower(timezone)
             ));

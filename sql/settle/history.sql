@@ -113,8 +113,8 @@ BEGIN
         )
         SELECT d.*, $8, $9, $10, $11, $12, $13
         FROM unnest($1, $2, $3, $4, $5, $6, $7) AS d
-        -- A delivery whose lease lapsed may be on record as abandoned, or as never started if its worker had not yet told
-        -- of the run. What is known better replaces that.
+        -- A delivery whose lease lapsed may be on record as abandoned, or as never started if its worker had not yet
+        -- reported the run. A real outcome replaces either of them, and abandoned replaces never started.
         ON CONFLICT (msg_id, read_ct) DO UPDATE
         SET outcome = excluded.outcome, ended_at = excluded.ended_at, vt = excluded.vt, reason = excluded.reason,
             error_class = excluded.error_class, error_code = excluded.error_code,
@@ -418,9 +418,8 @@ COMMENT ON FUNCTION vtq._check_plain(regclass)
 
 -- vtq._is_refusal: whether an error means that a table does not take a row, and will not take it later either.
 --   state    its SQLSTATE
--- So it is when others have added a constraint, a trigger or a column to a table of a queue. What passes by itself,
--- such as a deadlock or a full disk, is no refusal; nor is a right or a table that is missing, which has its own
--- remedy.
+-- This happens when users have added a constraint, a trigger or a column to a table of a queue. A transient error, such
+-- as a deadlock or a full disk, is no refusal. Nor is a missing right or table, which has its own remedy.
 CREATE OR REPLACE FUNCTION vtq._is_refusal(state text)
 RETURNS boolean
 LANGUAGE sql

@@ -91,7 +91,7 @@ COMMENT ON FUNCTION vtq._endings(text, bigint[], integer[])
 --   msg_ids   messages
 --   returns   those of them that are there and locked
 --   index     primary key
--- What a worker has to record of a locked message must wait, and its other messages must not wait with it.
+-- A worker settles these messages later, so that they do not hold up the rest of its batch.
 CREATE OR REPLACE FUNCTION vtq._locked(queue text, msg_ids bigint[])
 RETURNS SETOF bigint
 LANGUAGE plpgsql

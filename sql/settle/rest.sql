@@ -1,5 +1,5 @@
--- What a worker asks of a queue that rests: nearly nothing that runs succeeds, so that the cause lies outside, and only
--- one message is tried now and then. That it rests is known to the worker alone.
+-- The database's part of the circuit breaker. When nearly all runs in a queue fail, a worker lets the queue rest: it
+-- tries only one message now and then. That state is kept in the worker, not in the database.
 
 -- vtq._fail_resting: settles a delivery as failed, while its queue rests.
 --   queue .. holder   as in vtq.fail
@@ -7,8 +7,8 @@
 --   writes   as vtq.fail; the row in vtq.<queue>_attempts says in its reason that the queue rests
 --   index    primary keys
 --   raises   as vtq.fail
--- The first run of a message always counts, and no other one does. So this costs a message one attempt at the most;
--- what may run only once never runs twice; and retry_until, which does not stop a first run, stops the second.
+-- The failure counts as an attempt only if it was the message's first run. So a rest costs a message one attempt at the
+-- most, a message with max_attempts 1 never runs twice, and retry_until applies from the second run on, as usual.
 CREATE OR REPLACE FUNCTION vtq._fail_resting(
     queue text,
     msg_id bigint,
@@ -31,12 +31,12 @@ BEGIN
     SELECT l.attempt INTO attempt FROM vtq._lock_lease(queue, msg_id, read_ct, holder) AS l;
     is_refunded := coalesce(attempt > 1, false);
     IF is_refunded THEN
-        -- For vtq.fail this is the attempt before: there is one left, and the message waits as long as it did then.
+        -- After the refund, vtq.fail sees the previous attempt: it grants a retry, with the same backoff as then.
         EXECUTE format('UPDATE vtq.%I AS m SET refunded_ct = m.refunded_ct + 1 WHERE m.msg_id = $1', queue) USING msg_id;
     END IF;
     SELECT f.outcome, f.vt INTO outcome, vt FROM vtq.fail(queue, msg_id, read_ct, error, retry_after, holder) AS f;
     IF attempt IS NOT NULL THEN
-        -- Of a message that is dead or superseded, the reason is left alone: vtq._settled_before goes by it.
+        -- The reason stays unchanged if the message is dead or superseded, because vtq._settled_before reads it.
         EXECUTE format($sql$
             UPDATE vtq.%I AS a
             SET attempt = $3, reason = CASE WHEN a.vt IS NULL THEN a.reason ELSE $4 END

@@ -126,7 +126,7 @@ BEGIN
     IF EXISTS (SELECT FROM vtq.shard()) THEN
         RETURN;
     END IF;
-    -- Every send reads this table first. So this waits for the senders that have found the database to be no shard.
+    -- Every send reads this table first, so the lock waits for the senders that began before this became a shard.
     LOCK TABLE vtq._queue IN ACCESS EXCLUSIVE MODE;
     CREATE TABLE IF NOT EXISTS vtq._shard (
         shard integer NOT NULL,
