@@ -8,6 +8,7 @@ pub(crate) mod export;
 pub(crate) mod figures;
 pub(crate) mod find;
 pub(crate) mod inspect;
+pub(crate) mod keys;
 pub(crate) mod lint;
 pub(crate) mod manage;
 mod merge;
@@ -34,12 +35,14 @@ use crate::name::QueueName;
 use crate::queue::dead_letter::Swept;
 use crate::queue::figures::Figures;
 use crate::queue::inspect::{Attempt, Metrics};
+use crate::queue::keys::KeyInUse;
 use crate::queue::lint::{Finding, TimeToDeadLetter};
 use crate::queue::manage::{Created, QueueOptions};
 use crate::queue::outcomes::{FailedWith, MessageOutcome};
 use crate::queue::read::ReadOptions;
 use crate::queue::settle::{Fate, Settled};
 use crate::shards::key::of_id;
+use crate::shards::merge::first;
 
 /// Checks out a connection and runs a verb on it, within the statement limit.
 ///
@@ -78,7 +81,6 @@ macro_rules! run {
 
 // Below the macro, which its files use.
 mod handle;
-pub(crate) mod keys;
 pub(crate) mod settings;
 
 /// One queue. Cheap to clone.
@@ -449,6 +451,14 @@ impl Queue {
     /// `sql/backoff.sql`
     pub async fn time_to_dead_letter(&self) -> Result<TimeToDeadLetter> {
         run!(self on any, "look up", lint::time_to_dead_letter, &self.name)
+    }
+
+    /// Tells which keys are in use, up to `qty` (1 to 1000) of them, the most waited for first; or who has one `key`.
+    ///
+    /// # SQL
+    /// `sql/keys/in_use.sql`
+    pub async fn keys(&self, key: Option<&str>, qty: u16) -> Result<Vec<KeyInUse>> {
+        run!(self on all, "look for keys in", keys::keys, &self.name, key, qty).map(first(qty))
     }
 
     /// Measures the queue.

@@ -4,6 +4,7 @@ mod cron;
 mod due;
 mod expression;
 mod info;
+mod missed;
 mod zone;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio_postgres::types::Type;
 pub use self::cron::Cron;
 pub(crate) use self::due::{Due, due, due_for};
 pub use self::info::{ScheduleInfo, ScheduleState};
+pub use self::missed::Missed;
 use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::MessageId;
@@ -48,39 +50,6 @@ pub struct Schedule {
     #[debug(skip)]
     policy: Map<String, Value>,
     expires_in: Option<Duration>,
-}
-
-/// What becomes of ticks that nobody sent in time: no worker ran, the schedule was paused, or its queue was missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Missed {
-    /// They are skipped; the schedule goes on with the next tick.
-    #[default]
-    Skip,
-    /// One message is sent for all of them.
-    Once,
-    /// A message is sent for each of them.
-    All {
-        /// The most that are made up for, the newest; 1 to 1000.
-        cap: u16,
-    },
-}
-
-impl Missed {
-    fn from_sql(missed: &str, cap: i32) -> Self {
-        match missed {
-            "once" => Self::Once,
-            "all" => Self::All { cap: u16::try_from(cap).unwrap_or(u16::MAX) },
-            _ => Self::Skip,
-        }
-    }
-
-    fn to_sql(self) -> (&'static str, i32) {
-        match self {
-            Self::Skip => ("skip", 100),
-            Self::Once => ("once", 100),
-            Self::All { cap } => ("all", cap.into()),
-        }
-    }
 }
 
 impl Schedule {

@@ -19,13 +19,13 @@ use tokio_postgres::CancelToken;
 
 pub(crate) use self::connector::Watch;
 use self::connector::{Connector, unwrap};
-use super::ConnectOptions;
 use super::cancel::{all_cancelled, cancel_if_reached};
 use super::connection::Dedicated;
 use super::dial::dial;
 use super::list::List;
 use super::lookout;
 use super::naming::{Names, NamingClient};
+use super::options::ConnectOptions;
 use super::settings::Settings;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -66,6 +66,35 @@ struct Shared {
     transactions: Arc<Semaphore>,
 }
 
+impl ConnectOptions {
+    /// Connects and makes sure that the database answers.
+    ///
+    /// # Errors
+    /// As [`lazy`](Self::lazy); and when the database does not let this user in, or cannot be reached.
+    pub async fn connect(self) -> Result<Vtq> {
+        let vtq = self.lazy()?;
+        vtq.ping().await?;
+        Ok(vtq)
+    }
+
+    /// Makes the handle without connecting: the first call does.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidConfig`] or [`ErrorKind::Tls`]
+    /// for options, certificates or keys that cannot work.
+    pub fn lazy(self) -> Result<Vtq> {
+        if self.pool_size == Some(0) {
+            return Err(Error::config("`pool_size` must be at least 1, and is 0"));
+        }
+        let settings = self.settings()?;
+        if settings.load_tls()?.is_some() {
+            settings.tls.warn_of_absent_files();
+        }
+        self.remark_ignored();
+        Ok(Vtq::new(self, settings))
+    }
+}
+
 impl Vtq {
     /// Connects to the database at `url`, and makes sure that it answers.
     ///
@@ -75,7 +104,7 @@ impl Vtq {
         ConnectOptions::from_url(url)?.connect().await
     }
 
-    pub(super) fn new(options: ConnectOptions, settings: Settings) -> Self {
+    fn new(options: ConnectOptions, settings: Settings) -> Self {
         let settings = Arc::new(settings);
         let (names, reached) = (Arc::<Names>::default(), Arc::<Notify>::default());
         let connector = Connector {

@@ -1,9 +1,11 @@
 mod properties;
 mod strings;
 
-use super::settings::{Place, Session, Target};
+use std::time::Duration;
+
+use super::settings::{Keepalives, Place, Session, Settings, Target};
 use super::*;
-use crate::error::ErrorKind;
+use crate::error::{Error, ErrorKind};
 
 fn options(url: &str) -> ConnectOptions {
     ConnectOptions::from_url(url).unwrap_or_else(|e| panic!("{url}: {e}"))

@@ -4,12 +4,9 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use tokio_postgres::types::Type;
 
-use super::Queue;
-use crate::connect::PooledClient;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::shards::merge::first;
 use crate::sql::call::{self, Caller, Param, column};
 
 /// A key that is in use.
@@ -34,17 +31,7 @@ pub struct KeyInUse {
     pub waiting: u64,
 }
 
-impl Queue {
-    /// Tells which keys are in use, up to `qty` (1 to 1000) of them, the most waited for first; or who has one `key`.
-    ///
-    /// # SQL
-    /// `sql/keys/in_use.sql`
-    pub async fn keys(&self, key: Option<&str>, qty: u16) -> Result<Vec<KeyInUse>> {
-        run!(self on all, "look for keys in", keys, &self.name, key, qty).map(first(qty))
-    }
-}
-
-async fn keys<C: Caller>(
+pub(crate) async fn keys<C: Caller>(
     client: &C,
     queue: &QueueName,
     key: Option<&str>,

@@ -6,7 +6,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::{Cron, Missed};
+use super::cron::Cron;
+use super::missed::Missed;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::sql;

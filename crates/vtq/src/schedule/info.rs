@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 
-use super::Missed;
+use super::missed::Missed;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::sql;

@@ -1,0 +1,201 @@
+//! Connection options: libpq's parameters, and the limits of this library.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::params::{self, Params};
+use super::passfile;
+use super::settings::{Keepalives, Settings};
+use crate::error::Result;
+
+/// How to reach the database: libpq's parameters, and the limits of this library.
+///
+/// Accepts what `psql` accepts: `postgres://` and `postgresql://` URLs, `keyword=value` strings, lists of hosts,
+/// Unix sockets, all six values of `sslmode`. Also what an application shares that is written for another client:
+/// `postgresql+asyncpg://`, `jdbc:postgresql://`, `Host=db;Username=ann`, and parameters like `schema` or `pgbouncer`, which
+/// are ignored with a remark in the log. `Debug` never shows the password.
+///
+/// # Examples
+/// ```
+/// use vtq::ConnectOptions;
+///
+/// let options = ConnectOptions::from_url("postgres://ann:secret@db.example/shop?sslmode=verify-full")?.pool_size(8);
+/// assert_eq!(options.redacted(), "postgres://ann@db.example:5432/shop");
+/// # Ok::<(), vtq::Error>(())
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct ConnectOptions {
+    pub(super) params: Params,
+    limits: Limits,
+    /// `None`: enough for everyday use, and for the handlers of a worker when there is one.
+    pub(super) pool_size: Option<usize>,
+    pub(super) pool_timeout: Duration,
+    pub(super) statement_limit: Duration,
+}
+
+/// Limits set by the program, which go before the parameters. The inner `None` means no limit.
+#[derive(Clone, Copy, Default)]
+struct Limits {
+    connect_timeout: Option<Option<Duration>>,
+    tcp_user_timeout: Option<Option<Duration>>,
+    keepalives: Option<Keepalives>,
+}
+
+impl Default for ConnectOptions {
+    fn default() -> Self {
+        Self {
+            params: Params::default(),
+            limits: Limits::default(),
+            pool_size: None,
+            pool_timeout: Duration::from_secs(30),
+            statement_limit: Duration::from_secs(30),
+        }
+    }
+}
+
+impl ConnectOptions {
+    /// Reads a connection string: a URL, or a list of `keyword=value`. The environment has no part in it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig). The text never quotes the string.
+    pub fn from_url(url: &str) -> Result<Self> {
+        let options = Self { params: params::string::parse(url)?, ..Self::default() };
+        // The environment may name the file of a service, so that it is not looked up before that was asked.
+        Settings::resolve(&options.params)?;
+        Ok(options)
+    }
+
+    /// Reads libpq's environment variables: `PGHOST`, `PGUSER`, `PGPASSWORD`, `PGSSLMODE` and so on.
+    ///
+    /// # Errors
+    /// As [`with_env`](Self::with_env).
+    pub fn from_env() -> Result<Self> {
+        Self::default().with_env()
+    }
+
+    /// Takes from libpq's environment variables what is not given yet, parameter by parameter.
+    ///
+    /// A password given nowhere is looked up in `PGPASSFILE` or `~/.pgpass` when a connection is made, with
+    /// libpq's check that nobody else may read the file. This is the only place where the library reads the
+    /// environment.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig), also for a variable that would be wrong to
+    /// ignore and is not supported, such as `PGREQUIREAUTH`.
+    pub fn with_env(mut self) -> Result<Self> {
+        let mut environment = params::env::read(|name| std::env::var(name).ok())?;
+        // As in libpq, a service goes before the other variables.
+        self.params.fill_from(environment.take(&["service", "servicefile"]));
+        params::service::add(&mut self.params)?;
+        self.params.fill_from(environment);
+        if self.params.get("passfile").is_none()
+            && let Some(file) = passfile::default_file()
+        {
+            self.params.set("passfile", file)?;
+        }
+        self.settings()?;
+        Ok(self)
+    }
+
+    /// Sets one libpq parameter by its name, such as `dbname` or `sslrootcert`; an empty value unsets it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig) for a name or a value that is not known.
+    pub fn param(mut self, name: &str, value: &str) -> Result<Self> {
+        self.params.set(name, value)?;
+        self.settings()?;
+        Ok(self)
+    }
+
+    /// Sets the name that `pg_stat_activity` shows. Default: `vtq`.
+    pub fn application_name(mut self, name: impl Into<String>) -> Self {
+        self.params.set("application_name", name).expect("application_name is a known parameter");
+        self
+    }
+
+    /// Sets how many connections the pool may hold. Default: 4, and up to 32 more for
+    /// [transactions of handlers](crate::Context::transaction). A connection is made when it is first needed.
+    ///
+    /// Of a size of yours, handlers' transactions have all but 4, or half of a small one.
+    pub fn pool_size(mut self, connections: usize) -> Self {
+        self.pool_size = Some(connections);
+        self
+    }
+
+    /// Sets how long a call may wait for a free connection of the pool. Default: 30 s.
+    pub fn pool_timeout(mut self, limit: Duration) -> Self {
+        self.pool_timeout = limit;
+        self
+    }
+
+    /// Sets how long connecting to one address may take, handshake and login included. Default: 10 s.
+    ///
+    /// Zero means no limit. Goes before a `connect_timeout` in the URL or the environment.
+    pub fn connect_timeout(mut self, limit: Duration) -> Self {
+        self.limits.connect_timeout = Some(Some(limit).filter(|limit| !limit.is_zero()));
+        self
+    }
+
+    /// Sets the TCP keepalive: the first probe after `idle`, then one each `interval`, and the connection is
+    /// given up after `retries` unanswered ones. Default: 30 s, 10 s, 3.
+    pub fn keepalives(mut self, idle: Duration, interval: Duration, retries: u32) -> Self {
+        self.limits.keepalives = Some(Keepalives { idle, interval, retries });
+        self
+    }
+
+    /// Sets how long sent data may stay unacknowledged before the connection is given up. Default: 30 s.
+    ///
+    /// Zero leaves it to the system. Only on Linux, and not for Unix sockets.
+    pub fn tcp_user_timeout(mut self, limit: Duration) -> Self {
+        self.limits.tcp_user_timeout = Some(Some(limit).filter(|limit| !limit.is_zero()));
+        self
+    }
+
+    /// Sets how long the answer to one statement may take. Default: 30 s.
+    ///
+    /// It is this client that stops waiting: nothing is set on the session, which a pooler would hand to others.
+    pub fn statement_limit(mut self, limit: Duration) -> Self {
+        self.statement_limit = limit;
+        self
+    }
+
+    /// Describes the database for people, with no password: `postgres://user@host:5432/db`.
+    pub fn redacted(&self) -> String {
+        self.settings().map(|settings| settings.redacted()).unwrap_or_else(|_| "postgres://?".into())
+    }
+
+    /// Says once a process what was left out of a connection string that an application shares.
+    pub(super) fn remark_ignored(&self) {
+        static IS_SAID: AtomicBool = AtomicBool::new(false);
+        let names = self.params.ignored().join(", ");
+        if !names.is_empty() && !IS_SAID.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "the connection string has parameters for another client, which are ignored: {names}"
+            );
+        }
+    }
+
+    pub(super) fn settings(&self) -> Result<Settings> {
+        let mut params = self.params.clone();
+        params::service::add(&mut params)?;
+        let mut settings = Settings::resolve(&params)?;
+        let limits = &self.limits;
+        settings.connect_timeout = limits.connect_timeout.unwrap_or(settings.connect_timeout);
+        settings.tcp_user_timeout = limits.tcp_user_timeout.unwrap_or(settings.tcp_user_timeout);
+        settings.keepalives = limits.keepalives.or(settings.keepalives);
+        Ok(settings)
+    }
+}
+
+impl fmt::Debug for ConnectOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConnectOptions")
+            .field("settings", &self.settings())
+            .field("pool_size", &self.pool_size)
+            .field("pool_timeout", &self.pool_timeout)
+            .field("statement_limit", &self.statement_limit)
+            .finish()
+    }
+}
