@@ -4,6 +4,7 @@ use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use super::file::{hex_digest, run_file};
 use crate::error::{Error, Result};
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::{self, File, install};
@@ -17,7 +18,7 @@ pub(super) async fn install<C: GenericClient + Caller>(client: &C, file: &File) 
         return Ok(());
     }
     let mut parts = file.text.split(CREATE);
-    super::run_file(client, file.name, parts.next().unwrap_or_default()).await?;
+    run_file(client, file.name, parts.next().unwrap_or_default()).await?;
     for function in parts {
         let create = format!("{CREATE}{function}");
         if replace(client, file.name, &create).await? {
@@ -52,7 +53,7 @@ async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result
 pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
     let shapes: Vec<Shape<'_>> = sql::FUNCTIONS.iter().flat_map(Shape::all).collect();
     let names: Vec<&str> = shapes.iter().map(|shape| shape.name).collect();
-    let digests: Vec<String> = shapes.iter().map(|shape| super::hex_digest(&[shape.body])).collect();
+    let digests: Vec<String> = shapes.iter().map(|shape| hex_digest(&[shape.body])).collect();
     let paths: Vec<Option<&str>> = shapes.iter().map(|shape| shape.search_path).collect();
     let setting_cts: Vec<i32> = shapes.iter().map(|shape| shape.setting_ct).collect();
     let definers: Vec<bool> = shapes.iter().map(|shape| shape.is_definer).collect();

@@ -9,7 +9,9 @@ use std::time::Duration;
 use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
 
-use super::{LOCK, pgmq, run_file};
+use super::file::run_file;
+use super::history::LOCK;
+use super::pgmq;
 use crate::connect::{NamingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller, Param};

@@ -2,13 +2,13 @@
 
 use tokio_postgres::GenericClient;
 
-use super::{MigrateReport, Present, checksum, functions, record, run_file};
+use super::file::{checksum, run_file};
+use super::functions;
+use super::history::{PGMQ_VERSION, Present, record};
+use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
 use crate::sql::{self, install};
-
-/// Where their checksum stands among the migrations. An older vtq passes it by.
-pub(super) const VERSION: i32 = -1;
 
 /// What a migration has to do in schema `pgmq`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,12 +54,14 @@ pub(super) async fn install<C: GenericClient + Caller>(
     let what = "migrate";
     let functions = checksum(sql::PGMQ);
     match layer {
-        Layer::Unwanted if present.has(VERSION) => {
+        Layer::Unwanted if present.has(PGMQ_VERSION) => {
             // Somebody has dropped the schema.
             return call::rows(client, what, install::FORGET_PGMQ, &[]).await.map(drop);
         }
         Layer::Unwanted => return Ok(()),
-        Layer::Ours if !report.installed_functions && present.checksum_of(VERSION) == Some(&functions) => {
+        Layer::Ours
+            if !report.installed_functions && present.checksum_of(PGMQ_VERSION) == Some(&functions) =>
+        {
             return Ok(());
         }
         Layer::Missing { has_schema: false } => run_file(client, "pgmq", install::CREATE_PGMQ).await?,
@@ -76,5 +78,5 @@ pub(super) async fn install_files<C: GenericClient + Caller>(client: &C) -> Resu
     for file in sql::PGMQ {
         functions::install(client, file).await?;
     }
-    record(client, VERSION, "pgmq", &checksum(sql::PGMQ)).await
+    record(client, PGMQ_VERSION, "pgmq", &checksum(sql::PGMQ)).await
 }

@@ -1,0 +1,147 @@
+//! The table `vtq._migration`, which records what was installed, with which checksum and by which release.
+
+use tokio_postgres::types::Type;
+
+use super::file::checksum;
+use crate::error::{Error, ErrorKind, Result};
+use crate::sql::call::{self, Caller, Param};
+use crate::sql::{self, MIGRATIONS, install};
+
+/// The release that this library is; what it installs bears it.
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Key of the advisory lock that migrators take in turn: "vtq_migr" in ASCII.
+pub(super) const LOCK: i64 = 0x7674_715f_6d69_6772;
+
+/// The version under which the checksum of vtq's functions is recorded.
+pub(super) const FUNCTIONS_VERSION: i32 = 0;
+
+/// The version under which the checksum of the PGMQ functions is recorded. Older releases ignore this row.
+pub(super) const PGMQ_VERSION: i32 = -1;
+
+/// What a database says about its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SchemaState {
+    /// It is what this library works with.
+    Current,
+    /// There is none, or an older one: `vtq migrate` brings it up to date.
+    Behind,
+}
+
+pub(super) fn record_line(version: i32, name: &str, checksum: &str) -> String {
+    // Names, numbers and digests of our own: nothing in here comes from outside.
+    format!(
+        "\nINSERT INTO vtq._migration (version, name, checksum, vtq_version) \
+         VALUES ({version}, '{name}', '{checksum}', '{VERSION}');"
+    )
+}
+
+pub(super) async fn record<C: Caller>(client: &C, version: i32, name: &str, checksum: &str) -> Result<()> {
+    let params: [Param<'_>; 4] =
+        [(&version, Type::INT4), (&name, Type::TEXT), (&checksum, Type::TEXT), (&VERSION, Type::TEXT)];
+    call::rows(client, "record a migration", install::RECORD_MIGRATION, &params).await.map(drop)
+}
+
+pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {
+    let present = Present::look(client).await?;
+    present.check()?;
+    let has_all = MIGRATIONS.iter().all(|migration| present.has(migration.version));
+    let has_functions = present.functions().is_some_and(|row| row.checksum == checksum(sql::FUNCTIONS));
+    let has_pgmq = present.checksum_of(PGMQ_VERSION).is_none_or(|known| known == checksum(sql::PGMQ));
+    Ok(if has_all && has_functions && has_pgmq { SchemaState::Current } else { SchemaState::Behind })
+}
+
+/// What the database says has run.
+pub(super) struct Present(Vec<Applied>);
+
+struct Applied {
+    version: i32,
+    checksum: String,
+    vtq_version: String,
+}
+
+impl Present {
+    pub(super) async fn look<C: Caller>(client: &C) -> Result<Self> {
+        let what = "look up the schema";
+        let exists: bool = call::value(client, what, install::HAS_MIGRATIONS, &[]).await?;
+        if !exists {
+            return Ok(Self(Vec::new()));
+        }
+        let rows = call::rows(client, what, install::MIGRATIONS_RUN, &[]).await?;
+        let applied = rows.iter().map(|row| {
+            Ok(Applied {
+                version: call::column(row, 0, what)?,
+                checksum: call::column(row, 1, what)?,
+                vtq_version: call::column(row, 2, what)?,
+            })
+        });
+        Ok(Self(applied.collect::<Result<_>>()?))
+    }
+
+    pub(super) fn has(&self, version: i32) -> bool {
+        self.0.iter().any(|row| row.version == version)
+    }
+
+    pub(super) fn checksum_of(&self, version: i32) -> Option<&str> {
+        self.0.iter().find(|row| row.version == version).map(|row| row.checksum.as_str())
+    }
+
+    fn functions(&self) -> Option<&Applied> {
+        self.0.iter().find(|row| row.version == FUNCTIONS_VERSION)
+    }
+
+    /// Refuses a schema that this library must not touch.
+    pub(super) fn check(&self) -> Result<()> {
+        let newest = MIGRATIONS.last().map_or(0, |last| last.version);
+        let refuse = |why: String| Err(Error::new(ErrorKind::NewerSchema, why));
+        if let Some(row) = self.0.iter().find(|row| row.version > newest) {
+            return refuse(format!(
+                "the database's vtq schema is at version {}, from vtq {}, and this is vtq {VERSION}, which knows version \
+                 {newest}: install vtq {} or newer",
+                row.version, row.vtq_version, row.vtq_version
+            ));
+        }
+        if let Some(row) = self.functions().filter(|row| is_newer(&row.vtq_version, VERSION)) {
+            return refuse(format!(
+                "the database's vtq functions are from vtq {}, and this is vtq {VERSION}: install vtq {} or newer",
+                row.vtq_version, row.vtq_version
+            ));
+        }
+        for migration in MIGRATIONS {
+            let Some(row) = self.0.iter().find(|row| row.version == migration.version) else { continue };
+            if row.checksum != checksum(migration.files) {
+                return refuse(format!(
+                    "migration {} ({}) in the database, applied by vtq {}, is not the one that vtq {VERSION} knows: \
+                     their checksums differ",
+                    migration.version, migration.name, row.vtq_version
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Compares releases number by number; what is no number counts as 0.
+fn is_newer(theirs: &str, ours: &str) -> bool {
+    let numbers =
+        |version: &str| -> Vec<u64> { version.split('.').map(|part| part.parse().unwrap_or(0)).collect() };
+    numbers(theirs) > numbers(ours)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_compare_by_number() {
+        assert!(is_newer("0.10.0", "0.9.9"));
+        assert!(!is_newer("0.9.9", "0.10.0"));
+        assert!(!is_newer("1.0.0", "1.0.0"));
+    }
+
+    #[test]
+    fn migrations_are_numbered_without_gaps() {
+        for (place, migration) in MIGRATIONS.iter().enumerate() {
+            assert_eq!(migration.version, place as i32 + 1);
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The result of a migration.
+
+use crate::shards::merge::Merge;
+
+/// What a migration did.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MigrateReport {
+    /// The migrations that were applied now, by number and name; empty when there was nothing to do. Of a new
+    /// database: all, since its baseline stands for them.
+    pub applied: Vec<(i32, &'static str)>,
+    /// The migrations that were there and are written down again, as in a copy without the rows of vtq's tables.
+    pub recorded: Vec<(i32, &'static str)>,
+    /// Whether the functions were installed anew.
+    pub installed_functions: bool,
+    /// Whether the functions for PGMQ's clients were installed, for the first time or anew.
+    pub installed_pgmq: bool,
+    /// The number of the last migration, now in the database.
+    pub version: i32,
+    /// What else was mended, and what could not be, with the way out: a sentence for each.
+    pub remarks: Vec<String>,
+}
+
+impl Merge for MigrateReport {
+    fn merge(&mut self, other: Self) {
+        for (all, more) in [(&mut self.applied, other.applied), (&mut self.recorded, other.recorded)] {
+            all.extend(more);
+            all.sort_unstable();
+            all.dedup();
+        }
+        self.installed_functions |= other.installed_functions;
+        self.installed_pgmq |= other.installed_pgmq;
+        self.remarks.extend(other.remarks);
+    }
+}
