@@ -4,11 +4,16 @@
 //! conversion errors quote the value, so a payload could end up in a log: what is kept is the severity, the
 //! primary message and the code, as text.
 
+mod cause;
+
 use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
 
 use tokio_postgres::error::Severity;
+
+use self::cause::{Cause, is_conversion};
+pub(crate) use self::cause::{causes, chain, joined, without_value};
 
 /// What every fallible call of the library returns.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -320,88 +325,6 @@ impl StdError for Error {
     }
 }
 
-/// An error and its causes, the outermost first.
-pub(crate) fn causes<'a>(
-    error: &'a (dyn StdError + 'static),
-) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
-}
-
-/// Joins errors into one text. What an error quotes of the next one at its end is not said again.
-pub(crate) fn joined<'a>(errors: impl Iterator<Item = &'a (dyn StdError + 'static)>) -> String {
-    errors.map(ToString::to_string).fold(String::new(), |text, cause| match text.is_empty() {
-        true => cause,
-        false if text.ends_with(&cause) => text,
-        false => format!("{text}: {cause}"),
-    })
-}
-
-/// An error with its causes, as one text.
-pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
-    joined(causes(error))
-}
-
-/// A cause as text: all that is left of an error that might quote data.
-struct Cause {
-    text: String,
-    next: Option<Box<Cause>>,
-}
-
-impl Cause {
-    fn of_answer(answer: &tokio_postgres::error::DbError) -> Self {
-        let code = answer.code().code();
-        let mut message = without_value(code, answer.message());
-        // What depends on a table that is to go is named in the detail alone. It quotes no values, as others do.
-        if code == "2BP01"
-            && let Some(first) = answer.detail().and_then(|detail| detail.lines().next())
-        {
-            message = format!("{message}: {first}");
-        }
-        let text = format!("{}: {message} (SQLSTATE {code})", answer.severity());
-        Self { text, next: None }
-    }
-
-    fn of_driver(error: &tokio_postgres::Error) -> Self {
-        let text = error.to_string();
-        if is_conversion(&text) {
-            return Self { text, next: None };
-        }
-        let next = error.source().map(|e| Box::new(Self { text: e.to_string(), next: None }));
-        Self { text, next }
-    }
-}
-
-/// Takes out the value that a data exception quotes, which may be a payload's:
-/// `invalid input syntax for type integer: "<value>"`, `value "<value>" is out of range for type integer`.
-pub(crate) fn without_value(code: &str, message: &str) -> String {
-    if !code.starts_with("22") {
-        return message.to_owned();
-    }
-    let message = message.split(": \"").next().unwrap_or_default();
-    match (message.find('"'), message.rfind('"')) {
-        (Some(from), Some(to)) if from < to => format!("{}…{}", &message[..=from], &message[to..]),
-        _ => message.to_owned(),
-    }
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl fmt::Debug for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl StdError for Cause {
-    fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.next.as_deref().map(|next| next as _)
-    }
-}
-
 /// Tells whether the other side hung up, as a server does that is going down.
 fn is_broken_pipe(error: &tokio_postgres::Error) -> bool {
     use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut, UnexpectedEof};
@@ -409,11 +332,6 @@ fn is_broken_pipe(error: &tokio_postgres::Error) -> bool {
     source.is_some_and(|e| {
         matches!(e.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | TimedOut | UnexpectedEof)
     })
-}
-
-/// The driver's texts for a value that did not convert; what lies below them quotes the value.
-fn is_conversion(text: &str) -> bool {
-    text.starts_with("error serializing parameter") || text.starts_with("error deserializing column")
 }
 
 /// Codes under which `sql/` raises whole sentences. 22023 is also used by Postgres itself, whose

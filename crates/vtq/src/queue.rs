@@ -6,6 +6,7 @@ pub(crate) mod causes;
 pub(crate) mod dead_letter;
 pub(crate) mod export;
 pub(crate) mod figures;
+pub(crate) mod filter;
 pub(crate) mod find;
 pub(crate) mod inspect;
 pub(crate) mod keys;

@@ -10,7 +10,7 @@ use tokio_postgres::types::Type;
 use crate::error::Result;
 use crate::message::{MessageId, payload};
 use crate::name::QueueName;
-use crate::queue::dead_letter::RedriveFilter;
+use crate::queue::filter::RedriveFilter;
 use crate::queue::undo::Undo;
 use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::{Interval, Json, RawJson};

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
-use serde_json::{Map, Value};
 use tokio_postgres::types::Type;
 
 use crate::error::Result;
@@ -11,102 +9,11 @@ use crate::failure::{Reason, Record};
 use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
+use crate::queue::filter::RedriveFilter;
 use crate::queue::settle::{Holder, Settled};
 use crate::queue::undo::{MovedReport, Undo};
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::{Interval, Json};
-
-/// Which dead letters: to list, to redrive, to purge. Default: all.
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct RedriveFilter(Map<String, Value>);
-
-impl RedriveFilter {
-    /// Starts with all dead letters.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Takes only those that died for this reason, such as `worker_died`.
-    pub fn reason(self, reason: impl Into<String>) -> Self {
-        self.with("reason", reason.into())
-    }
-
-    /// Takes only those whose last error has this class.
-    pub fn error_class(self, class: impl Into<String>) -> Self {
-        self.with("error_class", class.into())
-    }
-
-    /// Takes only those whose last error has this code.
-    pub fn error_code(self, code: impl Into<String>) -> Self {
-        self.with("error_code", code.into())
-    }
-
-    /// Takes only those with this unique key.
-    pub fn unique_key(self, key: impl Into<String>) -> Self {
-        self.with("unique_key", key.into())
-    }
-
-    /// Takes only those of this group.
-    pub fn group_key(self, key: impl Into<String>) -> Self {
-        self.with("group_key", key.into())
-    }
-
-    /// Takes only those with this exclusive key.
-    pub fn exclusive_key(self, key: impl Into<String>) -> Self {
-        self.with("exclusive_key", key.into())
-    }
-
-    /// Takes only those that have had so many attempts since they were sent or redriven, or more.
-    pub fn min_attempts(self, number: u32) -> Self {
-        self.with("min_attempts", number)
-    }
-
-    /// Takes only those that died of this, as [`Cause::cause`](crate::Cause::cause) names it.
-    pub fn cause(self, cause: impl Into<String>) -> Self {
-        self.with("cause", cause.into())
-    }
-
-    /// Takes only these.
-    pub fn ids(self, ids: &[MessageId]) -> Self {
-        self.with("msg_id", ids)
-    }
-
-    /// Takes only those whose message holds this JSON: of an object the keys that are given, of an array the elements.
-    pub fn message_holds(self, part: Value) -> Self {
-        self.with("message", part)
-    }
-
-    /// Takes only those with this header.
-    pub fn header(mut self, key: impl Into<String>, value: impl Into<Value>) -> Self {
-        let headers = self.0.entry("headers").or_insert_with(|| Value::Object(Map::new()));
-        if let Value::Object(headers) = headers {
-            headers.insert(key.into(), value.into());
-        }
-        self
-    }
-
-    /// Takes only those that died before this instant. A loop that redrives gives the instant of its start, so that it
-    /// ends.
-    pub fn dead_before(self, at: DateTime<Utc>) -> Self {
-        self.with("dead_before", at.to_rfc3339())
-    }
-
-    /// Takes only those that died after this instant.
-    pub fn dead_after(self, at: DateTime<Utc>) -> Self {
-        self.with("dead_after", at.to_rfc3339())
-    }
-
-    fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
-        self.0.insert(key.into(), value.into());
-        self
-    }
-
-    /// The filter as the SQL functions take it.
-    pub(crate) fn encode(&self) -> Result<String> {
-        payload::encode("filter", &self.0)
-    }
-}
 
 /// Which dead letters to purge.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,7 @@ use tokio_postgres::types::Type;
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::queue::dead_letter::RedriveFilter;
+use crate::queue::filter::RedriveFilter;
 use crate::queue::send::Outgoing;
 use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::{Json, RawJson};

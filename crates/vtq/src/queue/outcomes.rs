@@ -11,7 +11,7 @@ use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::queue::dead_letter::RedriveFilter;
+use crate::queue::filter::RedriveFilter;
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::{Interval, Json, RawJson};

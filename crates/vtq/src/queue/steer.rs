@@ -6,7 +6,7 @@ use tokio_postgres::types::Type;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::queue::find::MessageFilter;
+use crate::queue::filter::MessageFilter;
 use crate::queue::undo::Undo;
 use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::Json;
