@@ -104,7 +104,7 @@ impl Error {
     }
 
     /// Tells whether the server's access rules, rather than a wrong password, kept the user out.
-    pub(crate) fn is_barred(&self) -> bool {
+    pub(crate) fn is_rejected_by_hba(&self) -> bool {
         self.code() == Some("28000")
     }
 
@@ -207,35 +207,35 @@ impl Error {
         let what = what.as_ref();
         let Some(answer) = error.as_db_error() else { return Self::driver(what, error) };
         let (code, is_fatal) = (answer.code().code(), is_fatal(answer));
-        Self::answered(what, code, answer.message(), is_fatal, || Cause::of_answer(answer).into())
+        Self::from_sqlstate(what, code, answer.message(), is_fatal, || Cause::of_answer(answer).into())
     }
 
     /// A failure reported by another driver: the SQLSTATE and the primary message, if the database has answered.
     #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
-    pub(crate) fn told(what: impl AsRef<str>, code: Option<&str>, message: &str) -> Self {
+    pub(crate) fn from_sqlx(what: impl AsRef<str>, code: Option<&str>, message: &str) -> Self {
         let what = what.as_ref();
         let Some(code) = code else {
             return Self::unavailable(format!("cannot {what}")).with_source(message.to_owned());
         };
         let cause = || format!("{} (SQLSTATE {code})", without_value(code, message)).into();
-        Self::answered(what, code, message, false, cause)
+        Self::from_sqlstate(what, code, message, false, cause)
     }
 
     /// An answer of the database; `cause` tells it without the values that it quotes.
-    fn answered(
+    fn from_sqlstate(
         what: &str,
         code: &str,
-        said: &str,
+        db_message: &str,
         is_fatal: bool,
         cause: impl FnOnce() -> Box<dyn StdError + Send + Sync>,
     ) -> Self {
-        let kind = match kind_of(code, said) {
+        let kind = match kind_of(code, db_message) {
             // It ended the session, so it is about that, and not about what was asked.
             ErrorKind::Database if is_fatal => ErrorKind::Unavailable,
             kind => kind,
         };
         let message = match kind {
-            _ if is_worded_by_us(code) => said.to_owned(),
+            _ if has_own_message(code) => db_message.to_owned(),
             ErrorKind::NotMigrated => {
                 "the database has no vtq schema, or an older one: run `vtq migrate`".into()
             }
@@ -243,9 +243,9 @@ impl Error {
         };
         let mut made = Self::new(kind, message);
         made.0.code = Some(code.to_owned());
-        made.0.retryable |= kind == ErrorKind::Database && is_passing(code);
+        made.0.retryable |= kind == ErrorKind::Database && is_transient(code);
         made.0.closed = ends_the_connection(code) || is_fatal;
-        if !is_worded_by_us(code) {
+        if !has_own_message(code) {
             made.0.source = Some(cause());
         }
         made
@@ -336,7 +336,7 @@ fn is_broken_pipe(error: &tokio_postgres::Error) -> bool {
 
 /// Codes under which `sql/` raises whole sentences. 22023 is also used by Postgres itself, whose
 /// sentences under it are about an argument too.
-fn is_worded_by_us(code: &str) -> bool {
+fn has_own_message(code: &str) -> bool {
     code == "22023" || code.starts_with("VT")
 }
 
@@ -366,7 +366,7 @@ fn kind_of(code: &str, message: &str) -> ErrorKind {
         "57014" => ErrorKind::Timeout,
         // A standby refuses a transaction that may write.
         "0A000" if message.contains("during recovery") => ErrorKind::Unavailable,
-        _ if is_away(code) => ErrorKind::Unavailable,
+        _ if is_unavailable(code) => ErrorKind::Unavailable,
         _ => ErrorKind::Database,
     }
 }
@@ -391,7 +391,7 @@ fn is_fatal(answer: &tokio_postgres::error::DbError) -> bool {
 
 /// The server is restarting, full, or a standby, or a limit of its own ended the session. Class 08 is also what PgBouncer
 /// says of all its troubles, and 58000 what PgCat does.
-fn is_away(code: &str) -> bool {
+fn is_unavailable(code: &str) -> bool {
     code.starts_with("08")
         || matches!(
             code,
@@ -400,12 +400,12 @@ fn is_away(code: &str) -> bool {
 }
 
 /// Serialization failure, deadlock, lock not available, and class 53: out of disk, memory or connections.
-fn is_passing(code: &str) -> bool {
+fn is_transient(code: &str) -> bool {
     matches!(code, "40001" | "40P01" | "55P03") || code.starts_with("53")
 }
 
 fn ends_the_connection(code: &str) -> bool {
-    is_away(code) && !matches!(code, "25006")
+    is_unavailable(code) && !matches!(code, "25006")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 
 use self::file::checksum;
 pub use self::history::SchemaState;
-use self::history::{FUNCTIONS_VERSION, LOCK, PGMQ_VERSION, Present, record, record_line};
+use self::history::{FUNCTIONS_VERSION, History, LOCK, PGMQ_VERSION, record, record_sql};
 pub(crate) use self::history::{VERSION, schema_state};
 pub use self::report::MigrateReport;
 use self::tables::{Schema, create_schema, run_migrations};
@@ -94,9 +94,9 @@ impl Vtq {
         texts.extend(files.map(|file| file.text));
         text.push_str(&texts.join("\n"));
         for migration in MIGRATIONS {
-            text.push_str(&record_line(migration.version, migration.name, &checksum(migration.files)));
+            text.push_str(&record_sql(migration.version, migration.name, &checksum(migration.files)));
         }
-        text.push_str(&record_line(FUNCTIONS_VERSION, "functions", &checksum(sql::FUNCTIONS)));
+        text.push_str(&record_sql(FUNCTIONS_VERSION, "functions", &checksum(sql::FUNCTIONS)));
         text.push_str(&format!("\n{};\nCOMMIT;\n", install::CLOSE));
         text
     }
@@ -109,7 +109,7 @@ impl Vtq {
             "BEGIN;\nSET LOCAL check_function_bodies = off;\n\n{}\n\n{}{}\nCOMMIT;\n",
             install::CREATE_PGMQ,
             texts.join("\n"),
-            record_line(PGMQ_VERSION, "pgmq", &checksum(sql::PGMQ))
+            record_sql(PGMQ_VERSION, "pgmq", &checksum(sql::PGMQ))
         )
     }
 }
@@ -119,10 +119,10 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     let db = |error: tokio_postgres::Error| Error::db(what, &error);
     let mut tx = client.start_transaction().await.map_err(db)?;
     call::rows(&tx, what, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
-    let present = Present::look(&tx).await?;
-    present.check()?;
-    let schema = Schema::look(&tx).await?;
-    let layer = pgmq::Layer::look(&tx, is_pgmq_wanted).await?;
+    let history = History::load(&tx).await?;
+    history.check()?;
+    let schema = Schema::load(&tx).await?;
+    let layer = pgmq::Layer::load(&tx, is_pgmq_wanted).await?;
     let runners = call::rows(&tx, what, install::RUNNERS, &[]).await?;
 
     let mut report = MigrateReport {
@@ -136,12 +136,12 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     tx.batch_execute("SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning")
         .await
         .map_err(db)?;
-    if !present.has(1) {
+    if !history.has(1) {
         create_schema(&tx, schema).await?;
     }
-    run_migrations(&tx, &present, schema, &mut report).await?;
+    run_migrations(&tx, &history, schema, &mut report).await?;
     let functions = checksum(sql::FUNCTIONS);
-    let is_known = present.checksum_of(FUNCTIONS_VERSION) == Some(&functions);
+    let is_known = history.checksum_of(FUNCTIONS_VERSION) == Some(&functions);
     if !is_known || !functions::changed(&tx).await?.is_empty() {
         for file in sql::FUNCTIONS {
             functions::install(&tx, file).await?;
@@ -168,7 +168,7 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
         }
         record(&tx, FUNCTIONS_VERSION, "functions", &functions).await?;
     }
-    pgmq::install(&tx, &present, layer, &mut report).await?;
+    pgmq::install(&tx, &history, layer, &mut report).await?;
     tx.commit().await.map_err(db)?;
     Ok(report)
 }

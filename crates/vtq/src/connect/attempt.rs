@@ -12,8 +12,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::connection::{Connection, Dedicated};
 use super::passfile;
 use super::primary::{Primary, Timeline};
-use super::settings::{Place, Session, Settings, Target};
-use super::socket::{USUAL_SOCKET_FOLDERS, usual_folder};
+use super::settings::{Address, Session, Settings, Target};
+use super::socket::{DEFAULT_SOCKET_FOLDERS, default_folder};
 use super::tls::{Mode, explain};
 use crate::error::{Error, ErrorKind, Result};
 
@@ -27,7 +27,7 @@ pub(super) struct Attempt<'a> {
 
 /// How one try goes about TLS.
 #[derive(Clone, Copy, PartialEq)]
-enum Wire {
+enum Encryption {
     Plain,
     TlsIfOffered,
     Tls,
@@ -36,19 +36,19 @@ enum Wire {
 impl Attempt<'_> {
     pub(super) async fn run(&self) -> Result<Dedicated> {
         let config = self.base_config();
-        match &self.target.place {
-            Place::Unix(folder) => {
+        match &self.target.address {
+            Address::Unix(folder) => {
                 let mut config = config;
                 config.host_path(self.socket_folder(folder.as_deref()));
-                self.within_limit(self.try_once(config, Wire::Plain)).await
+                self.within_limit(self.try_once(config, Encryption::Plain)).await
             }
-            Place::Tcp { host, addr } => {
+            Address::Tcp { host, addr } => {
                 self.refuse_unnamed_host(host.as_deref())?;
                 let mut failure = None;
                 for ip in self.within_limit(self.addresses(host.as_deref(), *addr)).await? {
                     let mut config = config.clone();
                     config.hostaddr(ip).host(host.clone().unwrap_or_else(|| ip.to_string()));
-                    match self.try_wires(config).await {
+                    match self.try_ssl_modes(config).await {
                         Ok(dialed) => return Ok(dialed),
                         Err(e) => failure = Some(e),
                     }
@@ -100,8 +100,8 @@ impl Attempt<'_> {
                 None => given.into(),
             },
             None => {
-                let mut folders = USUAL_SOCKET_FOLDERS.into_iter().map(Path::new);
-                folders.find(|folder| folder.join(&socket).exists()).unwrap_or(usual_folder()).into()
+                let mut folders = DEFAULT_SOCKET_FOLDERS.into_iter().map(Path::new);
+                folders.find(|folder| folder.join(&socket).exists()).unwrap_or(default_folder()).into()
             }
         }
     }
@@ -131,37 +131,37 @@ impl Attempt<'_> {
     }
 
     /// Tries the ways that `sslmode` allows, the preferred one first.
-    async fn try_wires(&self, config: Config) -> Result<Dedicated> {
+    async fn try_ssl_modes(&self, config: Config) -> Result<Dedicated> {
         let (first, second) = match self.settings.tls.mode {
-            Mode::Disable => (Wire::Plain, None),
-            Mode::Allow => (Wire::Plain, Some(Wire::Tls)),
-            Mode::Prefer => (Wire::TlsIfOffered, Some(Wire::Plain)),
-            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => (Wire::Tls, None),
+            Mode::Disable => (Encryption::Plain, None),
+            Mode::Allow => (Encryption::Plain, Some(Encryption::Tls)),
+            Mode::Prefer => (Encryption::TlsIfOffered, Some(Encryption::Plain)),
+            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => (Encryption::Tls, None),
         };
         let failure = match self.within_limit(self.try_once(config.clone(), first)).await {
             Ok(dialed) => return Ok(dialed),
             Err(e) => e,
         };
         match second {
-            Some(second) if failure.kind() == ErrorKind::Tls || failure.is_barred() => {
+            Some(second) if failure.kind() == ErrorKind::Tls || failure.is_rejected_by_hba() => {
                 // Barred both ways, the first refusal is the one about the way that was meant.
                 let retried = self.within_limit(self.try_once(config, second)).await;
-                retried.map_err(|second| if second.is_barred() { failure } else { second })
+                retried.map_err(|second| if second.is_rejected_by_hba() { failure } else { second })
             }
             _ => Err(failure),
         }
     }
 
-    async fn try_once(&self, mut config: Config, wire: Wire) -> Result<Dedicated> {
-        config.ssl_mode(match wire {
-            Wire::Plain => SslMode::Disable,
-            Wire::TlsIfOffered => SslMode::Prefer,
-            Wire::Tls => SslMode::Require,
+    async fn try_once(&self, mut config: Config, encryption: Encryption) -> Result<Dedicated> {
+        config.ssl_mode(match encryption {
+            Encryption::Plain => SslMode::Disable,
+            Encryption::TlsIfOffered => SslMode::Prefer,
+            Encryption::Tls => SslMode::Require,
         });
-        if self.settings.tls.is_direct && wire == Wire::Tls {
+        if self.settings.tls.is_direct && encryption == Encryption::Tls {
             config.ssl_negotiation(SslNegotiation::Direct);
         }
-        let connected = match self.tls.filter(|_| wire != Wire::Plain).cloned() {
+        let connected = match self.tls.filter(|_| encryption != Encryption::Plain).cloned() {
             None => config.connect(NoTls).await.map(|(client, c)| (client, Connection::new(c))),
             Some(tls) => config.connect(tls).await.map(|(client, c)| (client, Connection::new(c))),
         };
@@ -219,8 +219,8 @@ impl Attempt<'_> {
     }
 
     fn explain(&self, error: &tokio_postgres::Error) -> Error {
-        let host = match &self.target.place {
-            Place::Tcp { host: Some(host), .. } => host.clone(),
+        let host = match &self.target.address {
+            Address::Tcp { host: Some(host), .. } => host.clone(),
             _ => self.target.to_string(),
         };
         let what = format!("connect to `{}`", self.target);

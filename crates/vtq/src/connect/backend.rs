@@ -15,16 +15,16 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 /// When a connection begins, the server says which process a request to cancel is for. A pooler, which may give each
 /// transaction to another process, has to say something of its own there.
 pub(crate) async fn is_direct(client: &Client) -> Result<bool, tokio_postgres::Error> {
-    let told = told_pid(client).await;
+    let announced = announced_pid(client).await;
     // Without its schema, one pooler answers this itself, with a number of its own.
     let row = client.query_typed_one("SELECT pg_catalog.pg_backend_pid()", &[]).await?;
-    Ok(told.is_some() && told == row.try_get(0).ok())
+    Ok(announced.is_some() && announced == row.try_get(0).ok())
 }
 
 /// Reads the process out of a request to cancel, which is the only place where the driver lets it be seen.
-async fn told_pid(client: &Client) -> Option<i32> {
+async fn announced_pid(client: &Client) -> Option<i32> {
     let mut request = Vec::new();
-    client.cancel_token().cancel_query_raw(Recorder(&mut request), Clear).await.ok()?;
+    client.cancel_token().cancel_query_raw(Recorder(&mut request), FakeTls).await.ok()?;
     // Its length, a code, the process and a secret, of four bytes each; before them may be a request for TLS.
     let (rest, _secret) = request.split_last_chunk::<4>()?;
     rest.last_chunk::<4>().map(|pid| i32::from_be_bytes(*pid))
@@ -34,9 +34,9 @@ async fn told_pid(client: &Client) -> Option<i32> {
 struct Recorder<'a>(&'a mut Vec<u8>);
 
 /// TLS that is none.
-struct Clear;
+struct FakeTls;
 
-impl<'a> TlsConnect<Recorder<'a>> for Clear {
+impl<'a> TlsConnect<Recorder<'a>> for FakeTls {
     type Stream = Recorder<'a>;
     type Error = Infallible;
     type Future = Ready<Result<Recorder<'a>, Infallible>>;

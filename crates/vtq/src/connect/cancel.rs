@@ -38,7 +38,7 @@ pub(super) async fn cancel(token: &CancelToken, settings: &Settings) {
 /// Not through a pooler: PgBouncer 1.18 ends itself when the driver hangs up before the request was passed on.
 pub(super) async fn cancel_and_wait(client: &ClientWrapper, settings: &Arc<Settings>) {
     // Where a statement has a name, somebody has found out that nobody is in between.
-    if client.statement_cache.size() == 0 && !reaches_the_server(settings).await {
+    if client.statement_cache.size() == 0 && !connects_directly(settings).await {
         return;
     }
     cancel(&client.cancel_token(), settings).await;
@@ -57,7 +57,7 @@ pub(super) async fn cancel_and_wait(client: &ClientWrapper, settings: &Arc<Setti
 }
 
 /// Tells by a connection of its own whether nobody is in between: the one that is busy cannot be asked.
-async fn reaches_the_server(settings: &Arc<Settings>) -> bool {
+async fn connects_directly(settings: &Arc<Settings>) -> bool {
     let look = async {
         let Dedicated { client, mut connection } = dial(settings).await.ok()?;
         connection.drive(is_direct(&client)).await.ok()
@@ -73,8 +73,8 @@ pub(super) fn in_background(request: impl Future<Output = ()> + Send + 'static) 
 }
 
 /// Asks the server to stop what a connection is doing, where nobody is in between.
-pub(super) async fn cancel_if_reached(statement: &CancelToken, settings: &Arc<Settings>) {
-    if reaches_the_server(settings).await {
+pub(super) async fn cancel_if_direct(statement: &CancelToken, settings: &Arc<Settings>) {
+    if connects_directly(settings).await {
         cancel(statement, settings).await;
     }
 }

@@ -7,12 +7,12 @@ use rand::seq::SliceRandom;
 
 use super::attempt::Attempt;
 use super::connection::Dedicated;
-use super::lookout;
+use super::monitor;
 use super::settings::{Session, Settings, Target};
 use crate::error::{Error, ErrorKind, Result, chain};
 
 /// How long the first connections wait for all servers to say what they are, so that they do not go to a replaced primary.
-const SURVEY_LIMIT: Duration = Duration::from_millis(500);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Connects to the first server that will do. Where that is to be the primary among several, the one that is known to be
 /// goes first.
@@ -21,8 +21,8 @@ pub(super) async fn dial(settings: &Arc<Settings>) -> Result<Dedicated> {
         return in_turn(settings, &[]).await;
     }
     let servers = &settings.servers;
-    lookout::post(settings);
-    let _ = tokio::time::timeout(SURVEY_LIMIT, servers.until_all_asked()).await;
+    monitor::start(settings);
+    let _ = tokio::time::timeout(DISCOVERY_TIMEOUT, servers.until_all_asked()).await;
     loop {
         let primaries = servers.primaries();
         tokio::select! {
@@ -41,7 +41,7 @@ async fn in_turn(settings: &Settings, first: &[usize]) -> Result<Dedicated> {
     if settings.is_balanced {
         targets.shuffle(&mut rand::rng());
     }
-    targets.sort_by_key(|(place, _)| !first.contains(place));
+    targets.sort_by_key(|(index, _)| !first.contains(index));
     let rounds: &[Session] = match settings.session {
         Session::PreferStandby => &[Session::Standby, Session::Any],
         _ => &[settings.session],
@@ -49,11 +49,11 @@ async fn in_turn(settings: &Settings, first: &[usize]) -> Result<Dedicated> {
     let mut failures = Vec::new();
     for session in rounds {
         failures.clear();
-        for &(place, target) in &targets {
+        for &(index, target) in &targets {
             let attempt = Attempt { settings, target, tls: tls.as_ref(), session: *session };
             match attempt.run().await {
                 Ok(dialed) => {
-                    settings.servers.note(place, dialed.connection.primary().map(|one| one.timeline));
+                    settings.servers.note(index, dialed.connection.primary().map(|one| one.timeline));
                     return Ok(dialed);
                 }
                 // As in libpq: after a refused login the other hosts are not tried.

@@ -39,7 +39,7 @@ enum Contact {
     None,
     Answered(Instant),
     /// It did not answer, and is to be asked again from this instant on.
-    Away(Instant),
+    Down(Instant),
 }
 
 impl<D> List<D> {
@@ -67,18 +67,18 @@ impl<D> List<D> {
 
     /// Takes in what the database at `place` says, and refuses one that does not belong there. `joined` is from before the
     /// question: a database that has joined since then may rightly have answered that it is no shard.
-    pub(crate) fn learn(&self, place: usize, identity: Option<&Identity>, joined: usize) -> Result<()> {
+    pub(crate) fn learn(&self, index: usize, identity: Option<&Identity>, joined: usize) -> Result<()> {
         let refuse = |why: &str| Err(Error::config(format!("the database at this place of the list {why}")));
         let mut known = self.known();
         match identity {
-            None if place < joined => return refuse("is not the one that has joined the others"),
-            None => known.is_alone |= place == 0,
-            Some(Identity { shard, .. }) if *shard != place => {
+            None if index < joined => return refuse("is not the one that has joined the others"),
+            None => known.is_alone |= index == 0,
+            Some(Identity { shard, .. }) if *shard != index => {
                 return refuse(&format!("is shard {shard}: give the shards in their order"));
             }
             Some(Identity { id, members, .. }) => {
                 if known.members.iter().zip(members).any(|(one, other)| one != other)
-                    || known.members.get(place).is_some_and(|member| member != id)
+                    || known.members.get(index).is_some_and(|member| member != id)
                 {
                     return refuse("does not belong together with the others");
                 }
@@ -94,36 +94,36 @@ impl<D> List<D> {
             }
         }
         // A database that is yet to join is asked again before it is used as a shard.
-        let is_usable = place < known.members.len().max(1);
-        known.contacts[place] = if is_usable { Contact::Answered(Instant::now()) } else { Contact::None };
+        let is_usable = index < known.members.len().max(1);
+        known.contacts[index] = if is_usable { Contact::Answered(Instant::now()) } else { Contact::None };
         Ok(())
     }
 
-    pub(crate) fn is_trusted(&self, place: usize) -> bool {
-        matches!(self.known().contacts[place], Contact::Answered(at) if at.elapsed() < TRUSTED_FOR)
+    pub(crate) fn is_trusted(&self, index: usize) -> bool {
+        matches!(self.known().contacts[index], Contact::Answered(at) if at.elapsed() < TRUSTED_FOR)
     }
 
-    pub(crate) fn is_away(&self, place: usize) -> bool {
-        matches!(self.known().contacts[place], Contact::Away(_))
+    pub(crate) fn is_down(&self, index: usize) -> bool {
+        matches!(self.known().contacts[index], Contact::Down(_))
     }
 
-    pub(crate) fn set_away(&self, place: usize) {
-        self.known().contacts[place] = Contact::Away(Instant::now());
+    pub(crate) fn set_down(&self, index: usize) {
+        self.known().contacts[index] = Contact::Down(Instant::now());
     }
 
     /// Tells one caller each `interval` that a shard which is away is to be asked again.
-    pub(crate) fn is_due(&self, place: usize, interval: Duration) -> bool {
-        let (contact, now) = (&mut self.known().contacts[place], Instant::now());
-        let is_due = matches!(*contact, Contact::Away(due) if due <= now);
+    pub(crate) fn is_due(&self, index: usize, interval: Duration) -> bool {
+        let (contact, now) = (&mut self.known().contacts[index], Instant::now());
+        let is_due = matches!(*contact, Contact::Down(due) if due <= now);
         if is_due {
-            *contact = Contact::Away(now + interval);
+            *contact = Contact::Down(now + interval);
         }
         is_due
     }
 
     /// The shard whose turn it is, among those that are not away.
     pub(crate) fn next(&self, count: usize) -> Option<usize> {
-        let there: Vec<_> = (0..count).filter(|place| !self.is_away(*place)).collect();
+        let there: Vec<_> = (0..count).filter(|index| !self.is_down(*index)).collect();
         Some(there[self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(there.len())?])
     }
 }

@@ -8,7 +8,7 @@ mod dial;
 mod handler;
 mod host;
 pub(crate) mod list;
-mod lookout;
+mod monitor;
 mod naming;
 mod options;
 mod params;

@@ -167,10 +167,10 @@ impl ConnectOptions {
     }
 
     /// Says once a process what was left out of a connection string that an application shares.
-    pub(super) fn remark_ignored(&self) {
-        static IS_SAID: AtomicBool = AtomicBool::new(false);
+    pub(super) fn warn_of_ignored(&self) {
+        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
         let names = self.params.ignored().join(", ");
-        if !names.is_empty() && !IS_SAID.swap(true, Ordering::Relaxed) {
+        if !names.is_empty() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 "the connection string has parameters for another client, which are ignored: {names}"
             );

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::settings::{Place, Secret, Target};
+use super::settings::{Address, Secret, Target};
 
 /// The file that is read when no other is named, if there is a home directory.
 pub(crate) fn default_file() -> Option<String> {
@@ -33,11 +33,13 @@ pub(crate) fn lookup(file: &Path, target: &Target, dbname: &str, user: &str) -> 
 
 /// The name by which a target is listed. A Unix socket in the usual folder of this system is `localhost` there.
 fn host_of(target: &Target) -> String {
-    match &target.place {
-        Place::Unix(Some(folder)) if *folder != super::socket::usual_folder() => folder.display().to_string(),
-        Place::Tcp { host: Some(host), .. } => host.clone(),
-        Place::Tcp { addr: Some(addr), .. } => addr.to_string(),
-        Place::Unix(_) | Place::Tcp { .. } => "localhost".into(),
+    match &target.address {
+        Address::Unix(Some(folder)) if *folder != super::socket::default_folder() => {
+            folder.display().to_string()
+        }
+        Address::Tcp { host: Some(host), .. } => host.clone(),
+        Address::Tcp { addr: Some(addr), .. } => addr.to_string(),
+        Address::Unix(_) | Address::Tcp { .. } => "localhost".into(),
     }
 }
 
@@ -160,7 +162,7 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("pgpass");
-        let target = Target { place: Place::Unix(None), port: 5432 };
+        let target = Target { address: Address::Unix(None), port: 5432 };
         fs::write(&file, "# hosts\nother:*:*:*:no\nlocalhost:5432:*:ann:pw\n").unwrap();
 
         for (mode, expected) in [(0o600, Some("pw")), (0o640, None), (0o604, None), (0o400, Some("pw"))] {

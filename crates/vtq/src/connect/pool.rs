@@ -19,25 +19,25 @@ use tokio_postgres::CancelToken;
 
 pub(crate) use self::connector::Watch;
 use self::connector::{Connector, unwrap};
-use super::cancel::{all_cancelled, cancel_if_reached};
+use super::cancel::{all_cancelled, cancel_if_direct};
 use super::connection::Dedicated;
 use super::dial::dial;
 use super::list::List;
-use super::lookout;
+use super::monitor;
 use super::naming::{Names, NamingClient};
 use super::options::ConnectOptions;
 use super::settings::Settings;
 use crate::error::{Error, ErrorKind, Result};
 
 /// A connection not used for this long is asked for a sign of life before it is handed out.
-const UNPROVEN_AFTER: Duration = Duration::from_secs(5);
+const HEALTH_CHECK_AFTER: Duration = Duration::from_secs(5);
 /// How long that may take.
-const PROOF_LIMIT: Duration = Duration::from_secs(3);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many connections the pool may hold, unless somebody has said.
-const USUAL_SIZE: usize = 4;
+const DEFAULT_SIZE: usize = 4;
 /// How many more it may hold then for transactions of handlers. PostgreSQL lets a hundred connections in if nothing else is
 /// set.
-const MOST_FOR_HANDLERS: usize = 32;
+const MAX_FOR_HANDLERS: usize = 32;
 
 /// A handle on a database with queues. Cheap to clone; all clones share one pool.
 ///
@@ -90,7 +90,7 @@ impl ConnectOptions {
         if settings.load_tls()?.is_some() {
             settings.tls.warn_of_absent_files();
         }
-        self.remark_ignored();
+        self.warn_of_ignored();
         Ok(Vtq::new(self, settings))
     }
 }
@@ -113,9 +113,9 @@ impl Vtq {
             reached: reached.clone(),
             watch: Arc::new(()),
         };
-        let pool = pool(connector, options.pool_size.unwrap_or(USUAL_SIZE), options.pool_timeout);
-        let rest = |size: usize| (size - (size / 2).min(USUAL_SIZE)).min(Semaphore::MAX_PERMITS);
-        let transactions = Arc::new(Semaphore::new(options.pool_size.map_or(MOST_FOR_HANDLERS, rest)));
+        let pool = pool(connector, options.pool_size.unwrap_or(DEFAULT_SIZE), options.pool_timeout);
+        let rest = |size: usize| (size - (size / 2).min(DEFAULT_SIZE)).min(Semaphore::MAX_PERMITS);
+        let transactions = Arc::new(Semaphore::new(options.pool_size.map_or(MAX_FOR_HANDLERS, rest)));
         Self {
             shared: Arc::new(Shared { options, settings, pool, names, reached, transactions }),
             list: None,
@@ -196,7 +196,7 @@ impl Vtq {
     pub fn close(&self) {
         for Self { shared, .. } in self.shards() {
             shared.pool.close();
-            shared.settings.servers.dismiss();
+            shared.settings.servers.stop_monitors();
         }
     }
 
@@ -224,7 +224,7 @@ impl Vtq {
     pub(super) async fn client_for_handler(&self) -> Result<(NamingClient, OwnedSemaphorePermit)> {
         let Shared { options, pool, transactions, .. } = &*self.shared;
         let turn = transactions.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let size = USUAL_SIZE + MOST_FOR_HANDLERS;
+        let size = DEFAULT_SIZE + MAX_FOR_HANDLERS;
         if options.pool_size.is_none() && pool.status().max_size < size {
             pool.resize(size);
         }
@@ -246,7 +246,7 @@ impl Vtq {
         self.refuse_several()?;
         // The lookouts may have ended with the runtime of a worker, and a pool that has its connections dials no more.
         if !pool.is_closed() {
-            lookout::post(self.settings());
+            monitor::start(self.settings());
         }
         self.taken(pool.get().await, pool)
     }
@@ -274,7 +274,7 @@ impl Vtq {
     /// The methods of this library need no such call: a statement that runs into its limit, or whose future is dropped, is
     /// cancelled by itself, unless a pooler is in between.
     pub async fn cancel(&self, statement: &CancelToken) {
-        cancel_if_reached(statement, self.settings()).await;
+        cancel_if_direct(statement, self.settings()).await;
     }
 
     /// Waits until the server knows of every statement that was given up: a few seconds at most, and mostly not at all.
@@ -303,7 +303,7 @@ fn pool(connector: Connector, size: usize, wait: Duration) -> Pool {
     Pool::builder(manager)
         .config(config)
         .runtime(Runtime::Tokio1)
-        .pre_recycle(Hook::async_fn(|client, metrics| Box::pin(prove(client, metrics))))
+        .pre_recycle(Hook::async_fn(|client, metrics| Box::pin(check_health(client, metrics))))
         .build()
         .expect("a pool with timeouts has been given its runtime")
 }
@@ -312,14 +312,14 @@ fn pool(connector: Connector, size: usize, wait: Duration) -> Pool {
 ///
 /// A restarted server has closed its sockets, which shows at once. A server that vanished without a word does not; a busy
 /// connection would find out by itself, so only one that rested pays for a round trip.
-async fn prove(client: &ClientWrapper, metrics: &Metrics) -> Result<(), HookError> {
+async fn check_health(client: &ClientWrapper, metrics: &Metrics) -> Result<(), HookError> {
     if client.is_closed() {
         return Err(HookError::message("closed"));
     }
-    if metrics.last_used() < UNPROVEN_AFTER {
+    if metrics.last_used() < HEALTH_CHECK_AFTER {
         return Ok(());
     }
-    match tokio::time::timeout(PROOF_LIMIT, client.simple_query("")).await {
+    match tokio::time::timeout(HEALTH_CHECK_TIMEOUT, client.simple_query("")).await {
         Ok(Ok(_)) => Ok(()),
         _ => Err(HookError::message("no sign of life")),
     }

@@ -52,7 +52,7 @@ pub(crate) struct Primary {
 #[derive(Debug)]
 pub(super) struct Servers {
     seen: watch::Sender<Vec<Seen>>,
-    lookouts: Mutex<JoinSet<()>>,
+    monitors: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,14 +65,14 @@ struct Seen {
 
 impl Servers {
     pub(super) fn new(count: usize) -> Self {
-        Self { seen: watch::Sender::new(vec![Seen::default(); count]), lookouts: Mutex::default() }
+        Self { seen: watch::Sender::new(vec![Seen::default(); count]), monitors: Mutex::default() }
     }
 
     /// Takes note of what a server has answered: its timeline, or none if it is a standby or away.
-    pub(super) fn note(&self, place: usize, timeline: Option<Timeline>) {
+    pub(super) fn note(&self, index: usize, timeline: Option<Timeline>) {
         self.seen.send_modify(|seen| {
-            seen[place].is_primary = Some(timeline.is_some());
-            seen[place].last = timeline.map(|timeline| (Instant::now(), timeline)).or(seen[place].last);
+            seen[index].is_primary = Some(timeline.is_some());
+            seen[index].last = timeline.map(|timeline| (Instant::now(), timeline)).or(seen[index].last);
         });
     }
 
@@ -93,7 +93,7 @@ impl Servers {
 
     /// Ends when a primary is found that is not among these.
     pub(super) async fn until_other_than(&self, known: &[usize]) {
-        self.until(|seen| primaries(seen).iter().any(|place| !known.contains(place))).await;
+        self.until(|seen| primaries(seen).iter().any(|index| !known.contains(index))).await;
     }
 
     /// Ends when every server has answered or failed once.
@@ -113,18 +113,21 @@ impl Servers {
 
     /// Starts a task for each server, unless they run. They end with the handle, or with the runtime that they were started
     /// on: then the next call starts them anew.
-    pub(super) fn post<F: Future<Output = ()> + Send + 'static>(&self, lookout: impl Fn(usize) -> F) {
-        let mut lookouts = self.lookouts.lock().unwrap_or_else(PoisonError::into_inner);
-        while lookouts.try_join_next().is_some() {}
-        if lookouts.is_empty() {
+    pub(super) fn start_monitors<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        monitor: impl Fn(usize) -> F,
+    ) {
+        let mut monitors = self.monitors.lock().unwrap_or_else(PoisonError::into_inner);
+        while monitors.try_join_next().is_some() {}
+        if monitors.is_empty() {
             let count = self.seen.borrow().len();
-            *lookouts = (0..count).map(lookout).collect();
+            *monitors = (0..count).map(monitor).collect();
         }
     }
 
     /// Ends those tasks.
-    pub(super) fn dismiss(&self) {
-        self.lookouts.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+    pub(super) fn stop_monitors(&self) {
+        self.monitors.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
 }
 
@@ -132,7 +135,7 @@ fn primaries(seen: &[Seen]) -> Vec<usize> {
     let is_current = |one: &Seen| {
         one.is_primary == Some(true) && one.last.is_some_and(|(_, timeline)| !is_replaced(seen, timeline))
     };
-    (0..seen.len()).filter(|&place| is_current(&seen[place])).collect()
+    (0..seen.len()).filter(|&index| is_current(&seen[index])).collect()
 }
 
 fn is_replaced(seen: &[Seen], timeline: Timeline) -> bool {

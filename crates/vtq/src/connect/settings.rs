@@ -45,12 +45,12 @@ pub(crate) struct Settings {
 /// One server to try.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
-    pub(crate) place: Place,
+    pub(crate) address: Address,
     pub(crate) port: u16,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Address {
     /// The directory of a Unix socket; none: the usual ones.
     Unix(Option<PathBuf>),
     /// A host name or address, and the address to use instead of looking the name up.
@@ -144,20 +144,22 @@ impl Session {
 
 impl Target {
     fn is_socket(&self) -> bool {
-        matches!(self.place, Place::Unix(_))
+        matches!(self.address, Address::Unix(_))
     }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.place {
-            Place::Unix(None) => write!(f, "[local]:{}", self.port),
-            Place::Unix(Some(folder)) => write!(f, "{}:{}", folder.display(), self.port),
-            Place::Tcp { host: Some(host), .. } if host.contains(':') => write!(f, "[{host}]:{}", self.port),
-            Place::Tcp { host: Some(host), .. } => write!(f, "{host}:{}", self.port),
-            Place::Tcp { addr: Some(IpAddr::V6(addr)), .. } => write!(f, "[{addr}]:{}", self.port),
-            Place::Tcp { addr: Some(addr), .. } => write!(f, "{addr}:{}", self.port),
-            Place::Tcp { .. } => write!(f, "localhost:{}", self.port),
+        match &self.address {
+            Address::Unix(None) => write!(f, "[local]:{}", self.port),
+            Address::Unix(Some(folder)) => write!(f, "{}:{}", folder.display(), self.port),
+            Address::Tcp { host: Some(host), .. } if host.contains(':') => {
+                write!(f, "[{host}]:{}", self.port)
+            }
+            Address::Tcp { host: Some(host), .. } => write!(f, "{host}:{}", self.port),
+            Address::Tcp { addr: Some(IpAddr::V6(addr)), .. } => write!(f, "[{addr}]:{}", self.port),
+            Address::Tcp { addr: Some(addr), .. } => write!(f, "{addr}:{}", self.port),
+            Address::Tcp { .. } => write!(f, "localhost:{}", self.port),
         }
     }
 }
@@ -225,12 +227,12 @@ fn targets(params: &Params) -> Result<Vec<Target>> {
         .map(|i| {
             let port = ports.get(i).or(ports.first().filter(|_| ports.len() == 1));
             let at = |list: &[&str]| list.get(i).map(|s| s.trim().to_owned()).filter(|s| !s.is_empty());
-            Ok(Target { place: place(at(&hosts), at(&addrs))?, port: port_number(port.unwrap_or(&""))? })
+            Ok(Target { address: address(at(&hosts), at(&addrs))?, port: port_number(port.unwrap_or(&""))? })
         })
         .collect()
 }
 
-fn place(host: Option<String>, addr: Option<String>) -> Result<Place> {
+fn address(host: Option<String>, addr: Option<String>) -> Result<Address> {
     let addr = addr
         .map(|text| text.parse::<IpAddr>().map_err(|_| Error::config("`hostaddr` must be an IP address")))
         .transpose()?;
@@ -238,9 +240,9 @@ fn place(host: Option<String>, addr: Option<String>) -> Result<Place> {
         host::check(host)?;
     }
     match host {
-        Some(host) if host.starts_with(['/', '@']) && addr.is_none() => Ok(Place::Unix(Some(host.into()))),
-        None if addr.is_none() && cfg!(unix) => Ok(Place::Unix(None)),
-        host => Ok(Place::Tcp { host, addr }),
+        Some(host) if host.starts_with(['/', '@']) && addr.is_none() => Ok(Address::Unix(Some(host.into()))),
+        None if addr.is_none() && cfg!(unix) => Ok(Address::Unix(None)),
+        host => Ok(Address::Tcp { host, addr }),
     }
 }
 

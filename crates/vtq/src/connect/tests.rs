@@ -3,7 +3,7 @@ mod strings;
 
 use std::time::Duration;
 
-use super::settings::{Keepalives, Place, Session, Settings, Target};
+use super::settings::{Address, Keepalives, Session, Settings, Target};
 use super::*;
 use crate::error::{Error, ErrorKind};
 
@@ -23,7 +23,7 @@ fn refusal(url: &str) -> String {
 }
 
 fn tcp(host: &str, port: u16) -> Target {
-    Target { place: Place::Tcp { host: Some(host.into()), addr: None }, port }
+    Target { address: Address::Tcp { host: Some(host.into()), addr: None }, port }
 }
 
 #[test]
@@ -31,11 +31,11 @@ fn hosts_and_ports_pair_up() {
     assert_eq!(settings("postgres://a:1,b,c:3/x").targets, [tcp("a", 1), tcp("b", 5432), tcp("c", 3)]);
     assert_eq!(settings("host=a,b port=7").targets, [tcp("a", 7), tcp("b", 7)]);
     assert_eq!(settings("host=a port=").targets, [tcp("a", 5432)]);
-    assert_eq!(settings("host=/run/pg port=6").targets[0].place, Place::Unix(Some("/run/pg".into())));
-    assert_eq!(settings("dbname=x").targets[0].place, Place::Unix(None));
+    assert_eq!(settings("host=/run/pg port=6").targets[0].address, Address::Unix(Some("/run/pg".into())));
+    assert_eq!(settings("dbname=x").targets[0].address, Address::Unix(None));
     assert_eq!(
-        settings("host=db hostaddr=10.0.0.1").targets[0].place,
-        Place::Tcp { host: Some("db".into()), addr: Some([10, 0, 0, 1].into()) }
+        settings("host=db hostaddr=10.0.0.1").targets[0].address,
+        Address::Tcp { host: Some("db".into()), addr: Some([10, 0, 0, 1].into()) }
     );
     assert!(refusal("host=a,b port=1,2,3").contains("3 ports for 2 hosts"));
     assert!(refusal("host=a,b hostaddr=10.0.0.1").contains("2 hosts"));

@@ -51,12 +51,12 @@ async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result
 ///
 /// Restores lose some, and advisors "harden" others: they set an empty `search_path`, or let a function run as its owner.
 pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
-    let shapes: Vec<Shape<'_>> = sql::FUNCTIONS.iter().flat_map(Shape::all).collect();
-    let names: Vec<&str> = shapes.iter().map(|shape| shape.name).collect();
-    let digests: Vec<String> = shapes.iter().map(|shape| hex_digest(&[shape.body])).collect();
-    let paths: Vec<Option<&str>> = shapes.iter().map(|shape| shape.search_path).collect();
-    let setting_cts: Vec<i32> = shapes.iter().map(|shape| shape.setting_ct).collect();
-    let definers: Vec<bool> = shapes.iter().map(|shape| shape.is_definer).collect();
+    let definitions: Vec<Definition<'_>> = sql::FUNCTIONS.iter().flat_map(Definition::all).collect();
+    let names: Vec<&str> = definitions.iter().map(|definition| definition.name).collect();
+    let digests: Vec<String> = definitions.iter().map(|definition| hex_digest(&[definition.body])).collect();
+    let paths: Vec<Option<&str>> = definitions.iter().map(|definition| definition.search_path).collect();
+    let setting_cts: Vec<i32> = definitions.iter().map(|definition| definition.setting_ct).collect();
+    let definers: Vec<bool> = definitions.iter().map(|definition| definition.is_definer).collect();
     let params: [Param<'_>; 5] = [
         (&names, Type::TEXT_ARRAY),
         (&digests, Type::TEXT_ARRAY),
@@ -68,7 +68,7 @@ pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
 }
 
 /// What the server keeps of a function, read from the statement that creates it.
-struct Shape<'a> {
+struct Definition<'a> {
     name: &'a str,
     body: &'a str,
     search_path: Option<&'a str>,
@@ -79,7 +79,7 @@ struct Shape<'a> {
 /// What stands before the name of each function of a file.
 const CREATE: &str = "\nCREATE OR REPLACE FUNCTION ";
 
-impl<'a> Shape<'a> {
+impl<'a> Definition<'a> {
     /// Returns the functions of a file.
     fn all(file: &'a File) -> impl Iterator<Item = Self> {
         file.text.split(CREATE).skip(1).filter_map(Self::of)
@@ -106,13 +106,16 @@ mod tests {
 
     #[test]
     fn the_shape_of_every_function_is_found() {
-        let shapes: Vec<_> = sql::FUNCTIONS.iter().flat_map(Shape::all).collect();
+        let definitions: Vec<_> = sql::FUNCTIONS.iter().flat_map(Definition::all).collect();
 
         let created = sql::FUNCTIONS.iter().map(|file| file.text.matches(CREATE).count()).sum::<usize>();
         assert!(created > 150, "{created}");
-        assert_eq!(shapes.len(), created);
-        let definers: Vec<_> =
-            shapes.iter().filter(|shape| shape.is_definer).map(|shape| shape.name).collect();
+        assert_eq!(definitions.len(), created);
+        let definers: Vec<_> = definitions
+            .iter()
+            .filter(|definition| definition.is_definer)
+            .map(|definition| definition.name)
+            .collect();
         assert_eq!(
             definers,
             [

@@ -27,7 +27,7 @@ pub enum SchemaState {
     Behind,
 }
 
-pub(super) fn record_line(version: i32, name: &str, checksum: &str) -> String {
+pub(super) fn record_sql(version: i32, name: &str, checksum: &str) -> String {
     // Names, numbers and digests of our own: nothing in here comes from outside.
     format!(
         "\nINSERT INTO vtq._migration (version, name, checksum, vtq_version) \
@@ -42,16 +42,16 @@ pub(super) async fn record<C: Caller>(client: &C, version: i32, name: &str, chec
 }
 
 pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {
-    let present = Present::look(client).await?;
-    present.check()?;
-    let has_all = MIGRATIONS.iter().all(|migration| present.has(migration.version));
-    let has_functions = present.functions().is_some_and(|row| row.checksum == checksum(sql::FUNCTIONS));
-    let has_pgmq = present.checksum_of(PGMQ_VERSION).is_none_or(|known| known == checksum(sql::PGMQ));
+    let history = History::load(client).await?;
+    history.check()?;
+    let has_all = MIGRATIONS.iter().all(|migration| history.has(migration.version));
+    let has_functions = history.functions().is_some_and(|row| row.checksum == checksum(sql::FUNCTIONS));
+    let has_pgmq = history.checksum_of(PGMQ_VERSION).is_none_or(|known| known == checksum(sql::PGMQ));
     Ok(if has_all && has_functions && has_pgmq { SchemaState::Current } else { SchemaState::Behind })
 }
 
 /// What the database says has run.
-pub(super) struct Present(Vec<Applied>);
+pub(super) struct History(Vec<Applied>);
 
 struct Applied {
     version: i32,
@@ -59,8 +59,8 @@ struct Applied {
     vtq_version: String,
 }
 
-impl Present {
-    pub(super) async fn look<C: Caller>(client: &C) -> Result<Self> {
+impl History {
+    pub(super) async fn load<C: Caller>(client: &C) -> Result<Self> {
         let what = "look up the schema";
         let exists: bool = call::value(client, what, install::HAS_MIGRATIONS, &[]).await?;
         if !exists {

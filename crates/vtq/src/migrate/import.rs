@@ -49,21 +49,23 @@ pub struct ImportReport {
 
 /// From PGMQ to vtq, or back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
-    There,
-    Back,
+enum Direction {
+    Import,
+    Undo,
 }
 
-impl Way {
+impl Direction {
     /// Tells whether there is nothing to do, and refuses what cannot be done.
-    fn is_done(self, found: Found) -> Result<bool> {
+    fn is_done(self, found: PgmqSchema) -> Result<bool> {
         let refuse = |why: &str| Err(Error::new(ErrorKind::Refused, why.to_owned()));
         match (self, found) {
-            (Self::There, Found::Theirs) | (Self::Back, Found::Ours { is_imported: true }) => Ok(false),
-            (Self::There, Found::Ours { .. }) => Ok(true),
-            (Self::There, Found::Nothing) => Err(nothing_there()),
-            (Self::Back, Found::Theirs) => Ok(true),
-            (Self::Back, _) => refuse(
+            (Self::Import, PgmqSchema::Theirs) | (Self::Undo, PgmqSchema::Ours { is_imported: true }) => {
+                Ok(false)
+            }
+            (Self::Import, PgmqSchema::Ours { .. }) => Ok(true),
+            (Self::Import, PgmqSchema::Nothing) => Err(pgmq_not_found()),
+            (Self::Undo, PgmqSchema::Theirs) => Ok(true),
+            (Self::Undo, _) => refuse(
                 "there is no way back to PGMQ: the database has no schema pgmq_before_vtq, in which an import keeps it",
             ),
         }
@@ -72,7 +74,7 @@ impl Way {
 
 /// What is in schema `pgmq`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum PgmqSchema {
     Nothing,
     Theirs,
     Ours { is_imported: bool },
@@ -83,7 +85,7 @@ impl Vtq {
     ///
     /// Its clients go on. Live messages are copied first. Then the clients wait for a moment: what has changed is copied
     /// again, and from then on they work with vtq. `patience` is how long they may have to wait before that, for a
-    /// transaction that uses a queue; after that this lets them go first, and tries again. `told` hears how many more
+    /// transaction that uses a queue; after that this lets them go first, and tries again. `progress` hears how many more
     /// messages have been copied. What PGMQ had is kept in schema `pgmq_before_vtq`.
     ///
     /// A call that was cut short changes nothing for the clients, and the next one goes on where it was. Where all is
@@ -92,11 +94,15 @@ impl Vtq {
     /// # Errors
     /// [`ErrorKind::Refused`] where there is no PGMQ, or a queue of vtq has messages of its own and the name of one of
     /// PGMQ's. Its clients then go on with PGMQ.
-    pub async fn import_pgmq(&self, patience: Duration, mut told: impl FnMut(u64)) -> Result<ImportReport> {
+    pub async fn import_pgmq(
+        &self,
+        patience: Duration,
+        mut progress: impl FnMut(u64),
+    ) -> Result<ImportReport> {
         let mut client = self.session().await?;
         let work = client.begin();
-        let answer = match prepare(&mut client, &mut told).await {
-            Ok(()) => persist(&mut client, Way::There, patience, &mut told).await,
+        let answer = match prepare(&mut client, &mut progress).await {
+            Ok(()) => switch_with_retries(&mut client, Direction::Import, patience, &mut progress).await,
             Err(error) => Err(error),
         };
         work.end();
@@ -106,7 +112,7 @@ impl Vtq {
     /// Gives PGMQ its schema back, with what its queues have now: those that were made since, too.
     ///
     /// What workers of vtq have archived goes to the archives of PGMQ. The queues are no queues of vtq any more, and the
-    /// record of their attempts goes. `patience` and `told` are those of [`import_pgmq`](Self::import_pgmq).
+    /// record of their attempts goes. `patience` and `progress` are those of [`import_pgmq`](Self::import_pgmq).
     ///
     /// # Errors
     /// [`ErrorKind::Refused`] where nothing was imported, where `pgmq_before_vtq` has been dropped, or while a queue has dead
@@ -114,11 +120,11 @@ impl Vtq {
     pub async fn undo_import_pgmq(
         &self,
         patience: Duration,
-        mut told: impl FnMut(u64),
+        mut progress: impl FnMut(u64),
     ) -> Result<ImportReport> {
         let mut client = self.session().await?;
         let work = client.begin();
-        let answer = persist(&mut client, Way::Back, patience, &mut told).await;
+        let answer = switch_with_retries(&mut client, Direction::Undo, patience, &mut progress).await;
         work.end();
         answer
     }
@@ -129,7 +135,7 @@ impl Vtq {
     /// As that.
     pub async fn importable_from_pgmq(&self) -> Result<Vec<ImportedQueue>> {
         let client = self.session().await?;
-        if Way::There.is_done(Found::look(&client).await?)? {
+        if Direction::Import.is_done(PgmqSchema::load(&client).await?)? {
             return Ok(Vec::new());
         }
         let names: Vec<String> = call::values(&client, WHAT, import::QUEUES, &[]).await?;
@@ -149,8 +155,8 @@ impl Vtq {
     }
 }
 
-impl Found {
-    async fn look<C: Caller>(client: &C) -> Result<Self> {
+impl PgmqSchema {
+    async fn load<C: Caller>(client: &C) -> Result<Self> {
         let row = call::row(client, WHAT, import::STATE, &[]).await?;
         let (has_meta, is_ours, is_kept): (bool, bool, bool) =
             (call::column(&row, 0, WHAT)?, call::column(&row, 1, WHAT)?, call::column(&row, 2, WHAT)?);
@@ -162,7 +168,7 @@ impl Found {
     }
 }
 
-fn nothing_there() -> Error {
+fn pgmq_not_found() -> Error {
     Error::new(
         ErrorKind::Refused,
         "the database has no PGMQ to import from: there is no table pgmq.meta".to_owned(),
@@ -171,9 +177,9 @@ fn nothing_there() -> Error {
 
 /// Copies what there is now, while PGMQ's clients go on: a transaction for each batch, and each begins where the last one
 /// ended, whoever ran it.
-async fn prepare(client: &mut NamingClient, told: &mut impl FnMut(u64)) -> Result<()> {
+async fn prepare(client: &mut NamingClient, progress: &mut impl FnMut(u64)) -> Result<()> {
     let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
-    if Way::There.is_done(Found::look(client).await?)? {
+    if Direction::Import.is_done(PgmqSchema::load(client).await?)? {
         return Ok(());
     }
     let names: Vec<String> = call::values(client, WHAT, import::QUEUES, &[]).await?;
@@ -190,7 +196,7 @@ async fn prepare(client: &mut NamingClient, told: &mut impl FnMut(u64)) -> Resul
             let params: [Param<'_>; 2] = [(name, Type::TEXT), (&BATCH, Type::INT4)];
             let copied: i64 = call::value(&tx, WHAT, import::COPY_BATCH, &params).await?;
             tx.commit().await.map_err(db)?;
-            told(copied.unsigned_abs());
+            progress(copied.unsigned_abs());
             if copied < i64::from(BATCH) {
                 break;
             }
@@ -200,14 +206,14 @@ async fn prepare(client: &mut NamingClient, told: &mut impl FnMut(u64)) -> Resul
 }
 
 /// Goes one way, and lets PGMQ's clients go first for as long as one of them uses a queue without a pause.
-async fn persist(
+async fn switch_with_retries(
     client: &mut NamingClient,
-    way: Way,
+    direction: Direction,
     patience: Duration,
-    told: &mut impl FnMut(u64),
+    progress: &mut impl FnMut(u64),
 ) -> Result<ImportReport> {
     loop {
-        match go(client, way, patience, told).await {
+        match switch(client, direction, patience, progress).await {
             Err(error) if error.code().is_some_and(|code| IN_USE.contains(&code)) => {
                 tracing::warn!(
                     "a client uses a queue without a pause: the others go on, and the next try follows"
@@ -220,24 +226,24 @@ async fn persist(
 }
 
 /// Goes one way, in one transaction.
-async fn go(
+async fn switch(
     client: &mut NamingClient,
-    way: Way,
+    direction: Direction,
     patience: Duration,
-    told: &mut impl FnMut(u64),
+    progress: &mut impl FnMut(u64),
 ) -> Result<ImportReport> {
     let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
     let tx = client.start_transaction().await.map_err(db)?;
     call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
-    if way.is_done(Found::look(&tx).await?)? {
+    if direction.is_done(PgmqSchema::load(&tx).await?)? {
         return Ok(ImportReport::default());
     }
     let settings =
         format!("SET LOCAL lock_timeout = {}; {SETTINGS}", patience.as_millis().clamp(1, 3_600_000));
     tx.batch_execute(&settings).await.map_err(db)?;
-    let report = match way {
-        Way::There => take_over(&tx).await?,
-        Way::Back => give_back(&tx, told).await?,
+    let report = match direction {
+        Direction::Import => take_over(&tx).await?,
+        Direction::Undo => give_back(&tx, progress).await?,
     };
     tx.commit().await.map_err(db)?;
     Ok(report)
@@ -256,13 +262,13 @@ async fn take_over<C: GenericClient>(tx: &C) -> Result<ImportReport> {
     Ok(ImportReport { queues, remarks: call::values(tx, WHAT, import::LEFT_BEHIND, &[]).await? })
 }
 
-async fn give_back<C: GenericClient>(tx: &C, told: &mut impl FnMut(u64)) -> Result<ImportReport> {
+async fn give_back<C: GenericClient>(tx: &C, progress: &mut impl FnMut(u64)) -> Result<ImportReport> {
     lock(tx, import::LOCK_IMPORTED).await?;
     run(tx, import::CHANGE_BACK).await?;
     install_tools(tx).await?;
     run(tx, import::MOVE_TYPES_BACK).await?;
     let listed = call::values(tx, WHAT, import::IMPORTED_QUEUES, &[]).await?;
-    let queues = move_all(tx, listed, import::GIVE_BACK_QUEUE, told).await?;
+    let queues = move_all(tx, listed, import::GIVE_BACK_QUEUE, progress).await?;
     run(tx, import::GIVE_BACK_SETTINGS).await?;
     run(tx, import::DROP_IMPORTED).await?;
     run(tx, install::FORGET_PGMQ).await?;
@@ -283,12 +289,12 @@ async fn move_all<C: GenericClient>(
     tx: &C,
     names: Vec<String>,
     one: &str,
-    told: &mut impl FnMut(u64),
+    progress: &mut impl FnMut(u64),
 ) -> Result<Vec<ImportedQueue>> {
     let mut queues = Vec::new();
     for name in names {
         let messages: i64 = call::value(tx, WHAT, one, &[(&name, Type::TEXT)]).await?;
-        told(messages.unsigned_abs());
+        progress(messages.unsigned_abs());
         queues.push(ImportedQueue { name, messages: messages.unsigned_abs() });
     }
     Ok(queues)

@@ -4,7 +4,7 @@ use tokio_postgres::GenericClient;
 
 use super::file::{checksum, run_file};
 use super::functions;
-use super::history::{PGMQ_VERSION, Present, record};
+use super::history::{History, PGMQ_VERSION, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
@@ -23,7 +23,7 @@ pub(super) enum Layer {
 
 impl Layer {
     /// Looks, and refuses to stand in for the real PGMQ where that is.
-    pub(super) async fn look<C: Caller>(client: &C, is_wanted: bool) -> Result<Self> {
+    pub(super) async fn load<C: Caller>(client: &C, is_wanted: bool) -> Result<Self> {
         let what = "look up the schema pgmq";
         let row = call::row(client, what, install::PGMQ, &[]).await?;
         let (has_schema, is_ours): (bool, bool) =
@@ -47,20 +47,20 @@ impl Layer {
 /// Installs the functions, if they or those of vtq have changed, and writes into the report what it did.
 pub(super) async fn install<C: GenericClient + Caller>(
     client: &C,
-    present: &Present,
+    history: &History,
     layer: Layer,
     report: &mut MigrateReport,
 ) -> Result<()> {
     let what = "migrate";
     let functions = checksum(sql::PGMQ);
     match layer {
-        Layer::Unwanted if present.has(PGMQ_VERSION) => {
+        Layer::Unwanted if history.has(PGMQ_VERSION) => {
             // Somebody has dropped the schema.
             return call::rows(client, what, install::FORGET_PGMQ, &[]).await.map(drop);
         }
         Layer::Unwanted => return Ok(()),
         Layer::Ours
-            if !report.installed_functions && present.checksum_of(PGMQ_VERSION) == Some(&functions) =>
+            if !report.installed_functions && history.checksum_of(PGMQ_VERSION) == Some(&functions) =>
         {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use tokio_postgres::GenericClient;
 use tokio_postgres::types::Type;
 
 use super::file::{checksum, run_file};
-use super::history::{Present, record};
+use super::history::{History, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
@@ -23,7 +23,7 @@ pub(super) async fn create_schema<C: GenericClient>(client: &C, schema: Schema) 
 /// too, so that a new database and an upgraded one have the same record.
 pub(super) async fn run_migrations<C: GenericClient + Caller>(
     client: &C,
-    present: &Present,
+    history: &History,
     schema: Schema,
     report: &mut MigrateReport,
 ) -> Result<()> {
@@ -35,7 +35,7 @@ pub(super) async fn run_migrations<C: GenericClient + Caller>(
     }
     for migration in MIGRATIONS {
         let (version, name) = (migration.version, migration.name);
-        let is_on_record = present.has(version);
+        let is_on_record = history.has(version);
         let run = match is_new && version <= BASELINE_VERSION {
             true => Vec::new(),
             false => apply(client, migration, schema, is_on_record).await?,
@@ -95,7 +95,7 @@ pub(super) enum Schema {
 
 impl Schema {
     /// Looks, and refuses a schema `vtq` that is somebody else's.
-    pub(super) async fn look<C: Caller>(client: &C) -> Result<Self> {
+    pub(super) async fn load<C: Caller>(client: &C) -> Result<Self> {
         let what = "look up the schema";
         let row = call::row(client, what, install::SCHEMA, &[]).await?;
         let (exists, is_ours): (bool, bool) = (call::column(&row, 0, what)?, call::column(&row, 1, what)?);

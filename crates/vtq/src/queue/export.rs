@@ -72,13 +72,13 @@ pub(crate) async fn dlq_import<C: Caller>(
     let letters: Vec<Json<&str>> = letters.iter().map(|letter| Json(letter.body.as_str())).collect();
     let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&letters, Type::JSONB_ARRAY)];
     let what = format!("import dead letters into queue `{queue}`");
-    let row = call::row(client, &what, crate::sql::DLQ_IMPORT, &params).await.map_err(named)?;
+    let row = call::row(client, &what, crate::sql::DLQ_IMPORT, &params).await.map_err(with_letter_index)?;
     let (imported, present): (i64, i64) = (column(&row, "imported", &what)?, column(&row, "present", &what)?);
     Ok(ImportedLetters { imported: imported.unsigned_abs(), present: present.unsigned_abs() })
 }
 
 /// Adds which letter is to blame: the sentence begins with its place, 1 for the first.
-fn named(error: Error) -> Error {
+fn with_letter_index(error: Error) -> Error {
     let text = error.to_string();
     let place =
         text.strip_prefix("letter ").and_then(|rest| rest.split([' ', ':']).next()?.parse::<usize>().ok());

@@ -47,7 +47,7 @@ impl<'a> Shared<'a> {
     fn of(options: &'a SendOptions) -> Result<Self> {
         let (sender, headers) = (Sender::current(), options.headers_text()?);
         Ok(Self {
-            headers: sender.sign(headers.as_deref()).map(Cow::into_owned),
+            headers: sender.inject(headers.as_deref()).map(Cow::into_owned),
             sender,
             delay: options.delay.map(Interval),
             visible_at: options.visible_at,
@@ -67,7 +67,7 @@ impl<'a> Shared<'a> {
     /// The headers of a message: its own, or else those of all.
     fn headers_of<'b>(&'b self, message: &'b Outgoing) -> Option<Json<Cow<'b, str>>> {
         let headers = match message.headers.as_deref() {
-            Some(own) => self.sender.sign(Some(own)),
+            Some(own) => self.sender.inject(Some(own)),
             None => self.headers.as_deref().map(Cow::Borrowed),
         };
         headers.map(Json)
@@ -206,14 +206,15 @@ impl<'a> One<'a> {
 impl<'a> Many<'a> {
     fn of(messages: &'a [Outgoing], shared: &'a Shared<'_>) -> Self {
         /// An array of which no element says anything is left out.
-        fn said<T>(all: impl Iterator<Item = Option<T>> + Clone) -> Option<Vec<Option<T>>> {
+        fn unless_all_null<T>(all: impl Iterator<Item = Option<T>> + Clone) -> Option<Vec<Option<T>>> {
             all.clone().any(|one| one.is_some()).then(|| all.collect())
         }
-        let keys =
-            |of: fn(&Keys) -> &Option<String>| said(messages.iter().map(move |one| shared.key_of(one, of)));
+        let keys = |of: fn(&Keys) -> &Option<String>| {
+            unless_all_null(messages.iter().map(move |one| shared.key_of(one, of)))
+        };
         Self {
             messages: messages.iter().map(|message| Json(message.body.as_str())).collect(),
-            headers: said(messages.iter().map(|message| shared.headers_of(message))),
+            headers: unless_all_null(messages.iter().map(|message| shared.headers_of(message))),
             unique_keys: keys(|keys| &keys.unique),
             group_keys: keys(|keys| &keys.group),
             exclusive_keys: keys(|keys| &keys.exclusive),
@@ -322,8 +323,8 @@ async fn batch<C: Caller>(
 ) -> Result<Vec<Row>> {
     let shared = Shared::of(options)?;
     match shared.run(client, queue, what, call, &Many::of(messages, &shared)).await {
-        Err(error) if error.kind() == ErrorKind::InvalidPayload => Err(blame(messages, error)),
-        Err(error) if error.kind() == ErrorKind::KeyTaken => Err(named(error)),
+        Err(error) if error.kind() == ErrorKind::InvalidPayload => Err(with_deepest_index(messages, error)),
+        Err(error) if error.kind() == ErrorKind::KeyTaken => Err(with_conflict_index(error)),
         answer => answer,
     }
 }
@@ -386,7 +387,7 @@ fn report(row: &Row, what: &str) -> Result<SendReport> {
 }
 
 /// Adds which message is to blame: the error's text begins with its place, 1 for the first.
-fn named(error: Error) -> Error {
+fn with_conflict_index(error: Error) -> Error {
     let text = error.to_string();
     let place = text.strip_prefix("message ").and_then(|rest| rest.split_once(": "));
     match place.and_then(|(place, _)| place.parse::<usize>().ok()) {
@@ -397,7 +398,7 @@ fn named(error: Error) -> Error {
 
 /// Adds which message is to blame, when the database refused one and does not say which. It is stricter than
 /// [`payload`] only about nesting, so it is the message that is nested deepest.
-fn blame(messages: &[Outgoing], error: Error) -> Error {
+fn with_deepest_index(messages: &[Outgoing], error: Error) -> Error {
     let deepest = messages.iter().enumerate().max_by_key(|(_, message)| depth(&message.body));
     match deepest {
         Some((index, _)) => error.at(index),

@@ -127,7 +127,7 @@ impl fmt::Debug for Cron {
 }
 
 fn refusal(expression: &str, why: &str) -> Error {
-    Error::invalid(format!("cron {} is not allowed: {why}", shown(&expression::harmless(expression))))
+    Error::invalid(format!("cron {} is not allowed: {why}", shown(&expression::redacted(expression))))
 }
 
 fn zone(name: &str) -> Result<Zone> {

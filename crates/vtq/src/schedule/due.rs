@@ -15,9 +15,9 @@ use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::Interval;
 
 /// The most ticks that one step looks at, so that a plan in seconds that was left alone for a year holds up nobody.
-const MOST_SEEN: usize = 2000;
+const MAX_SCANNED: usize = 2000;
 /// The most messages of one transaction.
-const MOST_SENT: usize = 1000;
+const MAX_SENT: usize = 1000;
 
 /// A schedule that a worker has to look at, now or soon.
 #[derive(Debug, Clone)]
@@ -78,7 +78,7 @@ impl Due {
         };
         let mut ticks = Vec::new();
         let mut next_at = Some(first);
-        while let Some(tick) = next_at.filter(|tick| *tick <= self.at && ticks.len() < MOST_SEEN) {
+        while let Some(tick) = next_at.filter(|tick| *tick <= self.at && ticks.len() < MAX_SCANNED) {
             ticks.push(tick);
             next_at = cron.next_after(tick);
         }
@@ -96,9 +96,9 @@ impl Due {
         if is_all_missed && !sees_all {
             next_at = ticks.first().copied().or(next_at);
             ticks.clear();
-        } else if ticks.len() > MOST_SENT {
-            next_at = Some(ticks[MOST_SENT]);
-            ticks.truncate(MOST_SENT);
+        } else if ticks.len() > MAX_SENT {
+            next_at = Some(ticks[MAX_SENT]);
+            ticks.truncate(MAX_SENT);
         }
         Step { ticks, skipped: i64::try_from(skipped).unwrap_or(i64::MAX), next_at }
     }

@@ -131,7 +131,7 @@ const COMMAND: &str =
     "more follows its five fields, such as the command of a crontab: give the five fields alone";
 
 /// The words of a text that can be part of an expression, for an error: a line of a crontab may hold a password.
-pub(super) fn harmless(text: &str) -> String {
+pub(super) fn redacted(text: &str) -> String {
     let text = tidy(text);
     let is_known = |(place, word): &(usize, &str)| {
         let is_sign = |c: char| "*,-/#?+@".contains(c);

@@ -67,7 +67,7 @@ impl Zone {
             return None;
         }
         let rules = DATABASES.iter().find_map(|database| database.get(&name).ok())?;
-        let name = kept(rules.iana_name()?);
+        let name = intern(rules.iana_name()?);
         Some(Self { name, rules })
     }
 
@@ -112,15 +112,15 @@ pub(super) fn likely(place: &str) -> Option<&'static str> {
 }
 
 /// The same name for as long as the program runs. There are some six hundred.
-fn kept(name: &str) -> &'static str {
+fn intern(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(kept) = names.get(name) {
-        return kept;
+    if let Some(interned) = names.get(name) {
+        return interned;
     }
-    let kept: &'static str = Box::leak(name.into());
-    names.insert(kept);
-    kept
+    let interned: &'static str = Box::leak(name.into());
+    names.insert(interned);
+    interned
 }
 
 fn timestamp(at: DateTime<Utc>) -> Option<Timestamp> {

@@ -13,7 +13,7 @@ use crate::sql::shards as sql;
 
 const WHAT: &str = "join the shards";
 /// Senders queue up behind a step that waits for a lock. After it has given up, they go on for this long.
-const BETWEEN_TRIES: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Vtq {
     /// Gives the databases that have not joined yet the queues of the first one, so that roles can be granted their rights
@@ -36,7 +36,7 @@ impl Vtq {
                 return Err(Error::config(format!("shards {same} and {place} are the same database")));
             }
             seen.push(which);
-            self.look(place).await?;
+            self.verify(place).await?;
             self.step(place, sql::CHECK_JOINING, &[(&(place as i32), Type::INT4)]).await?;
         }
         let model: String = column(&self.step(0, sql::QUEUES_TO_COPY, &[]).await?[0], 0, WHAT)?;
@@ -63,7 +63,7 @@ impl Vtq {
         let mut ids = Vec::new();
         for place in 0..self.shards().len() {
             self.step(place, sql::BECOME_SHARD, &[(&(place as i32), Type::INT4)]).await?;
-            ids.extend(self.look(place).await?.map(|identity| identity.id));
+            ids.extend(self.verify(place).await?.map(|identity| identity.id));
         }
 
         // Of two calls with different lists, the first shard refuses one before that has changed any other.
@@ -86,7 +86,7 @@ impl Vtq {
                 [(&ids, Type::TEXT_ARRAY), (hashes, Type::BYTEA_ARRAY), (shards, Type::INT4_ARRAY)];
             self.step(place, sql::OPEN_SHARD, &params).await?;
         }
-        self.look(0).await?;
+        self.verify(0).await?;
         Ok(pinned.iter().map(|rows| rows.len() as u64).sum())
     }
 
@@ -103,7 +103,7 @@ impl Vtq {
                     tracing::warn!(
                         "shard {place} waits for a transaction that has used vtq and is still open"
                     );
-                    tokio::time::sleep(BETWEEN_TRIES).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 answer => return answer.map_err(|error| error.on_shard(place)),
             }

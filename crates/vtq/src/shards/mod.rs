@@ -12,7 +12,7 @@ use crate::connect::Vtq;
 use crate::error::{Error, Result};
 
 /// With more of them, ids would pass 2^53.
-const MOST: usize = 256;
+const MAX_SHARDS: usize = 256;
 
 /// Shards: queues that lie in several databases.
 impl Vtq {
@@ -40,10 +40,10 @@ impl Vtq {
     pub fn sharded(databases: impl IntoIterator<Item = Self>) -> Result<Self> {
         let databases: Vec<_> = databases.into_iter().flat_map(|one| one.shards().to_vec()).collect();
         match databases.len() {
-            1..=MOST => Ok(Self::of_several(databases)),
-            count => {
-                Err(Error::config(format!("{count} shards are not allowed: there must be from 1 to {MOST}")))
-            }
+            1..=MAX_SHARDS => Ok(Self::of_several(databases)),
+            count => Err(Error::config(format!(
+                "{count} shards are not allowed: there must be from 1 to {MAX_SHARDS}"
+            ))),
         }
     }
 

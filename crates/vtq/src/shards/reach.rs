@@ -17,11 +17,11 @@ use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::shards::{IS_SHARD, SHARD, SHARDS_OF};
 
 /// How long a shard may take to answer before another one is used in its place.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long it may take before an overview is shown without it.
-const PATIENCE_TO_SHOW: Duration = Duration::from_secs(5);
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the shards are asked for a key that one has given up, and the other has not taken yet.
-const WHILE_MOVING: Duration = Duration::from_millis(50);
+const LOCATE_INTERVAL: Duration = Duration::from_millis(50);
 
 const WHICH: &str = "ask which shard the database is";
 
@@ -51,7 +51,7 @@ impl Vtq {
     }
 
     /// Asks a database which shard it is, and checks that against its place in the list.
-    pub(super) async fn look(&self, place: usize) -> Result<Option<Identity>> {
+    pub(super) async fn verify(&self, place: usize) -> Result<Option<Identity>> {
         let Some(list) = self.list() else { return Ok(None) };
         let joined = list.joined();
         let found = list.databases[place].identity().boxed().await;
@@ -62,7 +62,7 @@ impl Vtq {
     /// Returns a shard that has answered a moment ago, and is the right database.
     pub(crate) async fn reach(&self, place: usize) -> Result<Self> {
         if self.list().is_some_and(|list| !list.is_trusted(place)) {
-            self.look(place).await?;
+            self.verify(place).await?;
         }
         Ok(self.shards()[place].clone())
     }
@@ -76,7 +76,7 @@ impl Vtq {
         // These are tasks so that the slower ones go on, and their connections are there for the next call.
         let ask = |place| {
             let vtq = self.clone();
-            let asked = tokio::spawn(async move { vtq.look(place).await });
+            let asked = tokio::spawn(async move { vtq.verify(place).await });
             asked.map(move |ended| (place, ended.ok().and_then(Result::err)))
         };
         let mut asked: FuturesUnordered<_> = (0..list.databases.len()).map(ask).collect();
@@ -92,9 +92,9 @@ impl Vtq {
     }
 
     /// Returns a shard that has a connection ready within `patience`. One that has not counts as away from then on.
-    async fn reach_within(&self, place: usize, patience: Duration) -> Result<Option<Self>> {
+    async fn reach_within(&self, place: usize, limit: Duration) -> Result<Option<Self>> {
         let Some(list) = self.list() else { return Ok(Some(self.clone())) };
-        if list.is_away(place) {
+        if list.is_down(place) {
             return Ok(None);
         }
         let ready = async {
@@ -102,20 +102,20 @@ impl Vtq {
             shard.client().await.map_err(|error| error.on_shard(place))?;
             Ok::<_, Error>(shard)
         };
-        match timeout(patience, ready.boxed()).await {
+        match timeout(limit, ready.boxed()).await {
             Ok(Ok(shard)) => return Ok(Some(shard)),
             Ok(Err(error)) if !error.is_retryable() => return Err(error),
-            _ => list.set_away(place),
+            _ => list.set_down(place),
         }
         Ok(None)
     }
 
     /// Asks the shards that are away whether they are back. No caller waits for that.
-    fn look_for_absent(&self) {
+    fn probe_down_shards(&self) {
         let Some(list) = self.list() else { return };
-        for place in (0..list.databases.len()).filter(|place| list.is_due(*place, PATIENCE)) {
+        for place in (0..list.databases.len()).filter(|place| list.is_due(*place, FAILOVER_TIMEOUT)) {
             let vtq = self.clone();
-            tokio::spawn(async move { vtq.look(place).await });
+            tokio::spawn(async move { vtq.verify(place).await });
         }
     }
 
@@ -123,10 +123,10 @@ impl Vtq {
     pub(crate) async fn any(&self) -> Result<Self> {
         let Some(list) = self.list() else { return Ok(self.clone()) };
         let count = self.count().await?;
-        self.look_for_absent();
+        self.probe_down_shards();
         for _ in 0..count {
             let Some(place) = list.next(count) else { break };
-            if let Some(shard) = self.reach_within(place, PATIENCE).await? {
+            if let Some(shard) = self.reach_within(place, FAILOVER_TIMEOUT).await? {
                 return Ok(shard);
             }
         }
@@ -147,7 +147,7 @@ impl Vtq {
     /// Returns all shards, once each has answered: a change does not begin while one is away.
     pub(crate) async fn all(&self) -> Result<Vec<Self>> {
         // The first shard is the first to know of new ones.
-        self.look(0).await?;
+        self.verify(0).await?;
         try_join_all((0..self.count().await?).map(|place| self.reach(place))).await
     }
 
@@ -170,7 +170,7 @@ impl Vtq {
         self.any().await?;
         let verb = &verb;
         let run = |place| async move {
-            let Some(shard) = self.reach_within(place, PATIENCE_TO_SHOW).await? else { return Ok(None) };
+            let Some(shard) = self.reach_within(place, OVERVIEW_TIMEOUT).await? else { return Ok(None) };
             verb(shard).await.map(Some).map_err(|error| self.blame(place, error))
         };
         let answers = try_join_all((0..self.count().await?).map(run)).await?;
@@ -243,7 +243,7 @@ impl Search {
                 "no shard takes the key until `vtq shards join` has run to its end: nothing was sent";
             return Err(Error::new(ErrorKind::Unavailable, sentence));
         }
-        sleep(WHILE_MOVING).await;
+        sleep(LOCATE_INTERVAL).await;
         Ok(())
     }
 }

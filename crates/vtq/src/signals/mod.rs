@@ -17,7 +17,7 @@ pub use self::unix::{Signals, catch, given};
 use self::windows::Signals;
 
 /// The exit code of a process that was told twice: a shell's for Ctrl-C.
-const TOLD_TWICE: i32 = 130;
+const FORCED_EXIT_CODE: i32 = 130;
 
 /// Whether this process was asked to stop. One for all who wait: each hears of it, also who asks later.
 static ASKED: OnceLock<watch::Receiver<bool>> = OnceLock::new();
@@ -64,8 +64,8 @@ fn start(asked: watch::Sender<bool>) -> io::Result<()> {
         Ok((runtime, signals)) => {
             // Whoever started this waits for the answer.
             let _ = caught.send(Ok(()));
-            runtime.block_on(obey(signals, asked));
-            leave()
+            runtime.block_on(until_second_signal(signals, asked));
+            exit()
         }
         Err(error) => drop(caught.send(Err(error))),
     };
@@ -82,7 +82,7 @@ fn catch_all() -> io::Result<(Runtime, Signals)> {
 }
 
 /// Returns at the second signal; the first asks to stop.
-async fn obey(mut signals: Signals, asked: watch::Sender<bool>) {
+async fn until_second_signal(mut signals: Signals, asked: watch::Sender<bool>) {
     let name = signals.next().await;
     tracing::info!("{name}: stopping; a second signal leaves at once");
     asked.send_replace(true);
@@ -90,6 +90,6 @@ async fn obey(mut signals: Signals, asked: watch::Sender<bool>) {
 }
 
 #[expect(clippy::exit, reason = "whoever asks twice does not want to wait for anybody")]
-fn leave() {
-    process::exit(TOLD_TWICE)
+fn exit() {
+    process::exit(FORCED_EXIT_CODE)
 }

@@ -6,7 +6,7 @@ use std::{fs, io};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Signals that come this soon after one another are one wish: shorter than between two that somebody types.
-const SAME_WISH: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// SIGTERM from supervisors, SIGINT from the terminal, SIGHUP when the terminal is gone.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub struct Signals {
     term: Option<Signal>,
     int: Option<Signal>,
     hup: Option<Signal>,
-    wishes: Wishes,
+    debounce: Debounce,
 }
 
 impl Signals {
@@ -26,7 +26,7 @@ impl Signals {
     /// SIGHUP is left alone: to many services it says that they are to read their configuration again.
     pub(super) fn catch_but_hangup() -> io::Result<Self> {
         let (term, int) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
-        Ok(Self { term, int, hup: None, wishes: Wishes::default() })
+        Ok(Self { term, int, hup: None, debounce: Debounce::default() })
     }
 
     /// Waits for one, and names it. Several at once are one. Cancel safe.
@@ -37,7 +37,7 @@ impl Signals {
                 () = given(&mut self.int) => "SIGINT",
                 () = given(&mut self.hup) => "SIGHUP",
             };
-            if self.wishes.is_new() {
+            if self.debounce.is_new() {
                 return name;
             }
         }
@@ -46,12 +46,12 @@ impl Signals {
 
 /// Tells a wish from its echo: `timeout` signals its command and then the whole group, which the command is in.
 #[derive(Debug, Default)]
-struct Wishes(Option<Instant>);
+struct Debounce(Option<Instant>);
 
-impl Wishes {
+impl Debounce {
     /// Takes note of a signal, and tells whether it is a wish of its own.
     fn is_new(&mut self) -> bool {
-        let is_new = self.0.is_none_or(|last| last.elapsed() > SAME_WISH);
+        let is_new = self.0.is_none_or(|last| last.elapsed() > DEBOUNCE);
         if is_new {
             self.0 = Some(Instant::now());
         }

@@ -13,7 +13,7 @@ impl Sender {
         Self
     }
 
-    pub(crate) fn sign<'a>(&self, headers: Option<&'a str>) -> Option<Cow<'a, str>> {
+    pub(crate) fn inject<'a>(&self, headers: Option<&'a str>) -> Option<Cow<'a, str>> {
         headers.map(Cow::Borrowed)
     }
 }

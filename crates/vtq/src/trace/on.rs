@@ -31,11 +31,11 @@ impl Sender {
     }
 
     /// Adds the sender's span to the headers of a message, unless they name one themselves.
-    pub(crate) fn sign<'a>(&self, headers: Option<&'a str>) -> Option<Cow<'a, str>> {
+    pub(crate) fn inject<'a>(&self, headers: Option<&'a str>) -> Option<Cow<'a, str>> {
         if self.0.is_empty() {
             return headers.map(Cow::Borrowed);
         }
-        let mut signed = match headers.map(serde_json::from_str::<Map<String, Value>>) {
+        let mut merged = match headers.map(serde_json::from_str::<Map<String, Value>>) {
             // The database refuses what is no object, and says so better.
             Some(Err(_)) => return headers.map(Cow::Borrowed),
             Some(Ok(own)) if own.keys().any(|name| name.eq_ignore_ascii_case(TRACEPARENT)) => {
@@ -44,8 +44,8 @@ impl Sender {
             Some(Ok(own)) => own,
             None => Map::new(),
         };
-        signed.extend(self.0.iter().map(|(name, value)| (name.clone(), value.as_str().into())));
-        Some(Cow::Owned(Value::Object(signed).to_string()))
+        merged.extend(self.0.iter().map(|(name, value)| (name.clone(), value.as_str().into())));
+        Some(Cow::Owned(Value::Object(merged).to_string()))
     }
 }
 

@@ -3,7 +3,7 @@
 //! The names are those of Npgsql, ODBC, JDBC, R2DBC, Prisma, node-postgres, postgres.js, SQLAlchemy, asyncpg, Django,
 //! Rails, Ecto, Doctrine, Laravel, sqlx, pgx, lib/pq, GORM, golang-migrate, Supabase and Vercel.
 
-use super::names::{IDLE, KNOWN, UNSUPPORTED};
+use super::names::{IGNORED, KNOWN, UNSUPPORTED};
 
 /// What a parameter that is none of libpq's means for this connection.
 pub(super) enum Foreign {
@@ -245,7 +245,7 @@ const REFUSED: [(&str, &str, &str); 12] = [
 
 /// Returns the parameter of libpq that a name stands for, however it is spelled: `SSL Mode`, `ssl-mode`, `User Id`.
 pub(super) fn libpq_name(name: &str) -> Option<&'static str> {
-    let own = KNOWN.iter().chain(&IDLE).chain(&UNSUPPORTED).find(|own| is_same(own, name));
+    let own = KNOWN.iter().chain(&IGNORED).chain(&UNSUPPORTED).find(|own| is_same(own, name));
     own.copied().or_else(|| Some(ALIASES.iter().find(|(alias, _)| is_same(alias, name))?.1))
 }
 
@@ -285,8 +285,14 @@ mod tests {
     fn each_name_means_one_thing() {
         let aliases = ALIASES.iter().map(|(alias, _)| alias);
         let refused = REFUSED.iter().map(|(refused, ..)| refused);
-        let all: Vec<_> =
-            KNOWN.iter().chain(&IDLE).chain(&UNSUPPORTED).chain(aliases).chain(OWN).chain(refused).collect();
+        let all: Vec<_> = KNOWN
+            .iter()
+            .chain(&IGNORED)
+            .chain(&UNSUPPORTED)
+            .chain(aliases)
+            .chain(OWN)
+            .chain(refused)
+            .collect();
 
         for (place, name) in all.iter().enumerate() {
             let twice = all[place + 1..].iter().find(|other| is_same(name, other));

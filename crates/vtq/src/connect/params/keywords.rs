@@ -4,17 +4,17 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use super::Params;
-use super::given::Given;
+use super::builder::ParamsBuilder;
 use crate::error::{Error, Result};
 
 /// `name = value name='value with spaces'`; a backslash escapes the next character.
 pub(super) fn parse(text: &str) -> Result<Params> {
-    let mut given = Given::default();
+    let mut builder = ParamsBuilder::default();
     let mut chars = text.chars().peekable();
     loop {
         skip_blanks(&mut chars);
         if chars.peek().is_none() {
-            return Ok(given.finish());
+            return Ok(builder.finish());
         }
         let mut name = String::new();
         while let Some(c) = chars.next_if(|&c| c != '=' && !c.is_whitespace()) {
@@ -28,7 +28,7 @@ pub(super) fn parse(text: &str) -> Result<Params> {
         }
         skip_blanks(&mut chars);
         let value = value(&mut chars)?;
-        given.add(&name, value)?;
+        builder.add(&name, value)?;
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-PARAMKEYWORDS>
 
+mod builder;
 pub(super) mod env;
 mod foreign;
-mod given;
 mod keywords;
 mod names;
 mod semicolons;
@@ -15,7 +15,7 @@ mod url;
 use std::collections::BTreeMap;
 
 use self::foreign::{is_same, libpq_name};
-use self::names::{IDLE, KNOWN, UNSUPPORTED};
+use self::names::{IGNORED, KNOWN, UNSUPPORTED};
 use crate::error::{Error, Result};
 
 /// Modes of `sslmode` by their letters.
@@ -62,10 +62,10 @@ impl Params {
         if UNSUPPORTED.contains(&name) {
             return Err(Error::config(format!("connection parameter `{name}` is not supported")));
         }
-        if IDLE.contains(&name) {
+        if IGNORED.contains(&name) {
             return Ok(());
         }
-        self.values.insert(name, in_libpqs_words(name, value.into()));
+        self.values.insert(name, libpq_value(name, value.into()));
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl Params {
 }
 
 /// Spells a value as libpq does: .NET writes `VerifyFull`, R2DBC `VERIFY_FULL`, node-postgres `no-verify`.
-fn in_libpqs_words(name: &str, value: String) -> String {
+fn libpq_value(name: &str, value: String) -> String {
     let words = match name {
         "sslmode" => &MODES[..],
         "target_session_attrs" => &SESSIONS[..],
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn lists_are_sorted() {
-        assert!(KNOWN.is_sorted() && IDLE.is_sorted() && UNSUPPORTED.is_sorted());
+        assert!(KNOWN.is_sorted() && IGNORED.is_sorted() && UNSUPPORTED.is_sorted());
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub(super) const KNOWN: [&str; 38] = [
 
 /// Parameters of libpq that change nothing here: they are about logins and passphrases that are not supported, which fail by
 /// themselves where a server or a key asks for them.
-pub(super) const IDLE: [&str; 10] = [
+pub(super) const IGNORED: [&str; 10] = [
     "gssdelegation",
     "gsslib",
     "krbsrvname",

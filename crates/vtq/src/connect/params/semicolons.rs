@@ -3,8 +3,8 @@
 use std::net::Ipv6Addr;
 
 use super::Params;
+use super::builder::ParamsBuilder;
 use super::foreign;
-use super::given::Given;
 use super::url::split_hosts;
 use crate::error::Result;
 
@@ -19,21 +19,21 @@ struct Pair {
 /// libpq knows no semicolons: it would take all that follows `host=` for the name of the host, password included.
 pub(super) fn parse(text: &str) -> Result<Option<Params>> {
     let Some(pairs) = split(text).filter(|pairs| is_list(pairs)) else { return Ok(None) };
-    let mut given = Given::default();
+    let mut builder = ParamsBuilder::default();
     for Pair { name, value, .. } in pairs {
         match foreign::libpq_name(&name) {
             // Npgsql takes a port behind each host; an address of IPv6 as it is has none.
             Some("host") if value.parse::<Ipv6Addr>().is_err() => {
                 let (hosts, ports) = split_hosts(&value)?;
-                given.add("host", hosts.join(","))?;
+                builder.add("host", hosts.join(","))?;
                 if ports.iter().any(|port| !port.is_empty()) {
-                    given.add("port", ports.join(","))?;
+                    builder.add("port", ports.join(","))?;
                 }
             }
-            _ => given.add(&name, value)?,
+            _ => builder.add(&name, value)?,
         }
     }
-    Ok(Some(given.finish()))
+    Ok(Some(builder.finish()))
 }
 
 /// Tells such a list from a list of libpq's that has a semicolon in a password.

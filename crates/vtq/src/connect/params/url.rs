@@ -1,8 +1,8 @@
 //! Connection URLs, read as libpq reads them, and those of other clients.
 
 use super::Params;
+use super::builder::ParamsBuilder;
 use super::foreign;
-use super::given::Given;
 use crate::error::{Error, Result};
 
 /// What other clients call PostgreSQL in the first word of a URL, where they do not call it `postgres` or `postgresql`.
@@ -32,12 +32,12 @@ pub(super) fn parse(scheme: &str, rest: &str) -> Result<Params> {
 
 /// `[user[:password]@][host[:port],...][/dbname][?name=value&...]`, what follows the scheme.
 fn parse_rest(mut rest: &str, is_jdbc: bool) -> Result<Params> {
-    let mut given = if is_jdbc { Given::of_jdbc() } else { Given::default() };
+    let mut builder = if is_jdbc { ParamsBuilder::of_jdbc() } else { ParamsBuilder::default() };
     // Credentials end at the first `@`, unless a `/` comes before it.
     if let Some(end) = rest.find(['@', '/']).filter(|&end| rest[end..].starts_with('@')) {
         let (user, password) = split_once_or_all(&rest[..end], ':');
-        add_unless_empty(&mut given, "user", user)?;
-        add_unless_empty(&mut given, "password", password.unwrap_or_default())?;
+        add_unless_empty(&mut builder, "user", user)?;
+        add_unless_empty(&mut builder, "password", password.unwrap_or_default())?;
         rest = &rest[end + 1..];
     }
     let (rest, query) = split_once_or_all(rest, '?');
@@ -49,20 +49,20 @@ fn parse_rest(mut rest: &str, is_jdbc: bool) -> Result<Params> {
         ));
     }
     let (hosts, ports) = split_hosts(hosts)?;
-    add_list(&mut given, "host", &hosts)?;
-    add_list(&mut given, "port", &ports)?;
-    add_unless_empty(&mut given, "dbname", dbname.unwrap_or_default())?;
+    add_list(&mut builder, "host", &hosts)?;
+    add_list(&mut builder, "port", &ports)?;
+    add_unless_empty(&mut builder, "dbname", dbname.unwrap_or_default())?;
     for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = split_once_or_all(pair, '=');
         let name = decode(name)?;
         match value {
-            Some(value) => given.add(&name, decode(value)?)?,
+            Some(value) => builder.add(&name, decode(value)?)?,
             // JDBC and node-postgres write `?ssl`, and others so switch on what is theirs.
-            None if foreign::meaning(&name, "").is_some() => given.add(&name, "")?,
+            None if foreign::meaning(&name, "").is_some() => builder.add(&name, "")?,
             None => return Err(Error::config("a parameter of the connection URL has no `=`")),
         }
     }
-    Ok(given.finish())
+    Ok(builder.finish())
 }
 
 /// Splits `host:port,[::1]:port` into the two lists that libpq keeps, of the same length.
@@ -77,15 +77,15 @@ pub(super) fn split_hosts(list: &str) -> Result<(Vec<&str>, Vec<&str>)> {
 }
 
 /// Sets a list that a URL has encoded item by item, so that a comma inside of one is none between two.
-fn add_list(given: &mut Given, name: &str, encoded: &[&str]) -> Result<()> {
+fn add_list(builder: &mut ParamsBuilder, name: &str, encoded: &[&str]) -> Result<()> {
     let list = encoded.iter().map(|item| decode(item)).collect::<Result<Vec<_>>>()?.join(",");
-    if list.is_empty() { Ok(()) } else { given.add(name, list) }
+    if list.is_empty() { Ok(()) } else { builder.add(name, list) }
 }
 
-fn add_unless_empty(given: &mut Given, name: &str, encoded: &str) -> Result<()> {
+fn add_unless_empty(builder: &mut ParamsBuilder, name: &str, encoded: &str) -> Result<()> {
     match encoded.is_empty() {
         true => Ok(()),
-        false => given.add(name, decode(encoded)?),
+        false => builder.add(name, decode(encoded)?),
     }
 }
 

@@ -23,7 +23,7 @@ use crate::connect::settings::Settings;
 use crate::error::{Error, Result};
 
 /// How long a connection that is given up may take to say goodbye to the server.
-const GOODBYE_LIMIT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Who hears of what happens on a connection while nobody asks anything on it.
 pub(crate) trait Watch: Send + Sync {
@@ -66,7 +66,7 @@ impl Connect for Connector {
             }
             self.reached.notify_waiters();
             let (held, given_up) = oneshot::channel();
-            tokio::spawn(keep_moving(dialed.connection, given_up, self.watch.clone()));
+            tokio::spawn(run_connection(dialed.connection, given_up, self.watch.clone()));
             // The pool aborts the task that it is given as soon as it drops the client. The one that moves the bytes
             // lives on to say goodbye: otherwise the server counts the session as abandoned.
             let task = tokio::spawn(async move {
@@ -79,7 +79,7 @@ impl Connect for Connector {
 }
 
 /// Moves bytes until the server hangs up, or until goodbye was said to it.
-async fn keep_moving(
+async fn run_connection(
     mut connection: Connection,
     given_up: oneshot::Receiver<Infallible>,
     watch: Arc<dyn Watch>,
@@ -94,7 +94,7 @@ async fn keep_moving(
     };
     let too_late = async {
         let _ = given_up.await;
-        tokio::time::sleep(GOODBYE_LIMIT).await;
+        tokio::time::sleep(CLOSE_TIMEOUT).await;
     };
     tokio::select! {
         () = moving => {}

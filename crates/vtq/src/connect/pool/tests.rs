@@ -265,10 +265,10 @@ async fn rested_connection_to_a_server_that_vanished_is_not_handed_out() {
     let client = options.lazy().unwrap().client().await.unwrap();
     let rested = Metrics { created: Instant::now() - Duration::from_secs(60), ..Metrics::default() };
 
-    assert!(prove(&client, &rested).await.is_ok());
+    assert!(check_health(&client, &rested).await.is_ok());
     vanish.send(()).unwrap();
-    assert!(prove(&client, &Metrics::default()).await.is_ok(), "fresh: nobody asks");
-    assert!(prove(&client, &rested).await.is_err());
+    assert!(check_health(&client, &Metrics::default()).await.is_ok(), "fresh: nobody asks");
+    assert!(check_health(&client, &rested).await.is_err());
     forwarding.abort();
 }
 

@@ -10,20 +10,20 @@ use super::{Mode, TlsSettings};
 /// Says what is wrong, if TLS is to blame for this failure.
 pub(crate) fn explain(error: &tokio_postgres::Error, tls: &TlsSettings, host: &str) -> Option<String> {
     let source = error.source()?;
-    if let Some(rustls) = source.downcast_ref::<io::Error>().and_then(inside) {
-        return Some(in_words(rustls, tls, host));
+    if let Some(rustls) = source.downcast_ref::<io::Error>().and_then(rustls_error) {
+        return Some(describe(rustls, tls, host));
     }
     let is_refusal = source.to_string() == "server does not support TLS";
     is_refusal.then(|| format!("the server does not support TLS, but sslmode is {}", tls.mode.name()))
 }
 
-fn inside(error: &io::Error) -> Option<&rustls::Error> {
+fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn in_words(error: &rustls::Error, tls: &TlsSettings, host: &str) -> String {
+fn describe(error: &rustls::Error, tls: &TlsSettings, host: &str) -> String {
     match error {
-        rustls::Error::InvalidCertificate(why) => in_words_certificate(why, tls, host),
+        rustls::Error::InvalidCertificate(why) => describe_certificate(why, tls, host),
         rustls::Error::AlertReceived(alert) => format!(
             "the server broke off the TLS handshake ({alert:?}): it may want another client certificate"
         ),
@@ -32,7 +32,7 @@ fn in_words(error: &rustls::Error, tls: &TlsSettings, host: &str) -> String {
     }
 }
 
-fn in_words_certificate(why: &CertificateError, tls: &TlsSettings, host: &str) -> String {
+fn describe_certificate(why: &CertificateError, tls: &TlsSettings, host: &str) -> String {
     let mode = tls.mode.name();
     match why {
         CertificateError::UnknownIssuer => format!(

@@ -44,7 +44,7 @@ pub(super) struct Verifier {
 struct Trust {
     anchors: RootCertStore,
     /// Certificates in the file that are no roots: links on the way to one, as for OpenSSL.
-    links: Vec<CertificateDer<'static>>,
+    intermediates: Vec<CertificateDer<'static>>,
     roots: Vec<CertificateDer<'static>>,
     revocation: Option<Revocation>,
 }
@@ -60,7 +60,7 @@ struct Revocation {
 impl Trust {
     fn new(roots: Roots, provider: &Arc<CryptoProvider>) -> Result<Self> {
         let is_root = |cert: &CertificateDer<'_>| parse(cert).is_ok_and(|cert| is_self_signed(&cert));
-        let (roots_only, links): (Vec<_>, Vec<_>) = roots.certs.into_iter().partition(is_root);
+        let (roots_only, intermediates): (Vec<_>, Vec<_>) = roots.certs.into_iter().partition(is_root);
         let mut anchors = RootCertStore::empty();
         anchors.add_parsable_certificates(roots_only.iter().cloned());
         if anchors.is_empty() {
@@ -70,7 +70,7 @@ impl Trust {
             true => None,
             false => Some(Revocation::new(&anchors, &roots.revoked, provider)?),
         };
-        Ok(Self { anchors, links, roots: roots_only, revocation })
+        Ok(Self { anchors, intermediates, roots: roots_only, revocation })
     }
 }
 
@@ -97,11 +97,11 @@ impl Revocation {
     fn check_chain(
         &self,
         leaf: &CertificateDer<'_>,
-        links: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
         now: UnixTime,
     ) -> TlsResult<()> {
-        match self.verifier.verify_server_cert(leaf, links, host, &[], now) {
+        match self.verifier.verify_server_cert(leaf, intermediates, host, &[], now) {
             // The name comes after the chain, and has rules of its own here.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -146,7 +146,7 @@ impl Verifier {
         &self,
         trust: &Trust,
         leaf: &CertificateDer<'_>,
-        links: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
         now: UnixTime,
     ) -> TlsResult<()> {
@@ -162,15 +162,18 @@ impl Verifier {
                 .as_ref()
                 .map_or(Ok(()), |revocation| revocation.check_alone(&parsed, now));
         }
-        let links: Vec<_> = links.iter().chain(&trust.links).cloned().collect();
+        let intermediates: Vec<_> = intermediates.iter().chain(&trust.intermediates).cloned().collect();
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(leaf)?,
             &trust.anchors,
-            &links,
+            &intermediates,
             now,
             self.algorithms.all,
         )?;
-        trust.revocation.as_ref().map_or(Ok(()), |revocation| revocation.check_chain(leaf, &links, host, now))
+        trust
+            .revocation
+            .as_ref()
+            .map_or(Ok(()), |revocation| revocation.check_chain(leaf, &intermediates, host, now))
     }
 
     /// A version 1 certificate has no extensions; its dates and the signature of a root are all there is to check.
@@ -202,13 +205,13 @@ impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        links: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> TlsResult<ServerCertVerified> {
         if let Some(trust) = &self.trust {
-            self.check_chain(trust, leaf, links, host, now)?;
+            self.check_chain(trust, leaf, intermediates, host, now)?;
         }
         if self.checks_name {
             check_name(leaf, host)?;

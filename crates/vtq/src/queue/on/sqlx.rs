@@ -122,7 +122,7 @@ impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
     async fn run(&mut self, what: &str, statement: &'static str, params: Vec<Option<String>>) -> Result<i64> {
         let answer = self.connection.number(statement, params).await;
         answer.map_err(|Refusal { code, message }| {
-            Error::told(format!("{what} queue `{}`", self.name), code.as_deref(), &message)
+            Error::from_sqlx(format!("{what} queue `{}`", self.name), code.as_deref(), &message)
         })
     }
 }

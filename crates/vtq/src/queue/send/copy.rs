@@ -30,7 +30,7 @@ pub(crate) async fn copy(
     let sender = Sender::current();
     for (index, message) in messages.into_iter().enumerate() {
         check(&message).map_err(|error| error.at(index))?;
-        let headers = sender.sign(message.headers.as_deref()).map(Json);
+        let headers = sender.inject(message.headers.as_deref()).map(Json);
         let row: [&(dyn ToSql + Sync); 3] = [&level, &headers, &Json(&message.body)];
         writer.as_mut().write(&row).await.map_err(db)?;
     }

@@ -74,7 +74,7 @@ fn all_steps(mut due: Due) -> (Vec<DateTime<Utc>>, i64, usize) {
     while due.next_at.is_some_and(|next| next <= due.at) {
         let step = due.step(&cron);
         assert!(step.next_at > due.next_at, "no step back: {step:?}");
-        assert!(step.ticks.len() <= MOST_SENT);
+        assert!(step.ticks.len() <= MAX_SENT);
         ticks.extend(step.ticks);
         (skipped, steps) = (skipped + step.skipped, steps + 1);
         due.next_at = step.next_at;

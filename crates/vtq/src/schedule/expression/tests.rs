@@ -260,6 +260,6 @@ fn no_text_makes_the_reader_panic() {
                 "seed {seed}: {text:?}"
             );
         }
-        super::harmless(&text);
+        super::redacted(&text);
     }
 }

@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 
 /// Collects the parameters of one connection string.
 #[derive(Default)]
-pub(super) struct Given {
+pub(super) struct ParamsBuilder {
     params: Params,
     /// JDBC's `ssl` stands for the strictest mode, everybody else's for a mode that verifies nothing.
     is_jdbc: bool,
@@ -16,7 +16,7 @@ pub(super) struct Given {
     has_mode: bool,
 }
 
-impl Given {
+impl ParamsBuilder {
     pub(super) fn of_jdbc() -> Self {
         Self { is_jdbc: true, ..Self::default() }
     }

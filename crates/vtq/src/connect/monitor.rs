@@ -14,53 +14,53 @@ use super::primary::Timeline;
 use super::settings::{Session, Settings};
 use crate::error::{Error, Result, chain};
 
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same, for a server that refuses the login or the question: each try is a line in its log.
-const ASK_REFUSING_EVERY: Duration = Duration::from_secs(60);
+const REFUSED_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a server may take to answer. After that it is asked on a new connection.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sees to it that each server has its lookout, where the primary is followed.
-pub(super) fn post(settings: &Arc<Settings>) {
+pub(super) fn start(settings: &Arc<Settings>) {
     if settings.follows_primary() {
-        settings.servers.post(|place| look_out(Arc::downgrade(settings), place));
+        settings.servers.start_monitors(|index| poll_server(Arc::downgrade(settings), index));
     }
 }
 
 /// Asks one server for as long as the handle lives.
-async fn look_out(settings: Weak<Settings>, place: usize) {
+async fn poll_server(settings: Weak<Settings>, index: usize) {
     let (mut kept, mut was_refused) = (None, false);
     while let Some(settings) = settings.upgrade() {
-        let answer = ask(&settings, place, &mut kept).await;
+        let answer = ask(&settings, index, &mut kept).await;
         let refusal = answer.as_ref().err().filter(|error| !error.is_retryable());
         if let Some(error) = refusal.filter(|_| !was_refused) {
             tracing::warn!(
                 "a promotion of `{}` would go unnoticed: {}",
-                settings.targets[place],
+                settings.targets[index],
                 chain(error)
             );
         }
         was_refused = refusal.is_some();
-        settings.servers.note(place, answer.unwrap_or_default());
+        settings.servers.note(index, answer.unwrap_or_default());
         drop(settings);
-        sleep(if was_refused { ASK_REFUSING_EVERY } else { ASK_EVERY }).await;
+        sleep(if was_refused { REFUSED_POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
 /// Answers the timeline of a server that is a primary. The connection is kept for the next time, unless it failed.
-async fn ask(settings: &Settings, place: usize, kept: &mut Option<Dedicated>) -> Result<Option<Timeline>> {
+async fn ask(settings: &Settings, index: usize, kept: &mut Option<Dedicated>) -> Result<Option<Timeline>> {
     let mut open = match kept.take() {
         Some(open) => open,
         None => {
             let tls = settings.load_tls()?;
-            let target = &settings.targets[place];
+            let target = &settings.targets[index];
             Attempt { settings, target, tls: tls.as_ref(), session: Session::Any }.run().await?
         }
     };
     let what = "ask which server is the primary";
-    let answer = timeout(ANSWER_LIMIT, open.connection.drive(Timeline::of(&open.client))).await;
+    let answer = timeout(QUERY_TIMEOUT, open.connection.drive(Timeline::of(&open.client))).await;
     let timeline =
-        answer.map_err(|_| Error::timeout(what, ANSWER_LIMIT))?.map_err(|e| Error::db(what, &e))?;
+        answer.map_err(|_| Error::timeout(what, QUERY_TIMEOUT))?.map_err(|e| Error::db(what, &e))?;
     *kept = Some(open);
     Ok(timeline)
 }
