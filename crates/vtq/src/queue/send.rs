@@ -79,19 +79,19 @@ impl<'a> Shared<'a> {
     }
 
     /// Runs a statement whose parameters are those of `vtq.send` or `vtq.send_batch`, in their order.
-    async fn run<C: Caller, B: Body>(
+    async fn run<C: Caller>(
         &self,
         client: &C,
         queue: &QueueName,
         what: &str,
         call: Call,
-        body: &B,
+        parts: &Parts<impl ToSql + Sync, impl ToSql + Sync, impl ToSql + Sync>,
     ) -> Result<Vec<Row>> {
         let policy = self.policy.as_deref().map(Json);
         let params: [Param<'_>; 17] = [
             (&queue.as_str(), Type::TEXT),
-            (body.messages(), B::JSON),
-            (body.headers(), B::JSON),
+            (&parts.messages, parts.json_type.clone()),
+            (&parts.headers, parts.json_type.clone()),
             (&self.delay, Type::INTERVAL),
             (&self.visible_at, Type::TIMESTAMPTZ),
             (&self.priority, Type::INT4),
@@ -99,16 +99,18 @@ impl<'a> Shared<'a> {
             (&policy, Type::JSONB),
             (&self.expires_at, Type::TIMESTAMPTZ),
             (&self.retry_until, Type::TIMESTAMPTZ),
-            (body.unique_keys(), B::TEXT),
+            (&parts.unique_keys, parts.key_type.clone()),
             (&self.unique_until, Type::TEXT),
             (&self.unique_for, Type::INTERVAL),
             (&self.on_conflict, Type::TEXT),
             (&self.max_wait, Type::INTERVAL),
-            (body.group_keys(), B::TEXT),
-            (body.exclusive_keys(), B::TEXT),
+            (&parts.group_keys, parts.key_type.clone()),
+            (&parts.exclusive_keys, parts.key_type.clone()),
         ];
+        let has_keys =
+            parts.unique_keys.is_some() || parts.group_keys.is_some() || parts.exclusive_keys.is_some();
         match call.own {
-            Some(own) if !self.has_rules() && !body.has_keys() => {
+            Some(own) if !self.has_rules() && !has_keys => {
                 call::own_rows(client, what, &own(queue), call.verb, &params).await
             }
             _ => call::rows(client, what, call.verb, &params).await,
@@ -137,59 +139,19 @@ const SEND_REPORT: Call = Call { verb: sql::SEND_REPORT, own: None };
 const SEND_BATCH: Call = Call { verb: sql::SEND_BATCH, own: Some(sql::own::send_batch) };
 const SEND_BATCH_REPORT: Call = Call { verb: sql::SEND_BATCH_REPORT, own: None };
 
-/// The parameters that are of one message in a single send, and arrays in a batch.
-trait Body {
-    const JSON: Type;
-    const TEXT: Type;
-    fn messages(&self) -> &(dyn ToSql + Sync);
-    fn headers(&self) -> &(dyn ToSql + Sync);
-    fn unique_keys(&self) -> &(dyn ToSql + Sync);
-    fn group_keys(&self) -> &(dyn ToSql + Sync);
-    fn exclusive_keys(&self) -> &(dyn ToSql + Sync);
-    fn has_keys(&self) -> bool;
-}
-
+/// The parameters that are single values in a send of one message, and arrays in a batch.
 struct Parts<M, H, K> {
     messages: M,
     headers: H,
-    unique_keys: K,
-    group_keys: K,
-    exclusive_keys: K,
+    unique_keys: Option<K>,
+    group_keys: Option<K>,
+    exclusive_keys: Option<K>,
+    json_type: Type,
+    key_type: Type,
 }
 
-macro_rules! body {
-    ($parts:ty, $json:expr, $text:expr) => {
-        impl Body for $parts {
-            const JSON: Type = $json;
-            const TEXT: Type = $text;
-            fn messages(&self) -> &(dyn ToSql + Sync) {
-                &self.messages
-            }
-            fn headers(&self) -> &(dyn ToSql + Sync) {
-                &self.headers
-            }
-            fn unique_keys(&self) -> &(dyn ToSql + Sync) {
-                &self.unique_keys
-            }
-            fn group_keys(&self) -> &(dyn ToSql + Sync) {
-                &self.group_keys
-            }
-            fn exclusive_keys(&self) -> &(dyn ToSql + Sync) {
-                &self.exclusive_keys
-            }
-            fn has_keys(&self) -> bool {
-                self.unique_keys.is_some() || self.group_keys.is_some() || self.exclusive_keys.is_some()
-            }
-        }
-    };
-}
-
-type One<'a> = Parts<Json<&'a str>, Option<Json<Cow<'a, str>>>, Option<&'a str>>;
-body!(One<'_>, Type::JSONB, Type::TEXT);
-
-type Many<'a> =
-    Parts<Vec<Json<&'a str>>, Option<Vec<Option<Json<Cow<'a, str>>>>>, Option<Vec<Option<&'a str>>>>;
-body!(Many<'_>, Type::JSONB_ARRAY, Type::TEXT_ARRAY);
+type One<'a> = Parts<Json<&'a str>, Option<Json<Cow<'a, str>>>, &'a str>;
+type Many<'a> = Parts<Vec<Json<&'a str>>, Option<Vec<Option<Json<Cow<'a, str>>>>>, Vec<Option<&'a str>>>;
 
 impl<'a> One<'a> {
     fn of(message: &'a Outgoing, shared: &'a Shared<'_>) -> Self {
@@ -199,6 +161,8 @@ impl<'a> One<'a> {
             unique_keys: shared.key_of(message, |keys| &keys.unique),
             group_keys: shared.key_of(message, |keys| &keys.group),
             exclusive_keys: shared.key_of(message, |keys| &keys.exclusive),
+            json_type: Type::JSONB,
+            key_type: Type::TEXT,
         }
     }
 }
@@ -218,6 +182,8 @@ impl<'a> Many<'a> {
             unique_keys: keys(|keys| &keys.unique),
             group_keys: keys(|keys| &keys.group),
             exclusive_keys: keys(|keys| &keys.exclusive),
+            json_type: Type::JSONB_ARRAY,
+            key_type: Type::TEXT_ARRAY,
         }
     }
 }

@@ -45,18 +45,24 @@ pub enum Fate {
 /// The number of the worker whose lease it must be; `None` for a caller that is not a worker.
 pub(crate) type Holder = Option<i32>;
 
-/// Leases, split into the two arrays that the verbs take.
-struct Pairs {
+/// The first three parameters of every function that takes many leases.
+struct LeaseParams<'a> {
+    queue: &'a str,
     ids: Vec<MessageId>,
     read_cts: Vec<i32>,
 }
 
-impl Pairs {
-    fn of(leases: &[Lease]) -> Self {
-        Self {
-            ids: leases.iter().map(|lease| lease.id).collect(),
-            read_cts: leases.iter().map(|lease| lease.read_ct).collect(),
-        }
+impl<'a> LeaseParams<'a> {
+    fn new(queue: &'a QueueName, leases: &[Lease]) -> Self {
+        let (ids, read_cts) = leases.iter().map(|lease| (lease.id, lease.read_ct)).unzip();
+        Self { queue: queue.as_str(), ids, read_cts }
+    }
+
+    /// Returns these parameters, followed by `rest`.
+    fn and(&'a self, rest: &[Param<'a>]) -> Vec<Param<'a>> {
+        let first: [Param<'a>; 3] =
+            [(&self.queue, Type::TEXT), (&self.ids, Type::INT8_ARRAY), (&self.read_cts, Type::INT4_ARRAY)];
+        [&first, rest].concat()
     }
 }
 
@@ -67,13 +73,8 @@ pub(crate) async fn ack<C: Caller>(
     leases: &[Lease],
     holder: Holder,
 ) -> Result<Vec<MessageId>> {
-    let pairs = Pairs::of(leases);
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&holder, Type::INT4),
-    ];
+    let leases = LeaseParams::new(queue, leases);
+    let params = leases.and(&[(&holder, Type::INT4)]);
     let what = format!("ack in queue `{queue}`");
     let rows = call::own_rows(client, &what, &sql::own::ack(queue), sql::ACK, &params).await?;
     call::column(call::only(&rows, &what)?, 0, &what)
@@ -86,13 +87,9 @@ pub(crate) async fn extend<C: Caller>(
     leases: &[Lease],
     visibility_timeout: Option<Duration>,
 ) -> Result<Vec<MessageId>> {
-    let pairs = Pairs::of(leases);
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&visibility_timeout.map(Interval), Type::INTERVAL),
-    ];
+    let leases = LeaseParams::new(queue, leases);
+    let timeout = visibility_timeout.map(Interval);
+    let params = leases.and(&[(&timeout, Type::INTERVAL)]);
     let what = format!("extend leases in queue `{queue}`");
     call::own_values(client, &what, &sql::own::extend(queue), sql::EXTEND, &params).await
 }
@@ -106,15 +103,10 @@ pub(crate) async fn beat<C: Caller>(
     holder: i32,
 ) -> Result<Vec<MessageId>> {
     let (leases, started): (Vec<Lease>, Vec<bool>) = leases.iter().copied().unzip();
-    let pairs = Pairs::of(&leases);
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&Interval(visibility_timeout), Type::INTERVAL),
-        (&started, Type::BOOL_ARRAY),
-        (&holder, Type::INT4),
-    ];
+    let leases = LeaseParams::new(queue, &leases);
+    let timeout = Interval(visibility_timeout);
+    let params =
+        leases.and(&[(&timeout, Type::INTERVAL), (&started, Type::BOOL_ARRAY), (&holder, Type::INT4)]);
     let what = format!("extend leases in queue `{queue}`");
     call::own_values(client, &what, &sql::own::beat(queue), sql::BEAT, &params).await
 }
@@ -125,9 +117,8 @@ pub(crate) async fn endings<C: Caller>(
     queue: &QueueName,
     leases: &[Lease],
 ) -> Result<Vec<(MessageId, String)>> {
-    let pairs = Pairs::of(leases);
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&pairs.ids, Type::INT8_ARRAY), (&pairs.read_cts, Type::INT4_ARRAY)];
+    let leases = LeaseParams::new(queue, leases);
+    let params = leases.and(&[]);
     let what = format!("look up how runs ended in queue `{queue}`");
     let rows = call::rows(client, &what, sql::ENDINGS, &params).await?;
     rows.iter().map(|row| Ok((call::column(row, 0, &what)?, call::column(row, 1, &what)?))).collect()
@@ -146,17 +137,12 @@ pub(crate) async fn locked<C: Caller>(
 /// Writes down how runs ended whose leases were lost.
 pub(crate) async fn late<C: Caller>(client: &C, queue: &QueueName, runs: &[(Lease, bool)]) -> Result<i64> {
     let (leases, successes): (Vec<Lease>, Vec<bool>) = runs.iter().copied().unzip();
-    let pairs = Pairs::of(&leases);
+    let leases = LeaseParams::new(queue, &leases);
     let outcomes: Vec<&str> = successes
         .iter()
         .map(|is_success| if *is_success { "late_success" } else { "late_failure" })
         .collect();
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&outcomes, Type::TEXT_ARRAY),
-    ];
+    let params = leases.and(&[(&outcomes, Type::TEXT_ARRAY)]);
     call::value(client, &format!("record late runs in queue `{queue}`"), sql::LATE, &params).await
 }
 
@@ -227,22 +213,13 @@ pub(crate) async fn fail_batch<C: Caller>(
     reason: Option<Reason>,
 ) -> Result<Vec<Fate>> {
     let what = format!("record failures in queue `{queue}`");
-    let pairs = Pairs::of(leases);
+    let leases = LeaseParams::new(queue, leases);
     let error = payload::encode("error", &failure.0.error)?;
     let (error, wait) = (Json(&error), failure.wait().map(Interval));
     let word = reason.map(Reason::as_str);
-    let name = queue.as_str();
-    let mut params: Vec<Param<'_>> =
-        vec![(&name, Type::TEXT), (&pairs.ids, Type::INT8_ARRAY), (&pairs.read_cts, Type::INT4_ARRAY)];
-    let statement = match reason {
-        Some(_) => {
-            params.extend([(&word as _, Type::TEXT), (&error as _, Type::JSONB)]);
-            sql::DEAD_LETTER_BATCH
-        }
-        None => {
-            params.extend([(&error as _, Type::JSONB), (&wait as _, Type::INTERVAL)]);
-            sql::FAIL_BATCH
-        }
+    let (statement, params) = match reason {
+        Some(_) => (sql::DEAD_LETTER_BATCH, leases.and(&[(&word, Type::TEXT), (&error, Type::JSONB)])),
+        None => (sql::FAIL_BATCH, leases.and(&[(&error, Type::JSONB), (&wait, Type::INTERVAL)])),
     };
     call::rows(client, &what, statement, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
@@ -256,15 +233,10 @@ pub(crate) async fn defer_batch<C: Caller>(
     reason: Option<&str>,
 ) -> Result<Vec<Fate>> {
     let what = format!("defer in queue `{queue}`");
-    let pairs = Pairs::of(leases);
+    let leases = LeaseParams::new(queue, leases);
     let reason = reason.map(crate::failure::clean);
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&Interval(delay), Type::INTERVAL),
-        (&reason, Type::TEXT),
-    ];
+    let delay = Interval(delay);
+    let params = leases.and(&[(&delay, Type::INTERVAL), (&reason, Type::TEXT)]);
     call::rows(client, &what, sql::DEFER_BATCH, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
@@ -321,15 +293,9 @@ pub(crate) async fn release<C: Caller>(
     reason: Option<&str>,
     holder: Holder,
 ) -> Result<Vec<MessageId>> {
-    let pairs = Pairs::of(leases);
+    let leases = LeaseParams::new(queue, leases);
     let reason = reason.map(crate::failure::clean);
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&pairs.ids, Type::INT8_ARRAY),
-        (&pairs.read_cts, Type::INT4_ARRAY),
-        (&reason, Type::TEXT),
-        (&holder, Type::INT4),
-    ];
+    let params = leases.and(&[(&reason, Type::TEXT), (&holder, Type::INT4)]);
     call::values(client, &format!("release in queue `{queue}`"), sql::RELEASE, &params).await
 }
 
