@@ -94,27 +94,8 @@ impl Vtq {
     }
 }
 
-/// Gives a role its part in the queue.
+/// Returns the GRANTs that a role lacks in a queue, and runs them unless `is_dry`.
 pub(crate) async fn grant<C: Caller>(
-    client: &C,
-    queue: &QueueName,
-    role: &str,
-    purpose: Purpose,
-) -> Result<Vec<String>> {
-    statements(client, queue, role, purpose, false).await
-}
-
-/// Looks up what that would take.
-pub(crate) async fn missing<C: Caller>(
-    client: &C,
-    queue: &QueueName,
-    role: &str,
-    purpose: Purpose,
-) -> Result<Vec<String>> {
-    statements(client, queue, role, purpose, true).await
-}
-
-async fn statements<C: Caller>(
     client: &C,
     queue: &QueueName,
     role: &str,

@@ -27,7 +27,7 @@ use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::connect::{PooledClient, Vtq};
+use crate::connect::Vtq;
 use crate::error::Result;
 use crate::failure::{Failure, Reason, Record};
 use crate::grant::{self, Purpose};
@@ -75,7 +75,7 @@ macro_rules! run {
         Ok(merged(answers))
     }};
     (@ $vtq:expr, $what:literal, $verb:path $(, $argument:expr)*) => {{
-        let client: PooledClient = $vtq.client().await?;
+        let client = $vtq.client().await?;
         client.bounded(concat!($what, " a queue"), $verb(&*client $(, $argument)*)).await
     }};
 }
@@ -427,12 +427,12 @@ impl Queue {
     /// # SQL
     /// `sql/grant.sql`
     pub async fn grant(&self, role: &str, purpose: Purpose) -> Result<Vec<String>> {
-        run!(self, "grant rights in", grant::grant, &self.name, role, purpose)
+        run!(self, "grant rights in", grant::grant, &self.name, role, purpose, false)
     }
 
     /// Returns the GRANTs that [`grant`](Self::grant) would run, and runs none.
     pub async fn missing_grants(&self, role: &str, purpose: Purpose) -> Result<Vec<String>> {
-        run!(self, "look up grants in", grant::missing, &self.name, role, purpose)
+        run!(self, "look up grants in", grant::grant, &self.name, role, purpose, true)
     }
 
     /// Looks for what is contradictory or doubtful in the queue's settings. Errors first.

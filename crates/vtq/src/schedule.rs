@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde_json::{Map, Value};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{FromSqlOwned, Type};
 
 pub use self::cron::Cron;
 pub(crate) use self::due::{Due, due, due_for};
@@ -183,11 +183,10 @@ impl Vtq {
         reason: Option<&str>,
         until: Option<DateTime<Utc>>,
     ) -> Result<bool> {
-        let client = self.first().await?.client().await?;
         let what = format!("pause schedule `{name}`");
         let params: [Param<'_>; 3] =
             [(&name, Type::TEXT), (&reason, Type::TEXT), (&until, Type::TIMESTAMPTZ)];
-        client.bounded(&what, call::value(&*client, &what, sql::SCHEDULE_PAUSE, &params)).await
+        self.value_on_first(&what, sql::SCHEDULE_PAUSE, &params).await
     }
 
     /// Ends a pause; false when there was none. What was missed meanwhile is skipped or made up for, as the schedule
@@ -196,10 +195,8 @@ impl Vtq {
     /// # SQL
     /// `sql/schedules/plan.sql`
     pub async fn schedule_resume(&self, name: &str) -> Result<bool> {
-        let client = self.first().await?.client().await?;
         let what = format!("resume schedule `{name}`");
-        let params: [Param<'_>; 1] = [(&name, Type::TEXT)];
-        client.bounded(&what, call::value(&*client, &what, sql::SCHEDULE_RESUME, &params)).await
+        self.value_on_first(&what, sql::SCHEDULE_RESUME, &[(&name, Type::TEXT)]).await
     }
 
     /// Sends a schedule's message now, besides its plan, whether it is paused or not.
@@ -207,10 +204,8 @@ impl Vtq {
     /// # SQL
     /// `sql/schedules/plan.sql`
     pub async fn schedule_run(&self, name: &str) -> Result<MessageId> {
-        let client = self.first().await?.client().await?;
         let what = format!("run schedule `{name}`");
-        let params: [Param<'_>; 1] = [(&name, Type::TEXT)];
-        client.bounded(&what, call::value(&*client, &what, sql::SCHEDULE_RUN, &params)).await
+        self.value_on_first(&what, sql::SCHEDULE_RUN, &[(&name, Type::TEXT)]).await
     }
 
     /// Removes a schedule; false when it was not there. Messages that it has sent stay.
@@ -218,10 +213,19 @@ impl Vtq {
     /// # SQL
     /// `sql/schedules/plan.sql`
     pub async fn schedule_remove(&self, name: &str) -> Result<bool> {
-        let client = self.first().await?.client().await?;
         let what = format!("remove schedule `{name}`");
-        let params: [Param<'_>; 1] = [(&name, Type::TEXT)];
-        client.bounded(&what, call::value(&*client, &what, sql::SCHEDULE_REMOVE, &params)).await
+        self.value_on_first(&what, sql::SCHEDULE_REMOVE, &[(&name, Type::TEXT)]).await
+    }
+
+    /// Runs a statement that returns one value on the first shard, which holds the schedules.
+    async fn value_on_first<T: FromSqlOwned>(
+        &self,
+        what: &str,
+        statement: &str,
+        params: &[Param<'_>],
+    ) -> Result<T> {
+        let client = self.first().await?.client().await?;
+        client.bounded(what, call::value(&*client, what, statement, params)).await
     }
 }
 

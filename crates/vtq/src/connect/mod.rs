@@ -26,7 +26,7 @@ pub(crate) use self::handler::HandlerClient;
 pub(crate) use self::naming::NamingClient;
 pub use self::options::ConnectOptions;
 pub use self::pool::Vtq;
-pub(crate) use self::pool::{PooledClient, Watch};
+pub(crate) use self::pool::Watch;
 pub(crate) use self::primary::Primary;
 
 #[cfg(test)]

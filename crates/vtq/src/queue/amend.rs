@@ -109,7 +109,6 @@ pub(crate) async fn redrive_with<C: Caller>(
     filter: &RedriveFilter,
     options: &RedriveOptions,
 ) -> Result<Redriven> {
-    let filter = filter.encode()?;
     let (mut patch, mut message) = (None, None);
     match &options.body {
         Some(Body::Patch(value)) => patch = Some(payload::encode("patch", value)?),
@@ -119,7 +118,7 @@ pub(crate) async fn redrive_with<C: Caller>(
     let act = options.undo.unwrap_or(Undo::Alone).act();
     let params: [Param<'_>; 8] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&patch.as_deref().map(Json), Type::JSONB),
         (&message.as_deref().map(Json), Type::JSONB),
         (&options.to.as_ref().map(QueueName::as_str), Type::TEXT),
@@ -129,10 +128,7 @@ pub(crate) async fn redrive_with<C: Caller>(
     ];
     let what = format!("redrive in queue `{queue}`");
     let row = call::row(client, &what, crate::sql::REDRIVE_WITH, &params).await?;
-    Ok(Redriven {
-        ids: column(&row, "msg_ids", &what)?,
-        taken: column::<i64>(&row, "taken", &what)?.unsigned_abs(),
-    })
+    Ok(Redriven { ids: column(&row, "msg_ids", &what)?, taken: call::count(&row, "taken", &what)? })
 }
 
 /// Shows the messages of an act as they were, a page at a time.

@@ -10,7 +10,6 @@ use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::queue::inspect::DeadLetter;
 use crate::sql::call::{self, Caller, Param, column};
-use crate::sql::wire::Json;
 
 /// What dead letters of a queue died of, and how many of them.
 ///
@@ -46,14 +45,13 @@ pub(crate) async fn dlq_causes<C: Caller>(
     qty: u16,
 ) -> Result<Vec<Cause>> {
     let what = format!("look for causes in the dead letters of queue `{queue}`");
-    let filter = filter.encode()?;
     let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB), (&i32::from(qty), Type::INT4)];
+        [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB), (&i32::from(qty), Type::INT4)];
     let rows = call::rows(client, &what, crate::sql::DLQ_CAUSES, &params).await?;
     let cause = |row: &Row| {
         Ok(Cause {
             cause: column(row, "cause", &what)?,
-            letters: column::<i64>(row, "letter_ct", &what)?.unsigned_abs(),
+            letters: call::count(row, "letter_ct", &what)?,
             first_dead_at: column(row, "first_dead_at", &what)?,
             last_dead_at: column(row, "last_dead_at", &what)?,
             example: column(row, "msg_id", &what)?,
@@ -74,11 +72,10 @@ pub(crate) async fn dlq_find<C: Caller>(
     qty: u16,
     before: Option<(DateTime<Utc>, MessageId)>,
 ) -> Result<Vec<DeadLetter>> {
-    let filter = filter.encode()?;
     let (at, id) = before.unzip();
     let params: [Param<'_>; 5] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&at, Type::TIMESTAMPTZ),
         (&id, Type::INT8),
@@ -110,9 +107,7 @@ pub(crate) async fn dlq_count<C: Caller>(
     queue: &QueueName,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let filter = filter.encode()?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB)];
+    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let what = format!("count dead letters of queue `{queue}`");
-    let number: i64 = call::value(client, &what, crate::sql::DLQ_COUNT, &params).await?;
-    Ok(number.unsigned_abs())
+    call::value(client, &what, crate::sql::DLQ_COUNT, &params).await.map(i64::unsigned_abs)
 }

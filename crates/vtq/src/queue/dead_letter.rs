@@ -76,12 +76,11 @@ pub(crate) async fn redrive_all<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&Json(&filter), Type::JSONB)];
-    let moved: i64 =
-        call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_ALL, &params).await?;
-    Ok(moved.unsigned_abs())
+        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&filter.encode()?, Type::JSONB)];
+    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_ALL, &params)
+        .await
+        .map(i64::unsigned_abs)
 }
 
 pub(crate) async fn try_on_dead<C: Caller>(client: &C, queue: &QueueName) -> Result<String> {
@@ -95,9 +94,8 @@ pub(crate) async fn redrive_batch<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<Vec<MessageId>> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&Json(&filter), Type::JSONB)];
+        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&filter.encode()?, Type::JSONB)];
     call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_BATCH, &params).await
 }
 
@@ -109,17 +107,15 @@ pub(crate) async fn redrive_to<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<MovedReport> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 4] = [
         (&queue.as_str(), Type::TEXT),
         (&to.as_str(), Type::TEXT),
         (&i32::from(qty), Type::INT4),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
     ];
     let what = format!("move dead letters of queue `{queue}`");
     let row = call::row(client, &what, crate::sql::REDRIVE_TO, &params).await?;
-    let (moved, taken): (i64, i64) = (call::column(&row, 0, &what)?, call::column(&row, 1, &what)?);
-    Ok(MovedReport { moved: moved.unsigned_abs(), taken: taken.unsigned_abs() })
+    Ok(MovedReport { moved: call::count(&row, 0, &what)?, taken: call::count(&row, 1, &what)? })
 }
 
 /// Counts the dead letters that cannot be sent back, since another message has their unique key or id.
@@ -128,11 +124,9 @@ pub(crate) async fn redrive_taken<C: Caller>(
     queue: &QueueName,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let filter = filter.encode()?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB)];
+    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let what = format!("count in queue `{queue}`");
-    let taken: i64 = call::value(client, &what, crate::sql::REDRIVE_TAKEN, &params).await?;
-    Ok(taken.unsigned_abs())
+    call::value(client, &what, crate::sql::REDRIVE_TAKEN, &params).await.map(i64::unsigned_abs)
 }
 
 /// Removes one dead letter, or one batch of them.
@@ -152,14 +146,8 @@ pub(crate) async fn dlq_purge<C: Caller>(
         (&older_than, Type::INTERVAL),
         (&i32::from(qty), Type::INT4),
     ];
-    let removed: i64 = call::value(
-        client,
-        &format!("purge dead letters of queue `{queue}`"),
-        crate::sql::DLQ_PURGE,
-        &params,
-    )
-    .await?;
-    Ok(removed.unsigned_abs())
+    let what = format!("purge dead letters of queue `{queue}`");
+    call::value(client, &what, crate::sql::DLQ_PURGE, &params).await.map(i64::unsigned_abs)
 }
 
 /// Removes one batch of the dead letters that fit.
@@ -170,16 +158,14 @@ pub(crate) async fn dlq_purge_all<C: Caller>(
     qty: u16,
     undo: Undo,
 ) -> Result<u64> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 4] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&undo.act(), Type::INT8),
     ];
     let what = format!("purge dead letters of queue `{queue}`");
-    let removed: i64 = call::value(client, &what, crate::sql::DLQ_PURGE_ALL, &params).await?;
-    Ok(removed.unsigned_abs())
+    call::value(client, &what, crate::sql::DLQ_PURGE_ALL, &params).await.map(i64::unsigned_abs)
 }
 
 /// Moves messages that can no longer run to the dead letters.
@@ -187,6 +173,5 @@ pub(crate) async fn sweep<C: Caller>(client: &C, queue: &QueueName, qty: u16) ->
     let what = format!("sweep queue `{queue}`");
     let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4)];
     let row = call::row(client, &what, crate::sql::SWEEP, &params).await?;
-    let (dead, abandoned): (i64, i64) = (call::column(&row, 0, &what)?, call::column(&row, 1, &what)?);
-    Ok(Swept { dead: dead.unsigned_abs(), abandoned: abandoned.unsigned_abs() })
+    Ok(Swept { dead: call::count(&row, 0, &what)?, abandoned: call::count(&row, 1, &what)? })
 }

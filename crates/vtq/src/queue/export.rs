@@ -43,10 +43,9 @@ pub(crate) async fn dlq_export<C: Caller>(
     qty: u16,
     after: Option<(DateTime<Utc>, MessageId)>,
 ) -> Result<Vec<ExportedLetter>> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 5] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&after.map(|after| after.0), Type::TIMESTAMPTZ),
         (&after.map(|after| after.1), Type::INT8),
@@ -73,8 +72,10 @@ pub(crate) async fn dlq_import<C: Caller>(
     let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&letters, Type::JSONB_ARRAY)];
     let what = format!("import dead letters into queue `{queue}`");
     let row = call::row(client, &what, crate::sql::DLQ_IMPORT, &params).await.map_err(with_letter_index)?;
-    let (imported, present): (i64, i64) = (column(&row, "imported", &what)?, column(&row, "present", &what)?);
-    Ok(ImportedLetters { imported: imported.unsigned_abs(), present: present.unsigned_abs() })
+    Ok(ImportedLetters {
+        imported: call::count(&row, "imported", &what)?,
+        present: call::count(&row, "present", &what)?,
+    })
 }
 
 /// Adds which letter is to blame: the sentence begins with its place, 1 for the first.

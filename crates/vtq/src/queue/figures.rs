@@ -55,7 +55,7 @@ pub(crate) async fn figures<C: Caller>(
     let params: [Param<'_>; 3] =
         [(&queue.as_str(), Type::TEXT), (&Interval(last), Type::INTERVAL), (&Interval(step), Type::INTERVAL)];
     let rows = call::rows(client, &what, crate::sql::FIGURES, &params).await?;
-    let count = |row: &Row, index| Ok(column::<i64>(row, index, &what)?.unsigned_abs());
+    let count = |row: &Row, index| call::count(row, index, &what);
     let percentiles = |row: &Row, first: usize| {
         let length = |index| Ok(column::<Option<Interval>>(row, index, &what)?.map(|length| length.0));
         let (p50, p95, p99) = (length(first)?, length(first + 1)?, length(first + 2)?);
@@ -131,7 +131,7 @@ impl Vtq {
 async fn totals<C: Caller>(client: &C) -> Result<Vec<Totals>> {
     let what = "look what was done";
     let rows = call::rows(client, what, crate::sql::TOTALS, &[]).await?;
-    let count = |row: &Row, index| Ok(column::<i64>(row, index, what)?.unsigned_abs());
+    let count = |row: &Row, index| call::count(row, index, what);
     let histogram = |row: &Row, index| {
         Ok(Histogram::new(column(row, index + 1, what)?, &column::<Vec<i64>>(row, index, what)?))
     };

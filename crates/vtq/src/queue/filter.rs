@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::error::Result;
 use crate::message::{MessageId, payload};
+use crate::sql::wire::Json;
 
 /// Which messages of a queue: to list, to count, to cancel, to run now. Default: all live ones.
 ///
@@ -86,10 +87,7 @@ impl MessageFilter {
 
     /// Takes only those with this header.
     pub fn header(mut self, key: impl Into<String>, value: impl Into<Value>) -> Self {
-        let headers = self.0.entry("headers").or_insert_with(|| Value::Object(Map::new()));
-        if let Value::Object(headers) = headers {
-            headers.insert(key.into(), value.into());
-        }
+        add_header(&mut self.0, key.into(), value.into());
         self
     }
 
@@ -104,8 +102,8 @@ impl MessageFilter {
     }
 
     /// The filter as the SQL functions take it.
-    pub(crate) fn encode(&self) -> Result<String> {
-        payload::encode("filter", &self.0)
+    pub(crate) fn encode(&self) -> Result<Json<String>> {
+        payload::encode("filter", &self.0).map(Json)
     }
 }
 
@@ -179,10 +177,7 @@ impl RedriveFilter {
 
     /// Takes only those with this header.
     pub fn header(mut self, key: impl Into<String>, value: impl Into<Value>) -> Self {
-        let headers = self.0.entry("headers").or_insert_with(|| Value::Object(Map::new()));
-        if let Value::Object(headers) = headers {
-            headers.insert(key.into(), value.into());
-        }
+        add_header(&mut self.0, key.into(), value.into());
         self
     }
 
@@ -203,7 +198,11 @@ impl RedriveFilter {
     }
 
     /// The filter as the SQL functions take it.
-    pub(crate) fn encode(&self) -> Result<String> {
-        payload::encode("filter", &self.0)
+    pub(crate) fn encode(&self) -> Result<Json<String>> {
+        payload::encode("filter", &self.0).map(Json)
     }
+}
+
+fn add_header(filter: &mut Map<String, Value>, key: String, value: Value) {
+    filter.entry("headers").or_insert_with(|| Map::new().into())[key] = value;
 }

@@ -10,7 +10,7 @@ use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::MessageFilter;
 use crate::sql::call::{self, Caller, Param, column};
-use crate::sql::wire::{Json, RawJson};
+use crate::sql::wire::RawJson;
 
 /// Whether a list brings the messages and their headers along, which may be large, and secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,10 +75,9 @@ pub(crate) async fn find<C: Caller>(
     before: Option<MessageId>,
     payload: Payload,
 ) -> Result<Vec<FoundMessage>> {
-    let filter = filter.encode()?;
     let params: [Param<'_>; 5] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&before, Type::INT8),
         (&(payload == Payload::With), Type::BOOL),
@@ -111,9 +110,7 @@ fn message_of(row: &Row, what: &str) -> Result<FoundMessage> {
 
 /// How many fit.
 pub(crate) async fn count<C: Caller>(client: &C, queue: &QueueName, filter: &MessageFilter) -> Result<u64> {
-    let filter = filter.encode()?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB)];
+    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let what = format!("count messages of queue `{queue}`");
-    let number: i64 = call::value(client, &what, crate::sql::COUNT, &params).await?;
-    Ok(number.unsigned_abs())
+    call::value(client, &what, crate::sql::COUNT, &params).await.map(i64::unsigned_abs)
 }

@@ -46,10 +46,10 @@ pub(crate) async fn keys<C: Caller>(
             kind: column(row, "kind", &what)?,
             key: column(row, "key", &what)?,
             id: column(row, "msg_id", &what)?,
-            holders: column::<i64>(row, "holder_ct", &what)?.unsigned_abs(),
+            holders: call::count(row, "holder_ct", &what)?,
             state: column(row, "state", &what)?,
             since: column(row, "since", &what)?,
-            waiting: column::<i64>(row, "waiting", &what)?.unsigned_abs(),
+            waiting: call::count(row, "waiting", &what)?,
         })
     };
     rows.iter().map(key).collect()

@@ -14,7 +14,7 @@ use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller, Param, column};
-use crate::sql::wire::{Interval, Json, RawJson};
+use crate::sql::wire::{Interval, RawJson};
 
 /// What failed in a queue within one minute.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -194,8 +194,8 @@ async fn failures<C: Caller>(client: &C, since: Option<DateTime<Utc>>) -> Result
         Ok(Failures {
             queue: column(row, "queue_name", what)?,
             minute: column(row, "minute", what)?,
-            retried: column::<i64>(row, "retried", what)?.unsigned_abs(),
-            died: column::<i64>(row, "died", what)?.unsigned_abs(),
+            retried: call::count(row, "retried", what)?,
+            died: call::count(row, "died", what)?,
         })
     };
     rows.iter().map(failures).collect()
@@ -216,7 +216,7 @@ pub(crate) async fn errors<C: Caller>(
             error_class: column(row, "error_class", &what)?,
             error_code: column(row, "error_code", &what)?,
             error_message: column(row, "error_message", &what)?,
-            deliveries: column::<i64>(row, "delivery_ct", &what)?.unsigned_abs(),
+            deliveries: call::count(row, "delivery_ct", &what)?,
         })
     };
     rows.iter().map(failed).collect()
@@ -266,14 +266,13 @@ pub(crate) async fn dlq_minutes<C: Caller>(
     filter: &RedriveFilter,
 ) -> Result<Vec<Deaths>> {
     let what = format!("count deaths in queue `{queue}`");
-    let filter = filter.encode()?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB)];
+    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let rows = call::rows(client, &what, crate::sql::DLQ_MINUTES, &params).await?;
     let deaths = |row: &Row| {
         Ok(Deaths {
             cause: column(row, "cause", &what)?,
             minute: column(row, "minute", &what)?,
-            letters: column::<i64>(row, "letter_ct", &what)?.unsigned_abs(),
+            letters: call::count(row, "letter_ct", &what)?,
         })
     };
     rows.iter().map(deaths).collect()
@@ -285,10 +284,9 @@ pub(crate) async fn dlq_common<C: Caller>(
     filter: &RedriveFilter,
 ) -> Result<Vec<Common>> {
     let what = format!("compare dead letters of queue `{queue}`");
-    let filter = filter.encode()?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&filter), Type::JSONB)];
+    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let rows = call::rows(client, &what, crate::sql::DLQ_COMMON, &params).await?;
-    let count = |row: &Row, name: &str| Ok(column::<i64>(row, name, &what)?.unsigned_abs());
+    let count = |row: &Row, name: &str| call::count(row, name, &what);
     let common = |row: &Row| {
         Ok(Common {
             part: column(row, "part", &what)?,

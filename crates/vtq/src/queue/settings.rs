@@ -5,7 +5,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::Queue;
-use crate::connect::{PooledClient, Vtq};
+use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::payload;
 use crate::name::QueueName;

@@ -9,7 +9,6 @@ use crate::name::QueueName;
 use crate::queue::filter::MessageFilter;
 use crate::queue::undo::Undo;
 use crate::sql::call::{self, Caller, Param, column};
-use crate::sql::wire::Json;
 
 /// What became of one batch of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,10 +36,9 @@ pub(crate) async fn cancel_all<C: Caller>(
     undo: Undo,
 ) -> Result<BatchReport> {
     let what = format!("cancel messages of queue `{queue}`");
-    let filter = filter.encode()?;
     let params: [Param<'_>; 5] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&after, Type::INT8),
         (&undo.act(), Type::INT8),
@@ -57,10 +55,9 @@ pub(crate) async fn run_now_all<C: Caller>(
     after: Option<MessageId>,
 ) -> Result<BatchReport> {
     let what = format!("make messages of queue `{queue}` due");
-    let filter = filter.encode()?;
     let params: [Param<'_>; 4] = [
         (&queue.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&after, Type::INT8),
     ];
@@ -78,25 +75,23 @@ pub(crate) async fn move_all<C: Caller>(
     undo: Undo,
 ) -> Result<BatchReport> {
     let what = format!("move messages of queue `{queue}`");
-    let filter = filter.encode()?;
     let params: [Param<'_>; 6] = [
         (&queue.as_str(), Type::TEXT),
         (&to.as_str(), Type::TEXT),
-        (&Json(&filter), Type::JSONB),
+        (&filter.encode()?, Type::JSONB),
         (&i32::from(qty), Type::INT4),
         (&after, Type::INT8),
         (&undo.act(), Type::INT8),
     ];
     let row = call::row(client, &what, crate::sql::MOVE_ALL, &params).await?;
-    let count = |name: &str| column::<i64>(&row, name, &what).map(i64::unsigned_abs);
+    let count = |name: &str| call::count(&row, name, &what);
     Ok(BatchReport { in_flight: count("in_flight")?, taken: count("taken")?, ..report(&row, &what)? })
 }
 
 fn report(row: &Row, what: &str) -> Result<BatchReport> {
-    let (done, locked): (i64, i64) = (column(row, 0, what)?, column(row, 1, what)?);
     Ok(BatchReport {
-        done: done.unsigned_abs(),
-        locked: locked.unsigned_abs(),
+        done: call::count(row, 0, what)?,
+        locked: call::count(row, 1, what)?,
         in_flight: 0,
         taken: 0,
         last: column(row, 2, what)?,

@@ -80,7 +80,7 @@ pub(crate) async fn acts<C: Caller>(client: &C, queue: &QueueName) -> Result<Vec
             role: column(row, "role", &what)?,
             began_at: column(row, "began_at", &what)?,
             kept_until: column(row, "kept_until", &what)?,
-            messages: column::<i64>(row, "message_ct", &what)?.unsigned_abs(),
+            messages: call::count(row, "message_ct", &what)?,
             filter: column::<Option<Value>>(row, "filter", &what)?.unwrap_or_default(),
         })
     };
@@ -98,6 +98,8 @@ pub(crate) async fn undo<C: Caller>(
         [(&queue.as_str(), Type::TEXT), (&act, Type::INT8), (&i32::from(qty), Type::INT4)];
     let what = format!("return messages to queue `{queue}`");
     let row = call::row(client, &what, crate::sql::UNDO, &params).await?;
-    let (moved, taken): (i64, i64) = (column(&row, "restored", &what)?, column(&row, "taken", &what)?);
-    Ok(MovedReport { moved: moved.unsigned_abs(), taken: taken.unsigned_abs() })
+    Ok(MovedReport {
+        moved: call::count(&row, "restored", &what)?,
+        taken: call::count(&row, "taken", &what)?,
+    })
 }

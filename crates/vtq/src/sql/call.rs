@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use tokio_postgres::row::RowIndex;
-use tokio_postgres::types::{FromSql, ToSql, Type};
+use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{GenericClient, Row};
 
 use crate::error::{Error, ErrorKind, Result};
@@ -51,16 +51,13 @@ pub(crate) async fn own_rows<C: Caller>(
 }
 
 /// Runs a queue's own function that answers one column; see [`own_rows`].
-pub(crate) async fn own_values<C: Caller, T>(
+pub(crate) async fn own_values<C: Caller, T: FromSqlOwned>(
     client: &C,
     what: &str,
     own: &str,
     verb: &str,
     params: &[Param<'_>],
-) -> Result<Vec<T>>
-where
-    T: for<'a> FromSql<'a>,
-{
+) -> Result<Vec<T>> {
     own_rows(client, what, own, verb, params).await?.iter().map(|row| column(row, 0, what)).collect()
 }
 
@@ -84,35 +81,31 @@ pub(crate) async fn row<C: Caller>(
 }
 
 /// Runs a statement that answers one value.
-pub(crate) async fn value<C: Caller, T>(
+pub(crate) async fn value<C: Caller, T: FromSqlOwned>(
     client: &C,
     what: &str,
     statement: &str,
     params: &[Param<'_>],
-) -> Result<T>
-where
-    T: for<'a> FromSql<'a>,
-{
+) -> Result<T> {
     column(&row(client, what, statement, params).await?, 0, what)
 }
 
 /// Runs a statement that answers one column.
-pub(crate) async fn values<C: Caller, T>(
+pub(crate) async fn values<C: Caller, T: FromSqlOwned>(
     client: &C,
     what: &str,
     statement: &str,
     params: &[Param<'_>],
-) -> Result<Vec<T>>
-where
-    T: for<'a> FromSql<'a>,
-{
+) -> Result<Vec<T>> {
     rows(client, what, statement, params).await?.iter().map(|row| column(row, 0, what)).collect()
 }
 
 /// Takes one column of a row, by its name or its place.
-pub(crate) fn column<T>(row: &Row, column: impl RowIndex + Display, what: &str) -> Result<T>
-where
-    T: for<'a> FromSql<'a>,
-{
+pub(crate) fn column<T: FromSqlOwned>(row: &Row, column: impl RowIndex + Display, what: &str) -> Result<T> {
     row.try_get(column).map_err(|error| Error::db(what, &error))
+}
+
+/// Reads a `bigint` column that holds a count.
+pub(crate) fn count(row: &Row, index: impl RowIndex + Display, what: &str) -> Result<u64> {
+    column(row, index, what).map(i64::unsigned_abs)
 }

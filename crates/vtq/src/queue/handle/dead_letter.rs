@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::connect::PooledClient;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;

@@ -1,6 +1,5 @@
 //! The verbs on all messages that fit a filter.
 
-use crate::connect::PooledClient;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;

@@ -4,7 +4,6 @@ use std::slice::from_ref;
 
 use serde::Serialize;
 
-use crate::connect::PooledClient;
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::queue::Queue;
