@@ -188,6 +188,11 @@ impl Error {
         Self::new(ErrorKind::InvalidConfig, message)
     }
 
+    /// TLS that cannot be set up as configured.
+    pub(crate) fn tls(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Tls, message)
+    }
+
     /// A database that cannot be reached at the moment.
     pub(crate) fn unavailable(message: impl Into<String>) -> Self {
         let mut error = Self::new(ErrorKind::Unavailable, message);
@@ -322,6 +327,16 @@ impl fmt::Debug for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.0.source.as_deref().map(|source| source as _)
+    }
+}
+
+/// Quotes rejected input for an error message, and truncates it if it is long.
+pub(crate) fn quoted(input: &str) -> String {
+    const MAX_CHARS: usize = 80;
+    let text = format!("{input:?}");
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, quoted};
 
 /// The longest name, in bytes. The channel and the longest table name made of it stay under Postgres's 63.
 const MAX_BYTES: usize = 47;
@@ -12,9 +12,6 @@ const MAX_BYTES: usize = 47;
 const RESERVED_SUFFIXES: [&str; 3] = ["_dlq", "_archive", "_attempts"];
 const RULE: &str = "a queue name is 1 to 47 bytes of a-z, 0-9, `_` and `-`, begins with a letter or a digit, \
                     and does not end in _dlq, _archive or _attempts";
-/// How much of a refused name an error shows.
-const SHOWN_CHARS: usize = 80;
-
 /// The name of a queue, known to be valid.
 ///
 /// 1 to 47 bytes, `^[a-z0-9][a-z0-9_-]*$`, not ending in `_dlq`, `_archive` or `_attempts`. Cheap to clone.
@@ -29,7 +26,7 @@ impl QueueName {
     pub fn new(name: &str) -> Result<Self> {
         match broken_rule(name) {
             None => Ok(Self(name.into())),
-            Some(why) => Err(Error::invalid(format!("{} is not a queue name: {why}; {RULE}", shown(name)))),
+            Some(why) => Err(Error::invalid(format!("{} is not a queue name: {why}; {RULE}", quoted(name)))),
         }
     }
 
@@ -108,14 +105,6 @@ fn broken_rule(name: &str) -> Option<String> {
     }
     let suffix = RESERVED_SUFFIXES.iter().find(|suffix| name.ends_with(**suffix))?;
     Some(format!("it ends in {suffix}"))
-}
-
-fn shown(name: &str) -> String {
-    let quoted = format!("{name:?}");
-    if quoted.chars().count() <= SHOWN_CHARS {
-        return quoted;
-    }
-    quoted.chars().take(SHOWN_CHARS).chain("...".chars()).collect()
 }
 
 #[cfg(test)]

@@ -225,7 +225,7 @@ impl Attempt<'_> {
         };
         let what = format!("connect to `{}`", self.target);
         if let Some(why) = explain(error, &self.settings.tls, &host) {
-            return Error::new(ErrorKind::Tls, format!("cannot {what}")).with_source(why);
+            return Error::tls(format!("cannot {what}")).with_source(why);
         }
         match std::error::Error::source(error) {
             Some(source) if source.to_string() == "password missing" => {

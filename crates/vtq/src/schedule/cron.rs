@@ -5,9 +5,9 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use croner::parser::CronParser;
 
-use super::expression::{self, Expression, shown};
+use super::expression::{self, Expression};
 use super::zone::{self, Zone};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, quoted};
 
 /// A cron expression in a time zone.
 ///
@@ -127,7 +127,7 @@ impl fmt::Debug for Cron {
 }
 
 fn refusal(expression: &str, why: &str) -> Error {
-    Error::invalid(format!("cron {} is not allowed: {why}", shown(&expression::redacted(expression))))
+    Error::invalid(format!("cron {} is not allowed: {why}", quoted(&expression::redacted(expression))))
 }
 
 fn zone(name: &str) -> Result<Zone> {
@@ -136,7 +136,7 @@ fn zone(name: &str) -> Result<Zone> {
             Some(zone) => format!("is it {zone}?"),
             None => "give a name of the IANA database, such as Europe/Berlin or UTC".into(),
         };
-        Error::invalid(format!("timezone {} is not known: {hint}", shown(name)))
+        Error::invalid(format!("timezone {} is not known: {hint}", quoted(name)))
     })
 }
 

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::error::quoted;
+
 const DAYS: [&str; 7] = ["SUNDAY", "MONDAY", "TUESDAY", "WEDNESDAY", "THURSDAY", "FRIDAY", "SATURDAY"];
 const MONTHS: [&str; 12] = [
     "JANUARY",
@@ -233,7 +235,7 @@ fn refuse_other_dialects(given: &[&str]) -> Result<(), String> {
     Err(format!(
         "{} {} is {theirs} in Quartz, where Sunday is 1, and {ours} in cron: write the names",
         WEEKDAY.name,
-        shown(days)
+        quoted(days)
     ))
 }
 
@@ -304,7 +306,7 @@ impl Field {
         format!(
             "{} {} must be {}, or a list, a range or a step of that, or *{why}",
             self.name,
-            shown(value),
+            quoted(value),
             self.range
         )
     }
@@ -358,7 +360,7 @@ impl Field {
             return Err(format!(
                 "{} {} steps past the end of the {cycle}, and steps begin anew with each {cycle}: it would be one tick in each",
                 self.name,
-                shown(value)
+                quoted(value)
             ));
         }
         let is_weekday = self.name == WEEKDAY.name;
@@ -396,7 +398,7 @@ impl Field {
             false => format!("{first}-{last}"),
         };
         let (one, other) = (part(one), part(other));
-        format!("{} {} ends before it begins: write {one},{other} if that is meant", self.name, shown(value))
+        format!("{} {} ends before it begins: write {one},{other} if that is meant", self.name, quoted(value))
     }
 
     /// Reads a number, or a name with three letters or more of it.
@@ -407,18 +409,6 @@ impl Field {
             None if text.bytes().all(|byte| byte.is_ascii_digit()) => text.parse().ok(),
             None => None,
         }
-    }
-}
-
-/// How much of a refused expression an error shows.
-const SHOWN_CHARS: usize = 80;
-
-/// Quotes a text, and cuts a long one.
-pub(super) fn shown(text: &str) -> String {
-    let quoted = format!("{text:?}");
-    match quoted.char_indices().nth(SHOWN_CHARS) {
-        Some((end, _)) => format!("{}...", &quoted[..end]),
-        None => quoted,
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 
 /// A client certificate with its chain, its key, and the name to give them in an error.
 pub(super) struct Identity {
@@ -33,7 +33,7 @@ impl Roots {
     pub(super) fn of_system() -> Result<Self> {
         let loaded = rustls_native_certs::load_native_certs();
         if loaded.certs.is_empty() {
-            let error = Error::new(ErrorKind::Tls, "this system has no root certificates");
+            let error = Error::tls("this system has no root certificates");
             return Err(match loaded.errors.into_iter().next() {
                 Some(cause) => error.with_source(cause.to_string()),
                 None => error,
@@ -52,14 +52,11 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 pub(super) fn identity(cert: &Path, key: &Path) -> Result<Identity> {
     let chain = certificates(cert)?;
     if !key.exists() {
-        return Err(Error::new(
-            ErrorKind::Tls,
-            format!(
-                "`{}` has a client certificate, but its key `{}` is missing",
-                cert.display(),
-                key.display()
-            ),
-        ));
+        return Err(Error::tls(format!(
+            "`{}` has a client certificate, but its key `{}` is missing",
+            cert.display(),
+            key.display()
+        )));
     }
     refuse_if_open_to_others(key)?;
     let name = format!("the client certificate `{}` with the key `{}`", cert.display(), key.display());
@@ -73,9 +70,7 @@ pub(super) fn revocation_lists(file: &Path) -> Result<Vec<CertificateRevocationL
     }
     let bytes = read(file, "revocation list")?;
     let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    lists.map_err(|e| {
-        Error::new(ErrorKind::Tls, format!("`{}` is not a PEM file", file.display())).with_source(e)
-    })
+    lists.map_err(|e| Error::tls(format!("`{}` is not a PEM file", file.display())).with_source(e))
 }
 
 /// Lists the files of a folder that `openssl rehash` has given the names of revocation lists, such as `5ed36f99.r0`.
@@ -91,10 +86,8 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let read = CertificateDer::pem_slice_iter(&read(file, "certificate")?).collect::<Result<Vec<_>, _>>();
     match read {
         Ok(certs) if !certs.is_empty() => Ok(certs),
-        Ok(_) => Err(Error::new(ErrorKind::Tls, format!("`{}` holds no PEM certificate", file.display()))),
-        Err(e) => {
-            Err(Error::new(ErrorKind::Tls, format!("`{}` is not a PEM file", file.display())).with_source(e))
-        }
+        Ok(_) => Err(Error::tls(format!("`{}` holds no PEM certificate", file.display()))),
+        Err(e) => Err(Error::tls(format!("`{}` is not a PEM file", file.display())).with_source(e)),
     }
 }
 
@@ -102,14 +95,11 @@ fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>> {
     let bytes = read(file, "key")?;
     let text = String::from_utf8_lossy(&bytes);
     if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err(Error::new(
-            ErrorKind::Tls,
-            format!(
-                "the private key `{}` is encrypted, and passphrases are not supported: decrypt it with \
+        return Err(Error::tls(format!(
+            "the private key `{}` is encrypted, and passphrases are not supported: decrypt it with \
                  `openssl pkey`, and keep it readable by its owner only",
-                file.display()
-            ),
-        ));
+            file.display()
+        )));
     }
     let key = match text.contains("-----BEGIN") {
         true => PrivateKeyDer::from_pem_slice(&bytes).ok(),
@@ -117,14 +107,13 @@ fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>> {
     };
     key.ok_or_else(|| {
         let expected = "holds no private key in PKCS#8, PKCS#1 or SEC1 form";
-        Error::new(ErrorKind::Tls, format!("`{}` {expected}", file.display()))
+        Error::tls(format!("`{}` {expected}", file.display()))
     })
 }
 
 fn read(file: &Path, what: &str) -> Result<Vec<u8>> {
-    fs::read(file).map_err(|e| {
-        Error::new(ErrorKind::Tls, format!("cannot read the {what} file `{}`", file.display())).with_source(e)
-    })
+    fs::read(file)
+        .map_err(|e| Error::tls(format!("cannot read the {what} file `{}`", file.display())).with_source(e))
 }
 
 /// libpq's rule: 0600 or less if owned by the user, 0640 or less if owned by root.
@@ -136,14 +125,11 @@ fn refuse_if_open_to_others(key: &Path) -> Result<()> {
     if details.permissions().mode() & forbidden == 0 {
         return Ok(());
     }
-    Err(Error::new(
-        ErrorKind::Tls,
-        format!(
-            "the private key `{}` has group or world access: its permissions must be u=rw (0600) or less if \
+    Err(Error::tls(format!(
+        "the private key `{}` has group or world access: its permissions must be u=rw (0600) or less if \
              owned by this user, or u=rw,g=r (0640) or less if owned by root",
-            key.display()
-        ),
-    ))
+        key.display()
+    )))
 }
 
 #[cfg(not(unix))]

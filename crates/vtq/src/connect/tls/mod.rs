@@ -20,7 +20,7 @@ use self::files::Roots;
 use self::verify::Verifier;
 use super::params::Params;
 use super::params::{choice, choice_of_any_case};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 
 /// The parameters about TLS, checked; no file has been read.
 #[derive(Debug, Clone)]
@@ -158,13 +158,13 @@ impl TlsSettings {
         let verifier = Verifier::new(roots, self.mode == Mode::VerifyFull, &provider)?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&self.protocol_versions()?)
-            .map_err(|e| Error::new(ErrorKind::Tls, "cannot set up TLS").with_source(e))?
+            .map_err(|e| Error::tls("cannot set up TLS").with_source(e))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match self.load_identity()? {
-            Some(identity) => builder.with_client_auth_cert(identity.chain, identity.key).map_err(|e| {
-                Error::new(ErrorKind::Tls, format!("cannot use {}", identity.name)).with_source(e)
-            })?,
+            Some(identity) => builder
+                .with_client_auth_cert(identity.chain, identity.key)
+                .map_err(|e| Error::tls(format!("cannot use {}", identity.name)).with_source(e))?,
             None => builder.with_no_client_auth(),
         };
         config.enable_sni = self.sends_name;
@@ -199,15 +199,12 @@ impl TlsSettings {
         match file {
             Some(file) if file.exists() => Roots::of_file(&file).map(Some),
             _ if !self.mode.must_verify() => Ok(None),
-            file => Err(Error::new(
-                ErrorKind::Tls,
-                format!(
-                    "sslmode is {}, but there is no root certificate{}: give sslrootcert=<file>, or \
+            file => Err(Error::tls(format!(
+                "sslmode is {}, but there is no root certificate{}: give sslrootcert=<file>, or \
                      sslrootcert=system",
-                    self.mode.name(),
-                    file.map(|file| format!(" in `{}`", file.display())).unwrap_or_default()
-                ),
-            )),
+                self.mode.name(),
+                file.map(|file| format!(" in `{}`", file.display())).unwrap_or_default()
+            ))),
         }
     }
 
@@ -238,12 +235,12 @@ impl TlsSettings {
         let cert = in_home("postgresql.crt", &self.cert).filter(|file| file.exists());
         match (cert, in_home("postgresql.key", &self.key)) {
             (Some(cert), Some(key)) => files::identity(&cert, &key).map(Some),
-            (Some(cert), None) => Err(Error::new(
-                ErrorKind::Tls,
-                format!("`{}` has a client certificate, but no sslkey is given", cert.display()),
-            )),
+            (Some(cert), None) => Err(Error::tls(format!(
+                "`{}` has a client certificate, but no sslkey is given",
+                cert.display()
+            ))),
             (None, _) if self.sends_cert == SendsCert::Always => {
-                Err(Error::new(ErrorKind::Tls, "sslcertmode is require, but there is no client certificate"))
+                Err(Error::tls("sslcertmode is require, but there is no client certificate"))
             }
             (None, _) => Ok(None),
         }

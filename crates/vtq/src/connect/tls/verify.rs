@@ -28,7 +28,7 @@ use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 
 use super::algorithms;
 use super::files::Roots;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 
 type TlsResult<T> = Result<T, rustls::Error>;
 
@@ -64,7 +64,7 @@ impl Trust {
         let mut anchors = RootCertStore::empty();
         anchors.add_parsable_certificates(roots_only.iter().cloned());
         if anchors.is_empty() {
-            return Err(Error::new(ErrorKind::Tls, format!("{} holds no root certificate", roots.name)));
+            return Err(Error::tls(format!("{} holds no root certificate", roots.name)));
         }
         let revocation = match roots.revoked.is_empty() {
             true => None,
@@ -80,9 +80,7 @@ impl Revocation {
         lists: &[CertificateRevocationListDer<'static>],
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self> {
-        let unreadable = |e: String| {
-            Error::new(ErrorKind::Tls, "cannot read the certificate revocation list").with_source(e)
-        };
+        let unreadable = |e: String| Error::tls("cannot read the certificate revocation list").with_source(e);
         let verifier = WebPkiServerVerifier::builder_with_provider(anchors.clone().into(), provider.clone())
             .with_crls(lists.iter().cloned())
             .enforce_revocation_expiration()
