@@ -1,4 +1,4 @@
-//! A connection to one server: by which of its addresses, with or without TLS, and whether it is the kind that is wanted.
+//! Connects to one server: resolves its addresses, negotiates TLS, and checks `target_session_attrs`.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ pub(super) struct Attempt<'a> {
     pub(super) session: Session,
 }
 
-/// How one try goes about TLS.
+/// Whether a single connection attempt uses TLS.
 #[derive(Clone, Copy, PartialEq)]
 enum Encryption {
     Plain,
@@ -90,11 +90,11 @@ impl Attempt<'_> {
         config
     }
 
-    /// The folder given, or the first of the usual ones that has the socket.
+    /// Returns the configured socket folder, or else the first default folder that contains the socket.
     fn socket_folder(&self, given: Option<&Path>) -> PathBuf {
         let socket = format!(".s.PGSQL.{}", self.target.port);
         match given {
-            // The driver, as the system, writes a socket that is no file with a NUL in front.
+            // libpq writes an abstract socket as `@name`. The driver and the kernel expect a leading NUL instead.
             Some(given) => match given.to_str().and_then(|folder| folder.strip_prefix('@')) {
                 Some(name) => format!("\0{name}").into(),
                 None => given.into(),
@@ -130,7 +130,7 @@ impl Attempt<'_> {
         Ok(found)
     }
 
-    /// Tries the ways that `sslmode` allows, the preferred one first.
+    /// Connects with or without TLS as `sslmode` prefers, and falls back to the other where the mode allows it.
     async fn try_ssl_modes(&self, config: Config) -> Result<Dedicated> {
         let (first, second) = match self.settings.tls.mode {
             Mode::Disable => (Encryption::Plain, None),
@@ -144,7 +144,7 @@ impl Attempt<'_> {
         };
         match second {
             Some(second) if failure.kind() == ErrorKind::Tls || failure.is_rejected_by_hba() => {
-                // Barred both ways, the first refusal is the one about the way that was meant.
+                // If `pg_hba.conf` rejects the fallback, report the error of the preferred mode.
                 let retried = self.within_limit(self.try_once(config, second)).await;
                 retried.map_err(|second| if second.is_rejected_by_hba() { failure } else { second })
             }
@@ -171,12 +171,13 @@ impl Attempt<'_> {
         if self.session.is_for_writing() { self.tie_to_timeline(dialed).await } else { Ok(dialed) }
     }
 
-    /// Refuses a primary that is known to be replaced. A connection to any other ends as soon as that becomes known.
+    /// Rejects a primary that is known to have been replaced. Otherwise the connection is set to close as soon as
+    /// another server is promoted.
     async fn tie_to_timeline(&self, mut dialed: Dedicated) -> Result<Dedicated> {
         let timeline = match dialed.connection.drive(Timeline::of(&dialed.client)).await {
             Ok(Some(timeline)) => timeline,
             Err(error) if error.as_db_error().is_none() => return Err(self.explain(&error)),
-            // Some hosted services do not tell.
+            // Some hosted services do not allow the timeline query.
             Ok(None) | Err(_) => return Ok(dialed),
         };
         let servers = &self.settings.servers;

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection: the server itself, or a pooler.
+//! Detects whether a connection goes directly to PostgreSQL or through a pooler.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -10,30 +10,31 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Client;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-/// Tells whether nobody stands between this connection and the process that serves it.
+/// Returns whether the connection goes directly to a PostgreSQL backend.
 ///
-/// When a connection begins, the server says which process a request to cancel is for. A pooler, which may give each
-/// transaction to another process, has to say something of its own there.
+/// At startup the server announces the process id to use in cancel requests. A pooler announces a made-up id, because
+/// each transaction may run in another backend, so that id differs from `pg_backend_pid()`.
 pub(crate) async fn is_direct(client: &Client) -> Result<bool, tokio_postgres::Error> {
     let announced = announced_pid(client).await;
-    // Without its schema, one pooler answers this itself, with a number of its own.
+    // The name is schema-qualified because one pooler intercepts the bare call and returns its own id.
     let row = client.query_typed_one("SELECT pg_catalog.pg_backend_pid()", &[]).await?;
     Ok(announced.is_some() && announced == row.try_get(0).ok())
 }
 
-/// Reads the process out of a request to cancel, which is the only place where the driver lets it be seen.
+/// Returns the process id announced at startup. The driver exposes it only inside a cancel request, so one is written
+/// to a buffer.
 async fn announced_pid(client: &Client) -> Option<i32> {
     let mut request = Vec::new();
     client.cancel_token().cancel_query_raw(Recorder(&mut request), FakeTls).await.ok()?;
-    // Its length, a code, the process and a secret, of four bytes each; before them may be a request for TLS.
+    // A cancel request has four 4-byte fields: length, code, process id and secret. A TLS request may precede it.
     let (rest, _secret) = request.split_last_chunk::<4>()?;
     rest.last_chunk::<4>().map(|pid| i32::from_be_bytes(*pid))
 }
 
-/// Keeps what would be sent to the server. Asked for TLS, it agrees, and goes on in the clear.
+/// A fake socket that records what is written to it, and answers a TLS request with yes.
 struct Recorder<'a>(&'a mut Vec<u8>);
 
-/// TLS that is none.
+/// A TLS connector that skips the handshake and does not encrypt.
 struct FakeTls;
 
 impl<'a> TlsConnect<Recorder<'a>> for FakeTls {

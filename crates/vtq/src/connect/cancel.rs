@@ -1,4 +1,4 @@
-//! A statement that nobody waits for any more is cancelled in the server, as psql does on Ctrl-C.
+//! Cancels a statement on the server when its caller stops waiting, as psql does on Ctrl-C.
 
 use std::future::Future;
 use std::sync::{Arc, LazyLock};
@@ -17,16 +17,16 @@ use super::settings::Settings;
 /// How long the server may take to accept a request to cancel.
 const LIMIT: Duration = Duration::from_secs(3);
 
-/// Requests to cancel that are on their way, of all handles of this process.
+/// The pending cancel requests of all handles in this process.
 static UNDER_WAY: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Asks the server to stop what a connection is doing. Best effort, and soon over where the server does not answer.
+/// Sends a cancel request. Errors are ignored, and it gives up after [`LIMIT`].
 pub(super) async fn cancel(token: &CancelToken, settings: &Settings) {
     let asked = async {
         match settings.load_tls() {
             Ok(Some(tls)) => token.cancel_query(tls).await,
             Ok(None) => token.cancel_query(NoTls).await,
-            // There was a connection, so the files have changed since; this one goes without.
+            // The TLS files have become unusable since the connection was made, so the request is skipped.
             Err(_) => Ok(()),
         }
     };
@@ -35,14 +35,14 @@ pub(super) async fn cancel(token: &CancelToken, settings: &Settings) {
 
 /// Cancels what a connection is doing, and waits until it has ended.
 ///
-/// Not through a pooler: PgBouncer 1.18 ends itself when the driver hangs up before the request was passed on.
+/// Does nothing behind a pooler: PgBouncer 1.18 exits if the driver disconnects before the request is forwarded.
 pub(super) async fn cancel_and_wait(client: &ClientWrapper, settings: &Arc<Settings>) {
-    // Where a statement has a name, somebody has found out that nobody is in between.
+    // Statements are prepared only on direct connections, so a cached statement rules out a pooler.
     if client.statement_cache.size() == 0 && !connects_directly(settings).await {
         return;
     }
     cancel(&client.cancel_token(), settings).await;
-    // The server ignores a request that has overtaken its statement.
+    // The server ignores a cancel request that arrives before its statement, so the request is repeated.
     let cancel_again = async {
         loop {
             tokio::time::sleep(LIMIT / 6).await;
@@ -50,13 +50,13 @@ pub(super) async fn cancel_and_wait(client: &ClientWrapper, settings: &Arc<Setti
         }
     };
     tokio::select! {
-        // Its turn comes when the statement before it has ended.
+        // The empty query returns once the statement ahead of it has ended.
         _ = tokio::time::timeout(LIMIT, client.simple_query("")) => {}
         () = cancel_again => {}
     }
 }
 
-/// Tells by a connection of its own whether nobody is in between: the one that is busy cannot be asked.
+/// Returns whether there is no pooler. It opens a new connection, because the busy one cannot run a query.
 async fn connects_directly(settings: &Arc<Settings>) -> bool {
     let look = async {
         let Dedicated { client, mut connection } = dial(settings).await.ok()?;
@@ -65,23 +65,23 @@ async fn connects_directly(settings: &Arc<Settings>) -> bool {
     tokio::time::timeout(LIMIT, Box::pin(look)).await.ok().flatten().unwrap_or(false)
 }
 
-/// Leaves a request to cancel to a task. Without a runtime nothing can be sent any more.
+/// Spawns a cancel request as a task. Outside a runtime the request is dropped.
 pub(super) fn in_background(request: impl Future<Output = ()> + Send + 'static) {
     if let Ok(runtime) = Handle::try_current() {
         UNDER_WAY.spawn_on(request, &runtime);
     }
 }
 
-/// Asks the server to stop what a connection is doing, where nobody is in between.
+/// Sends a cancel request, unless the connection goes through a pooler.
 pub(super) async fn cancel_if_direct(statement: &CancelToken, settings: &Arc<Settings>) {
     if connects_directly(settings).await {
         cancel(statement, settings).await;
     }
 }
 
-/// Waits until no request to cancel is on its way, or for a few seconds.
+/// Waits for all pending cancel requests, for a few seconds at most.
 pub(super) async fn all_cancelled() {
     UNDER_WAY.close();
-    // Others may go on cancelling.
+    // Other tasks may keep adding requests, so the wait needs a limit.
     let _ = tokio::time::timeout(LIMIT * 4, UNDER_WAY.wait()).await;
 }

@@ -1,4 +1,4 @@
-//! One connection, with TLS or without, and who moves its bytes.
+//! A single connection, with or without TLS, and the half of it that performs the I/O.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,25 +12,24 @@ use tokio_postgres::{AsyncMessage, Client, Notification};
 use super::primary::Primary;
 use crate::error::{Error, Result};
 
-/// Notifications carry nothing, so that it costs nothing to drop what a slow reader has not fetched.
+/// The capacity of the notification channel. Notifications have no payload, so dropping the excess loses nothing.
 const NOTIFICATIONS_KEPT: usize = 64;
 
 /// A connection of its own, outside the pool.
 ///
-/// Nothing happens on `client` unless somebody polls `connection`, on whatever runtime suits: that makes a
-/// connection for `LISTEN`, or one that outlives the runtime of the pool.
+/// `client` makes progress only while `connection` is polled, which may happen on any runtime. Use it for `LISTEN`, or
+/// for a connection that must outlive the pool's runtime.
 #[derive(Debug)]
 pub struct Dedicated {
     /// Sends statements.
     pub client: Client,
-    /// Moves the bytes, and hands out notices and notifications.
+    /// Performs the I/O, and yields notices and notifications.
     pub connection: Connection,
 }
 
 /// The half of a connection that does the reading and writing, with TLS or without.
 ///
-/// A stream of what the server sends on its own accord. It ends when the client has been dropped, and after an
-/// error.
+/// It is a stream of the server's asynchronous messages, which ends when the client is dropped or after an error.
 #[derive(derive_more::Debug)]
 #[must_use = "nothing happens on a connection that is not polled"]
 pub struct Connection {
@@ -42,7 +41,7 @@ pub struct Connection {
 }
 
 impl Dedicated {
-    /// Leaves the connection to a task on the current runtime.
+    /// Spawns the connection as a task on the current runtime.
     ///
     /// The receiver gets notifications; it is closed when the connection is. It drops notifications that come while
     /// 64 of them wait.
@@ -51,7 +50,7 @@ impl Dedicated {
         tokio::spawn(async move {
             while let Some(Ok(message)) = self.connection.next().await {
                 if let AsyncMessage::Notification(notification) = message {
-                    // Full or closed: nobody is waiting for this one.
+                    // The notification is dropped if the channel is full or closed.
                     let _ = sender.try_send(notification);
                 }
             }
@@ -68,7 +67,8 @@ impl Connection {
         T: AsyncRead + AsyncWrite + Unpin,
     {
         let version = connection.parameter("server_version").unwrap_or_default();
-        // `17.2 (Debian 17.2-1)`, `18beta1`; what a pooler makes up counts as an old one.
+        // The version looks like `17.2 (Debian 17.2-1)` or `18beta1`. One that does not parse, as from a pooler,
+        // becomes 0.
         let major = version.split(|sign: char| !sign.is_ascii_digit()).next().unwrap_or_default();
         let server_version = major.parse().unwrap_or_default();
         // The driver's connection must not be polled again after its end.
@@ -84,33 +84,33 @@ impl Connection {
         Self { server_version, primary: None, messages: Box::pin(messages) }
     }
 
-    /// Has the connection end when its primary is replaced. Statements that wait for an answer fail then.
+    /// Makes the connection close when `replaced` completes. Pending statements then fail.
     pub(super) fn tied_to(
         self,
         primary: Primary,
         replaced: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
-        // `flatten` drops the stream at its end, and the driver's connection with it, which is what tells the client.
+        // `flatten` drops the inner stream when it ends. That drops the driver's connection, which wakes the client.
         let messages = stream::iter([self.messages.take_until(replaced)]).flatten();
         Self { primary: Some(primary), messages: Box::pin(messages), ..self }
     }
 
-    /// The server at the other end, where it had to be a primary and tells its timeline.
+    /// Returns the server, if a primary was required and it reported its timeline.
     pub(super) fn primary(&self) -> Option<&Primary> {
         self.primary.as_ref()
     }
 
-    /// The release of the server, such as 17; 0 if it has not said.
+    /// Returns the server's major version, such as 17, or 0 if it is unknown.
     pub(super) fn server_version(&self) -> u32 {
         self.server_version
     }
 
-    /// Moves bytes, and returns what the server has sent on its own accord.
+    /// Performs pending I/O, and returns the next asynchronous message from the server.
     pub fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<AsyncMessage>>> {
         self.messages.poll_next_unpin(context).map_err(|e| Error::db("keep the connection", &e))
     }
 
-    /// Waits for an answer while moving the bytes that bring it.
+    /// Polls the connection until `answer` completes.
     pub(super) async fn drive<T>(
         &mut self,
         answer: impl Future<Output = Result<T, tokio_postgres::Error>>,

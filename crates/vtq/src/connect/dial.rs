@@ -11,11 +11,10 @@ use super::monitor;
 use super::settings::{Session, Settings, Target};
 use crate::error::{Error, ErrorKind, Result, chain};
 
-/// How long the first connections wait for all servers to say what they are, so that they do not go to a replaced primary.
+/// How long the first connections wait for every server to report its role, so that they avoid a replaced primary.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Connects to the first server that will do. Where that is to be the primary among several, the one that is known to be
-/// goes first.
+/// Connects to the first suitable server. If a primary is required, the known primary is tried first.
 pub(super) async fn dial(settings: &Arc<Settings>) -> Result<Dedicated> {
     if !settings.follows_primary() {
         return in_turn(settings, &[]).await;
@@ -28,13 +27,13 @@ pub(super) async fn dial(settings: &Arc<Settings>) -> Result<Dedicated> {
         tokio::select! {
             biased;
             dialed = in_turn(settings, &primaries) => return dialed,
-            // The server that is being tried may be frozen, and would take all of `connect_timeout`.
+            // Start over when a new primary appears: the current server may hang for all of `connect_timeout`.
             () = servers.until_other_than(&primaries) => {}
         }
     }
 }
 
-/// Tries one server after the other, as libpq does, but those at these places first.
+/// Tries the servers in order, as libpq does, beginning with those whose indexes are in `first`.
 async fn in_turn(settings: &Settings, first: &[usize]) -> Result<Dedicated> {
     let tls = settings.load_tls()?;
     let mut targets: Vec<(usize, &Target)> = settings.targets.iter().enumerate().collect();
@@ -71,7 +70,7 @@ fn all_failed(targets: &[Target], mut failures: Vec<Error>) -> Error {
     }
     let names: Vec<String> = targets.iter().map(|target| format!("`{target}`")).collect();
     let causes: Vec<String> = failures.iter().map(|failure| chain(failure)).collect();
-    // One server that may come back is reason enough to try again.
+    // The combined error is retryable if any server's error is.
     let kind = match failures.last() {
         Some(last) if !failures.iter().any(Error::is_retryable) => last.kind(),
         _ => ErrorKind::Unavailable,

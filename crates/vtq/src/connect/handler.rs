@@ -1,4 +1,4 @@
-//! Connections of the pool for transactions of handlers, which may take as long as their runs do.
+//! Pooled connections for handler transactions, which may stay open for a whole run.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -11,20 +11,21 @@ use super::naming::{InTransaction, NamingClient, Work};
 use super::pool::Vtq;
 use crate::error::{Error, Result};
 
-/// Beyond the role's own tables a handler finds what the application's other connections find.
+/// Restores the default `search_path`, so that a handler sees the same tables as the application's other connections.
 const SEARCH_PATH: &str = "; SET LOCAL search_path TO DEFAULT";
 
 /// A connection with a transaction that has begun.
 pub(crate) struct HandlerClient {
     client: NamingClient,
-    /// Until it ends, the connection is good for nothing else, and is closed when it is dropped.
+    /// Marks the connection as busy. If it is dropped while busy, it is closed instead of returned to the pool.
     work: Work,
     /// Lets the next handler have a transaction when it is dropped.
     _turn: OwnedSemaphorePermit,
 }
 
 impl Vtq {
-    /// Begins a transaction on a connection of the pool. Waits for one as long as it takes: other handlers have them.
+    /// Begins a transaction on a pooled connection. There is no pool timeout, because other handlers may hold
+    /// connections for a long time.
     pub(crate) async fn begin_for_handler(&self) -> Result<HandlerClient> {
         let (client, turn) = self.client_for_handler().await?;
         let work = client.begin();
@@ -37,13 +38,12 @@ impl Vtq {
 }
 
 impl HandlerClient {
-    /// Returns what the library's own verbs run on.
+    /// Returns a caller that runs the library's statements in this transaction.
     pub(crate) fn caller(&self) -> InTransaction<'_> {
         self.client.in_transaction()
     }
 
-    /// Commits. A transaction in which a statement has failed is refused: the server would roll it back and call that a
-    /// success.
+    /// Commits. The `SELECT 1` makes an aborted transaction an error: a bare COMMIT would roll back and report success.
     pub(crate) async fn commit(&self) -> Result<()> {
         let ended = self.client.batch_execute("SELECT 1; COMMIT").await;
         ended.map_err(|error| Error::db("commit a handler's transaction", &error))

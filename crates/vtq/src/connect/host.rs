@@ -1,10 +1,10 @@
-//! What may stand where a host is meant: it is shown in errors, and asked for in the DNS.
+//! Validates host names, which appear in errors and DNS queries and so must not contain a password.
 
 use std::net::Ipv6Addr;
 
 use crate::error::{Error, Result};
 
-/// Refuses, without quoting it, what cannot be a host: most often it is the rest of a mistyped string, password included.
+/// Rejects an invalid host without quoting it: it is often the rest of a mistyped string, including the password.
 ///
 /// A host is a name, an address, the folder of a Unix socket, or an abstract socket (`@name`).
 pub(super) fn check(host: &str) -> Result<()> {
@@ -25,7 +25,7 @@ fn is_address(host: &str) -> bool {
         && zone.chars().all(|c| c.is_alphanumeric() || "._-".contains(c))
 }
 
-/// Says which sign gives it away, and what was meant.
+/// Explains which character makes the host invalid, and the likely mistake.
 fn cause(host: &str) -> &'static str {
     let has = |signs: &[char]| host.contains(signs);
     if host.contains("://") {

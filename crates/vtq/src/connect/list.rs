@@ -1,4 +1,4 @@
-//! The databases of a handle on several, and what is known of them. Nothing here asks a database.
+//! The databases of a sharded handle, and their last known state. This module runs no queries.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use crate::error::{Error, Result};
 
-/// For so long after its answer a shard is used without being asked again which it is. So a message without a key is sent
-/// to a server that has frozen only within this time.
+/// How long a shard is used after its last answer without verifying it again. This also bounds how long messages
+/// without a key go to a server that hangs.
 const TRUSTED_FOR: Duration = Duration::from_millis(500);
 
-/// What a database says of itself: a row of `vtq.shard()`.
+/// A database's identity as a shard: a row of `vtq.shard()`.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) shard: usize,
@@ -27,9 +27,9 @@ pub(crate) struct List<D> {
 }
 
 struct Known {
-    /// The longest list of ids that a shard has told. Shards are only ever added at its end.
+    /// The longest list of shard ids that any shard has reported. New shards are always appended.
     members: Vec<String>,
-    /// Whether the first database has said that it is no shard.
+    /// Whether the first database has reported that it is not a shard.
     is_alone: bool,
     contacts: Vec<Contact>,
 }
@@ -54,7 +54,8 @@ impl<D> List<D> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many shards there are; `None` until a database has told. The first counts before any has joined it.
+    /// Returns the number of shards, or `None` until a database has answered. A first database without shards counts as
+    /// one.
     pub(crate) fn count(&self) -> Option<usize> {
         let known = self.known();
         Some(known.members.len().max(known.is_alone.into())).filter(|count| *count > 0)
@@ -65,8 +66,8 @@ impl<D> List<D> {
         self.known().members.len()
     }
 
-    /// Takes in what the database at `place` says, and refuses one that does not belong there. `joined` is from before the
-    /// question: a database that has joined since then may rightly have answered that it is no shard.
+    /// Records the identity of the database at `index`, and fails if it does not belong there. `joined` must be read
+    /// before the query: a database that has joined since then was right to report that it is not a shard.
     pub(crate) fn learn(&self, index: usize, identity: Option<&Identity>, joined: usize) -> Result<()> {
         let refuse = |why: &str| Err(Error::config(format!("the database at this place of the list {why}")));
         let mut known = self.known();
@@ -111,7 +112,7 @@ impl<D> List<D> {
         self.known().contacts[index] = Contact::Down(Instant::now());
     }
 
-    /// Tells one caller each `interval` that a shard which is away is to be asked again.
+    /// Returns whether a shard that is down should be probed. It returns true at most once per `interval`.
     pub(crate) fn is_due(&self, index: usize, interval: Duration) -> bool {
         let (contact, now) = (&mut self.known().contacts[index], Instant::now());
         let is_due = matches!(*contact, Contact::Down(due) if due <= now);
@@ -121,7 +122,7 @@ impl<D> List<D> {
         is_due
     }
 
-    /// The shard whose turn it is, among those that are not away.
+    /// Picks the next shard round-robin, skipping those that are down.
     pub(crate) fn next(&self, count: usize) -> Option<usize> {
         let there: Vec<_> = (0..count).filter(|index| !self.is_down(*index)).collect();
         Some(there[self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(there.len())?])

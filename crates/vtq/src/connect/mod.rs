@@ -1,4 +1,4 @@
-//! Connections: options in libpq's words, TLS, the pool, and connections outside of it.
+//! Connections: libpq-compatible options, TLS, the pool, and dedicated connections.
 
 mod attempt;
 mod backend;

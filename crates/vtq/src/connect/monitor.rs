@@ -1,7 +1,7 @@
-//! Asks each server of a cluster, again and again, whether it is the primary.
+//! Polls each server of a cluster to find out which one is the primary.
 //!
-//! A connection cannot tell by itself that its server was replaced: a frozen one says nothing, and one that has lost its
-//! cluster manager answers as before. So the news has to come from the server that was promoted.
+//! A connection cannot detect that its own server was replaced: a hung server is silent, and one that has lost its
+//! cluster manager keeps answering. Only the promoted server shows the change.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,19 +15,19 @@ use super::settings::{Session, Settings};
 use crate::error::{Error, Result, chain};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same, for a server that refuses the login or the question: each try is a line in its log.
+/// The poll interval for a server that rejects the login or the query, since each rejection is a line in its log.
 const REFUSED_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a server may take to answer. After that it is asked on a new connection.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sees to it that each server has its lookout, where the primary is followed.
+/// Starts a monitor task for each server, if the settings follow the primary and the tasks are not running yet.
 pub(super) fn start(settings: &Arc<Settings>) {
     if settings.follows_primary() {
         settings.servers.start_monitors(|index| poll_server(Arc::downgrade(settings), index));
     }
 }
 
-/// Asks one server for as long as the handle lives.
+/// Polls one server until the handle is dropped.
 async fn poll_server(settings: Weak<Settings>, index: usize) {
     let (mut kept, mut was_refused) = (None, false);
     while let Some(settings) = settings.upgrade() {
@@ -47,7 +47,7 @@ async fn poll_server(settings: Weak<Settings>, index: usize) {
     }
 }
 
-/// Answers the timeline of a server that is a primary. The connection is kept for the next time, unless it failed.
+/// Returns the server's timeline, or `None` for a standby. The connection is kept for the next poll unless it failed.
 async fn ask(settings: &Settings, index: usize, kept: &mut Option<Dedicated>) -> Result<Option<Timeline>> {
     let mut open = match kept.take() {
         Some(open) => open,

@@ -29,13 +29,13 @@ use crate::error::Result;
 pub struct ConnectOptions {
     pub(super) params: Params,
     limits: Limits,
-    /// `None`: enough for everyday use, and for the handlers of a worker when there is one.
+    /// `None` selects the default size, which grows when handlers use transactions.
     pub(super) pool_size: Option<usize>,
     pub(super) pool_timeout: Duration,
     pub(super) statement_limit: Duration,
 }
 
-/// Limits set by the program, which go before the parameters. The inner `None` means no limit.
+/// Limits set through the builder, which override the parameters. The inner `None` means no limit.
 #[derive(Clone, Copy, Default)]
 struct Limits {
     connect_timeout: Option<Option<Duration>>,
@@ -56,13 +56,13 @@ impl Default for ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// Reads a connection string: a URL, or a list of `keyword=value`. The environment has no part in it.
+    /// Parses a connection string: a URL, or a list of `keyword=value`. Environment variables are not read.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig). The text never quotes the string.
     pub fn from_url(url: &str) -> Result<Self> {
         let options = Self { params: params::string::parse(url)?, ..Self::default() };
-        // The environment may name the file of a service, so that it is not looked up before that was asked.
+        // A `service` is not looked up yet, because `with_env` may still supply the service file.
         Settings::resolve(&options.params)?;
         Ok(options)
     }
@@ -75,7 +75,7 @@ impl ConnectOptions {
         Self::default().with_env()
     }
 
-    /// Takes from libpq's environment variables what is not given yet, parameter by parameter.
+    /// Fills each parameter that is still unset from libpq's environment variables.
     ///
     /// A password given nowhere is looked up in `PGPASSFILE` or `~/.pgpass` when a connection is made, with
     /// libpq's check that nobody else may read the file. This is the only place where the library reads the
@@ -86,7 +86,7 @@ impl ConnectOptions {
     /// ignore and is not supported, such as `PGREQUIREAUTH`.
     pub fn with_env(mut self) -> Result<Self> {
         let mut environment = params::env::read(|name| std::env::var(name).ok())?;
-        // As in libpq, a service goes before the other variables.
+        // As in libpq, a service takes precedence over the other variables.
         self.params.fill_from(environment.take(&["service", "servicefile"]));
         params::service::add(&mut self.params)?;
         self.params.fill_from(environment);
@@ -118,7 +118,7 @@ impl ConnectOptions {
     /// Sets how many connections the pool may hold. Default: 4, and up to 32 more for
     /// [transactions of handlers](crate::Context::transaction). A connection is made when it is first needed.
     ///
-    /// Of a size of yours, handlers' transactions have all but 4, or half of a small one.
+    /// With an explicit size, handler transactions may use all but 4 connections, or half of a pool smaller than 8.
     pub fn pool_size(mut self, connections: usize) -> Self {
         self.pool_size = Some(connections);
         self
@@ -132,7 +132,7 @@ impl ConnectOptions {
 
     /// Sets how long connecting to one address may take, handshake and login included. Default: 10 s.
     ///
-    /// Zero means no limit. Goes before a `connect_timeout` in the URL or the environment.
+    /// Zero means no limit. Overrides a `connect_timeout` in the URL or the environment.
     pub fn connect_timeout(mut self, limit: Duration) -> Self {
         self.limits.connect_timeout = Some(Some(limit).filter(|limit| !limit.is_zero()));
         self
@@ -155,7 +155,7 @@ impl ConnectOptions {
 
     /// Sets how long the answer to one statement may take. Default: 30 s.
     ///
-    /// It is this client that stops waiting: nothing is set on the session, which a pooler would hand to others.
+    /// The limit is enforced by the client. Nothing is set on the session, which a pooler may share with other clients.
     pub fn statement_limit(mut self, limit: Duration) -> Self {
         self.statement_limit = limit;
         self
@@ -166,7 +166,7 @@ impl ConnectOptions {
         self.settings().map(|settings| settings.redacted()).unwrap_or_else(|_| "postgres://?".into())
     }
 
-    /// Says once a process what was left out of a connection string that an application shares.
+    /// Logs the ignored parameters of the connection string, once per process.
     pub(super) fn warn_of_ignored(&self) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
         let names = self.params.ignored().join(", ");

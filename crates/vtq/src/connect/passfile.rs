@@ -31,7 +31,7 @@ pub(crate) fn lookup(file: &Path, target: &Target, dbname: &str, user: &str) -> 
     password_in(&text, &[&host, &port, dbname, user]).filter(|password| !password.0.is_empty())
 }
 
-/// The name by which a target is listed. A Unix socket in the usual folder of this system is `localhost` there.
+/// Returns the host field that matches a target. A Unix socket in the default folder matches `localhost`.
 fn host_of(target: &Target) -> String {
     match &target.address {
         Address::Unix(Some(folder)) if *folder != super::socket::default_folder() => {
@@ -68,7 +68,7 @@ fn field(text: &str) -> (String, Option<&str>) {
     while let Some((place, c)) = chars.next() {
         match c {
             ':' => return (value, Some(&text[place + 1..])),
-            // The last character of a line has none to take.
+            // A backslash at the end of the line is literal.
             '\\' => value.push(chars.next().map_or('\\', |(_, next)| next)),
             c => value.push(c),
         }

@@ -29,14 +29,14 @@ use super::options::ConnectOptions;
 use super::settings::Settings;
 use crate::error::{Error, ErrorKind, Result};
 
-/// A connection not used for this long is asked for a sign of life before it is handed out.
+/// A connection that has been idle this long is checked before it is reused.
 const HEALTH_CHECK_AFTER: Duration = Duration::from_secs(5);
-/// How long that may take.
+/// How long the health check may take.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many connections the pool may hold, unless somebody has said.
+/// The pool size if none is configured.
 const DEFAULT_SIZE: usize = 4;
-/// How many more it may hold then for transactions of handlers. PostgreSQL lets a hundred connections in if nothing else is
-/// set.
+/// How many connections a pool of default size adds for handler transactions. It stays well below PostgreSQL's default
+/// `max_connections` of 100.
 const MAX_FOR_HANDLERS: usize = 32;
 
 /// A handle on a database with queues. Cheap to clone; all clones share one pool.
@@ -51,7 +51,7 @@ const MAX_FOR_HANDLERS: usize = 32;
 #[derive(Clone)]
 pub struct Vtq {
     shared: Arc<Shared>,
-    /// The shards of a handle on several databases. `shared` is that of the first then, and gives out no connection.
+    /// The shards, if this is a sharded handle. `shared` then belongs to the first shard, and hands out no connections.
     list: Option<Arc<List<Vtq>>>,
 }
 
@@ -61,8 +61,8 @@ struct Shared {
     pool: Pool,
     names: Arc<Names>,
     reached: Arc<Notify>,
-    /// How many handlers may have a transaction at once. What is left of the pool is for everything else, also for what these
-    /// handlers do beside it: otherwise each could wait for the others.
+    /// Limits the handler transactions that are open at once. The rest of the pool stays free for other calls,
+    /// including those that these handlers make, which would otherwise deadlock.
     transactions: Arc<Semaphore>,
 }
 
@@ -135,7 +135,7 @@ impl Vtq {
         self.list().map_or(std::slice::from_ref(self), |list| &list.databases)
     }
 
-    /// Keeps whatever does not know of shards from acting on the first of them alone.
+    /// Fails on a sharded handle, so that code which is unaware of shards does not act on the first shard only.
     fn refuse_several(&self) -> Result<()> {
         match self.list {
             Some(_) => Err(Error::new(ErrorKind::Refused, "this works on one shard at a time")),
@@ -205,22 +205,21 @@ impl Vtq {
         Ok(PooledClient { client: self.take(&self.shared.pool).await?, limit: self.statement_limit() })
     }
 
-    /// Makes a connection outside of the pool, on the runtime that asks for it, for work that no limit holds for, or that
-    /// has limits of its own.
+    /// Opens a connection outside the pool, on the caller's runtime. The statement limit does not apply to it.
     pub(crate) async fn session(&self) -> Result<NamingClient> {
         self.watched_session(Arc::new(())).await
     }
 
-    /// Makes such a connection, and tells `watch` what happens on it.
+    /// Like [`session`](Self::session), but reports the connection's events to `watch`.
     pub(crate) async fn watched_session(&self, watch: Arc<dyn Watch>) -> Result<NamingClient> {
         let Shared { settings, names, reached, .. } = &*self.shared;
         let connector =
             Connector { settings: settings.clone(), names: names.clone(), reached: reached.clone(), watch };
-        // A pool of one, so that its client has the same type.
+        // A pool of one connection yields the same client type as the shared pool.
         self.take(&pool(connector, 1, self.shared.options.pool_timeout)).await
     }
 
-    /// Takes a connection from the pool for a transaction of a handler. Waits for as long as it takes: others have theirs.
+    /// Takes a pooled connection for a handler transaction, without a pool timeout.
     pub(super) async fn client_for_handler(&self) -> Result<(NamingClient, OwnedSemaphorePermit)> {
         let Shared { options, pool, transactions, .. } = &*self.shared;
         let turn = transactions.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -232,7 +231,7 @@ impl Vtq {
         Ok((self.taken(taken, pool)?, turn))
     }
 
-    /// Returns when a connection is made, in the pool or outside: whoever waits for the database need not wait longer.
+    /// Completes when this handle next opens a connection, so that a task waiting to reconnect can retry at once.
     pub(crate) fn reached(&self) -> Notified<'_> {
         self.shared.reached.notified()
     }
@@ -244,7 +243,7 @@ impl Vtq {
 
     async fn take(&self, pool: &Pool) -> Result<NamingClient> {
         self.refuse_several()?;
-        // The lookouts may have ended with the runtime of a worker, and a pool that has its connections dials no more.
+        // The monitors may have ended with a worker's runtime. A full pool never dials, so they are restarted here too.
         if !pool.is_closed() {
             monitor::start(self.settings());
         }
@@ -268,8 +267,8 @@ impl Vtq {
 impl Vtq {
     /// Asks the server to stop what a [`dedicated`](Self::dedicated) connection is doing, over TLS where that has it.
     ///
-    /// Whoever waits for the statement gets its error. It is given up after a few seconds without an answer, and not asked for
-    /// where a pooler is in between.
+    /// The cancelled statement returns an error. The request times out after a few seconds, and is not sent through a
+    /// pooler.
     ///
     /// The methods of this library need no such call: a statement that runs into its limit, or whose future is dropped, is
     /// cancelled by itself, unless a pooler is in between.
@@ -277,10 +276,11 @@ impl Vtq {
         cancel_if_direct(statement, self.settings()).await;
     }
 
-    /// Waits until the server knows of every statement that was given up: a few seconds at most, and mostly not at all.
+    /// Waits until every abandoned statement has been cancelled. It usually returns at once, and takes a few seconds at
+    /// most.
     ///
-    /// A program that drops futures and then ends waits for this before its runtime ends. Otherwise the last statements
-    /// may run on in the server, and what was given up is done all the same.
+    /// Call this before shutting down the runtime if futures were dropped. Otherwise their statements may keep running
+    /// on the server and take effect.
     pub async fn all_cancelled() {
         all_cancelled().await;
     }
@@ -297,7 +297,7 @@ fn pool(connector: Connector, size: usize, wait: Duration) -> Pool {
     config.timeouts.wait = Some(wait);
     // The connection that was used last is handed out first, so that a spare one is left alone.
     config.queue_mode = QueueMode::Lifo;
-    // The hook has seen to it that a connection can be used again.
+    // The `pre_recycle` hook already checks the connection.
     let recycling = ManagerConfig { recycling_method: RecyclingMethod::Fast };
     let manager = Manager::from_connect(tokio_postgres::Config::new(), connector, recycling);
     Pool::builder(manager)
@@ -308,10 +308,10 @@ fn pool(connector: Connector, size: usize, wait: Duration) -> Pool {
         .expect("a pool with timeouts has been given its runtime")
 }
 
-/// Lets a connection be used again if it is alive.
+/// Checks that a connection is alive before it is reused.
 ///
-/// A restarted server has closed its sockets, which shows at once. A server that vanished without a word does not; a busy
-/// connection would find out by itself, so only one that rested pays for a round trip.
+/// A closed socket is detected for free. Detecting a server that has vanished takes a round trip, which only idle
+/// connections pay for.
 async fn check_health(client: &ClientWrapper, metrics: &Metrics) -> Result<(), HookError> {
     if client.is_closed() {
         return Err(HookError::message("closed"));
@@ -332,14 +332,13 @@ pub(crate) struct PooledClient {
 }
 
 impl PooledClient {
-    /// Waits for a verb that runs on this client, as long as the statement limit allows.
+    /// Awaits a call on this client, up to the statement limit.
     ///
-    /// A statement that is cut short, by the limit or because its future is dropped, is cancelled and takes its connection
-    /// with it.
+    /// If the call times out or is dropped, its statement is cancelled and the connection is closed.
     pub(crate) async fn bounded<T>(&self, what: &str, verb: impl Future<Output = Result<T>>) -> Result<T> {
         let answer = self.client.bounded(self.limit, what, verb).await;
         if self.client.is_cut_short() {
-            // Waited for, since a program may end right after, and what it gave up on would be done later.
+            // Await the cancellation: if the program exited first, the statement could still take effect.
             self.client.cancel().await;
         }
         answer

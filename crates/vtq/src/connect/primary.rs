@@ -1,7 +1,7 @@
 //! Which of a cluster's servers is the primary.
 //!
-//! A primary that was replaced may go on answering, and takes itself for the primary still. Its timeline gives it away: each
-//! promotion begins a new one, with a higher number. So of the servers that accept writes, the one with the highest counts.
+//! A replaced primary may keep accepting writes. Each promotion starts a timeline with a higher number, so the real
+//! primary is the writable server with the highest timeline.
 
 use std::future::Future;
 use std::sync::{Mutex, PoisonError};
@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
-/// How long a primary that is gone keeps older ones from being used. It is longer than a failover takes. It ends, since an
-/// operator may go back to the older one, as after a promotion by mistake.
+/// How long older primaries stay rejected after a newer one has become unreachable. It outlasts a failover, but is
+/// finite because an operator may go back to the older server after a mistaken promotion.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
-/// The history that a primary writes.
+/// Identifies the WAL history that a primary writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Timeline {
     /// The system identifier, which a primary and its standbys share.
@@ -25,7 +25,8 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Asks a server for its timeline; a standby has none. The name of a WAL file begins with it, and needs no privilege.
+    /// Queries the server's timeline, or returns `None` for a standby. It is read from the WAL file name, which needs
+    /// no privilege.
     pub(super) async fn of(client: &Client) -> Result<Option<Self>, tokio_postgres::Error> {
         const ASK: &str = "\
             SELECT system_identifier, pg_catalog.left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8) \
@@ -48,7 +49,7 @@ pub(crate) struct Primary {
     pub(crate) timeline: Timeline,
 }
 
-/// What is known of the servers of a connection string, by their places in it. All connections of a handle share it.
+/// The last known role of each server, indexed as in the connection string. All connections of a handle share it.
 #[derive(Debug)]
 pub(super) struct Servers {
     seen: watch::Sender<Vec<Seen>>,
@@ -57,9 +58,9 @@ pub(super) struct Servers {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Seen {
-    /// Whether it answered as a primary the last time; none until it was asked.
+    /// Whether the server was a primary at the last poll; `None` before the first.
     is_primary: Option<bool>,
-    /// When it last did, and with which timeline.
+    /// When the server was last seen as a primary, and its timeline then.
     last: Option<(Instant, Timeline)>,
 }
 
@@ -68,7 +69,7 @@ impl Servers {
         Self { seen: watch::Sender::new(vec![Seen::default(); count]), monitors: Mutex::default() }
     }
 
-    /// Takes note of what a server has answered: its timeline, or none if it is a standby or away.
+    /// Records a server's timeline, or `None` if it is a standby or unreachable.
     pub(super) fn note(&self, index: usize, timeline: Option<Timeline>) {
         self.seen.send_modify(|seen| {
             seen[index].is_primary = Some(timeline.is_some());
@@ -76,7 +77,7 @@ impl Servers {
         });
     }
 
-    /// The places of the servers that are known to be the primary. There are several where addresses lead to the same one.
+    /// Returns the indexes of the current primary. There are several if several addresses lead to it.
     pub(super) fn primaries(&self) -> Vec<usize> {
         primaries(&self.seen.borrow())
     }
@@ -86,7 +87,7 @@ impl Servers {
         is_replaced(&self.seen.borrow(), timeline)
     }
 
-    /// Ends when that is so.
+    /// Completes when this timeline is replaced.
     pub(super) fn until_replaced(&self, timeline: Timeline) -> impl Future<Output = ()> + Send + use<> {
         self.until(move |seen| is_replaced(seen, timeline))
     }
@@ -111,8 +112,8 @@ impl Servers {
         }
     }
 
-    /// Starts a task for each server, unless they run. They end with the handle, or with the runtime that they were started
-    /// on: then the next call starts them anew.
+    /// Starts a monitor task for each server, unless they are running. They end with the handle or with their runtime,
+    /// in which case the next call restarts them.
     pub(super) fn start_monitors<F: Future<Output = ()> + Send + 'static>(
         &self,
         monitor: impl Fn(usize) -> F,
@@ -125,7 +126,7 @@ impl Servers {
         }
     }
 
-    /// Ends those tasks.
+    /// Aborts the monitor tasks.
     pub(super) fn stop_monitors(&self) {
         self.monitors.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }

@@ -1,11 +1,11 @@
-//! What the library needs of a session, whatever the defaults of the role, the database and the server are.
+//! The session settings that the library needs, whatever the defaults of the role, database and server are.
 //!
 //! Under REPEATABLE READ a statement does not see what has ended while it waited, and messages that wait in a lane are never
 //! handed out; a `statement_timeout` that fits a web request cuts short what a worker does.
 //!
-//! A session that nobody else uses is set up once. A pooler gives each transaction to another session, on which nothing may
-//! be set: there each statement has a transaction of its own, which begins with what it needs. With SET LOCAL, since some
-//! poolers keep a session for one client alone after `set_config`.
+//! A direct connection is configured once. A pooler shares sessions between clients, so there each statement runs in
+//! its own transaction, configured with SET LOCAL. `set_config` is avoided because it makes some poolers pin the
+//! session.
 
 use std::future::Future;
 
@@ -18,26 +18,26 @@ const HAS_TRANSACTION_TIMEOUT: u32 = 17;
 /// Begins a transaction on a session that is set up.
 pub(crate) const BEGIN: &str = "BEGIN";
 
-/// The statements that make a session, or one transaction, what the library needs.
+/// The SQL that configures a session or a single transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Setup {
-    /// Begins a transaction on a session that others use as well.
+    /// Begins and configures a transaction behind a pooler.
     pub(crate) begin: String,
-    /// What comes after BEGIN there.
+    /// The SET LOCAL statements of `begin` alone.
     pub(crate) settings: String,
-    /// Sets up a session that nobody else uses.
+    /// Configures the session of a direct connection.
     pub(crate) session: String,
 }
 
 impl Setup {
-    /// Returns what fits the server at the other end, for statements that wait so long for a lock; `0` is as long as it takes.
+    /// Builds the SQL for a major version of the server. A `lock_timeout` of `0` means no limit.
     pub(crate) fn new(server_version: u32, lock_timeout: &str) -> Self {
         let mut settings = vec![
             "statement_timeout = 0".to_owned(),
             format!("lock_timeout = '{lock_timeout}'"),
             "idle_in_transaction_session_timeout = 0".to_owned(),
             "search_path = pg_catalog".to_owned(),
-            // A sweep remarks which messages are dead; see `worker/found.rs`.
+            // A sweep reports dead messages to the worker as notices.
             "client_min_messages = notice".to_owned(),
         ];
         if server_version >= HAS_TRANSACTION_TIMEOUT {
@@ -57,8 +57,8 @@ impl Setup {
     }
 }
 
-/// Runs a statement in a transaction that begins with `begin`, at the price of no further round trip: all of it is on its way
-/// before the first answer comes. So `statement` must send what it sends when it is first polled.
+/// Runs `begin`, `statement` and COMMIT, pipelined in one round trip. To keep that order, `statement` must send its
+/// request on its first poll.
 pub(crate) async fn in_transaction<T>(
     client: &Client,
     begin: &str,
@@ -68,9 +68,9 @@ pub(crate) async fn in_transaction<T>(
     let (begun, answer, ended) =
         join3(client.batch_execute(begin), statement, client.batch_execute("COMMIT")).await;
     match (begun, answer) {
-        // A standby refuses a transaction that may write. It has answered all the same.
+        // A standby rejects BEGIN READ WRITE, but the statement may still succeed there.
         (_, Ok(answer)) => ended.map(|()| answer),
-        // The statement only says that something before it went wrong, or that the connection is closed.
+        // The statement failed only because BEGIN did, or because the connection closed, so report the error of BEGIN.
         (Err(refused), Err(error)) if error.code().is_none_or(|state| state.code() == "25P02") => {
             Err(refused)
         }

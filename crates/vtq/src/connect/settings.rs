@@ -1,4 +1,4 @@
-//! Parameters turned into values: what one connection attempt needs to know.
+//! Parses and validates the parameters into the settings of a connection.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -178,7 +178,7 @@ fn refuse_what_cannot_be_done(params: &Params) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a value that has a password inside, as one does where a separator was mistaken: names are shown.
+/// Rejects a value that contains a password, as happens with a wrong separator. Values such as the user appear in logs.
 fn refuse_passwords_elsewhere(params: &Params) -> Result<()> {
     for (name, value) in
         params.iter().filter(|(name, _)| !matches!(*name, "password" | "options" | "sslpassword"))
@@ -275,7 +275,8 @@ fn limit(
     }
 }
 
-/// Here zero means the default, as the system's own would outlive a visibility timeout by far.
+/// Reads the keepalive parameters. Zero selects our default, because the system's is far longer than a visibility
+/// timeout.
 fn keepalives(params: &Params) -> Result<Option<Keepalives>> {
     let seconds = |name, default| {
         limit(params, name, Duration::from_secs, default).map(|given| given.unwrap_or(default))

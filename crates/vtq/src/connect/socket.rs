@@ -1,4 +1,4 @@
-//! Where the sockets of servers on this machine lie.
+//! The default locations of PostgreSQL's Unix socket.
 
 use std::path::Path;
 

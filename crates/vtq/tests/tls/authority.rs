@@ -50,7 +50,7 @@ impl Authority {
         Pair { cert: params.signed_by(&key, &self.issuer).unwrap().pem(), key: key.serialize_pem() }
     }
 
-    /// Lists what this authority takes back.
+    /// Makes a certificate revocation list.
     pub(crate) fn revoke(&self, pairs: &[&Pair]) -> String {
         let serial = |pair: &Pair| {
             let cert = CertificateDer::from_pem_slice(pair.cert.as_bytes()).unwrap();

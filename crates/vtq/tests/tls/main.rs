@@ -1,4 +1,4 @@
-//! TLS against a real server: the same accept and refuse as psql in every cell, and words for each refusal.
+//! TLS against a real server: each case is accepted or rejected as psql does it, and each rejection is explained.
 //!
 //! psql is asked too where there is one; its answer must be the same.
 #![allow(clippy::unwrap_used)]
@@ -377,7 +377,7 @@ fn environment_and_home() {
     assert!(run(&[("PGSSLMODE", "require")]).contains("which sslmode=require then checks too"));
 }
 
-/// Whether nobody is in between is read out of what the driver would send to cancel a statement: another way with TLS.
+/// Pooler detection reads the driver's cancel request, which is sent differently over TLS.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_get_names_with_tls_and_without() {
     let mut server = Server::start();

@@ -7,7 +7,7 @@ use vtq::ConnectOptions;
 
 use crate::server::{Server, chain};
 
-/// Who is where, and how: all that a connection string decides and the server can tell.
+/// Everything about a session that the connection string decides and the server can report.
 const SESSION: &str =
     "SELECT concat_ws(' ', current_user, current_database(), coalesce(host(inet_client_addr()), 'socket'),
     ssl, current_setting('search_path'), nullif(nullif(current_setting('application_name'), 'psql'), 'vtq'))

@@ -1,4 +1,4 @@
-//! The parameters of a connection string, which an application may share: those of its own client are left out.
+//! Collects the parameters of a connection string, and skips those meant for the application's own client.
 
 use super::Params;
 use super::foreign::{self, Foreign};
@@ -8,9 +8,10 @@ use crate::error::{Error, Result};
 #[derive(Default)]
 pub(super) struct ParamsBuilder {
     params: Params,
-    /// JDBC's `ssl` stands for the strictest mode, everybody else's for a mode that verifies nothing.
+    /// In JDBC, `ssl` means `verify-full`. In all other clients it means `require`.
     is_jdbc: bool,
-    /// What follows a password may be the rest of it, cut off at a sign that was not escaped.
+    /// Whether the last parameter was the password. The next one may be the rest of it, split at an unescaped
+    /// character.
     is_after_password: bool,
     /// The mode was named, and not only implied by `ssl`.
     has_mode: bool,
@@ -21,8 +22,8 @@ impl ParamsBuilder {
         Self { is_jdbc: true, ..Self::default() }
     }
 
-    /// Takes a parameter of libpq's, or of another client's that means the same; notes one that concerns that client
-    /// alone; refuses the rest.
+    /// Adds a libpq parameter or an alias of one. A known parameter of another client is ignored, and any other is an
+    /// error.
     pub(super) fn add(&mut self, name: &str, value: impl Into<String>) -> Result<()> {
         let value = value.into();
         let is_after_password = std::mem::replace(&mut self.is_after_password, false);

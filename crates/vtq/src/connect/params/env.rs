@@ -1,4 +1,4 @@
-//! The environment of libpq. Only [`ConnectOptions::with_env`](crate::ConnectOptions::with_env) comes here.
+//! libpq's environment variables, which only [`ConnectOptions::with_env`](crate::ConnectOptions::with_env) reads.
 //!
 //! <https://www.postgresql.org/docs/current/libpq-envars.html>
 
@@ -45,7 +45,7 @@ pub(crate) fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Params> {
         let Some(value) = lookup(variable).filter(|value| !value.is_empty()) else { continue };
         params.set(name, value).map_err(|_| unsupported(variable))?;
     }
-    // The older name of `PGSSLMODE=require`, which counts where that is not set.
+    // `PGREQUIRESSL=1` is the legacy form of `PGSSLMODE=require`, and applies only if `PGSSLMODE` is unset.
     if params.get("sslmode").is_none() && lookup("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
         params.set("sslmode", "require")?;
     }

@@ -5,13 +5,13 @@
 
 use super::names::{IGNORED, KNOWN, UNSUPPORTED};
 
-/// What a parameter that is none of libpq's means for this connection.
+/// How to treat a parameter that libpq does not have.
 pub(super) enum Foreign {
-    /// Nothing: it is about the other client's pool, cache, types or session.
+    /// It is ignored: it configures the other client's pool, cache, types or session.
     Own(&'static str),
     /// `ssl`: whether there is to be TLS.
     Tls,
-    /// Something that would be wrong to ignore, and what to write instead.
+    /// It is unsafe to ignore. Holds its name, and what to write instead.
     Refused(&'static str, &'static str),
 }
 
@@ -50,7 +50,7 @@ const ALIASES: [(&str, &str); 30] = [
     ("target session attributes", "target_session_attrs"),
 ];
 
-/// What concerns the other client alone.
+/// Parameters that affect only the other client.
 const OWN: &[&str] = &[
     // Its pool.
     "allowExitOnIdle",
@@ -180,7 +180,7 @@ const OWN: &[&str] = &[
     "statement_limit",
     "stringtype",
     "write buffer size",
-    // What it says and checks.
+    // Its logging and checks.
     "adapter",
     "advisory_locks",
     "allowEncodingChanges",
@@ -214,8 +214,8 @@ const OWN: &[&str] = &[
     "uselibpqcompat",
 ];
 
-/// What decides who may answer or what may be done, in other words than libpq's: its name, the value that may be ignored,
-/// and what to write for the others.
+/// Security parameters of other clients. Each entry has the name, the one value that is safe to ignore, and the advice
+/// for any other value.
 const REFUSED: [(&str, &str, &str); 12] = [
     ("check certificate revocation", "false", "write sslcrl=<file>"),
     ("integrated security", "false", "vtq logs in by password or certificate"),
@@ -249,12 +249,12 @@ pub(super) fn libpq_name(name: &str) -> Option<&'static str> {
     own.copied().or_else(|| Some(ALIASES.iter().find(|(alias, _)| is_same(alias, name))?.1))
 }
 
-/// Says what a parameter that is none of libpq's means, if its client is known.
+/// Classifies a parameter that libpq does not have. Returns `None` if no known client has it either.
 pub(super) fn meaning(name: &str, value: &str) -> Option<Foreign> {
     if is_same("ssl", name) {
         return Some(Foreign::Tls);
     }
-    // Of golang-migrate, and settings of the session as sqlx writes them.
+    // `x-` is golang-migrate's prefix, and `options[` is how sqlx writes session settings.
     for (start, own) in [("x-", "x-..."), ("options[", "options[...]")] {
         if name.starts_with(start) {
             return Some(Foreign::Own(own));

@@ -1,4 +1,4 @@
-//! The connection parameters of libpq, as text: which there are, and which one a source gives.
+//! libpq's connection parameters as text, and the sources that they are read from.
 //!
 //! <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-PARAMKEYWORDS>
 
@@ -18,7 +18,7 @@ use self::foreign::{is_same, libpq_name};
 use self::names::{IGNORED, KNOWN, UNSUPPORTED};
 use crate::error::{Error, Result};
 
-/// Modes of `sslmode` by their letters.
+/// Spellings of `sslmode`, each with libpq's value for it.
 const MODES: [(&str, &str); 7] = [
     ("disable", "disable"),
     ("allow", "allow"),
@@ -30,7 +30,7 @@ const MODES: [(&str, &str); 7] = [
     ("noverify", "require"),
 ];
 
-/// What a session must be, in the words of JDBC and .NET too.
+/// Spellings of `target_session_attrs`, including those of JDBC and .NET, each with libpq's value for it.
 const SESSIONS: [(&str, &str); 13] = [
     ("any", "any"),
     ("master", "primary"),
@@ -51,7 +51,7 @@ const SESSIONS: [(&str, &str); 13] = [
 #[derive(Clone, Default)]
 pub(crate) struct Params {
     values: BTreeMap<&'static str, String>,
-    /// Names of what was given for another client.
+    /// The names of ignored parameters that were meant for another client.
     ignored: Vec<&'static str>,
 }
 
@@ -96,7 +96,7 @@ impl Params {
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Takes from `weaker` what is not given here.
+    /// Fills the parameters that are unset here from `weaker`.
     pub(crate) fn fill_from(&mut self, weaker: Params) {
         for (name, value) in weaker.values {
             self.values.entry(name).or_insert(value);
@@ -115,7 +115,7 @@ fn libpq_value(name: &str, value: String) -> String {
     found.map(|(_, word)| (*word).to_owned()).unwrap_or(value)
 }
 
-/// Names what is not known, unless it may be a piece of a password.
+/// Returns the message for an unknown parameter. It omits a name that may be part of a password.
 fn unknown(name: &str) -> String {
     if !is_word(name) {
         return "the connection string has a parameter that is not known, and may be a piece of a password: in the \
@@ -168,7 +168,7 @@ fn choice_by<T: Copy>(
     Err(Error::config(format!("`{name}` must be one of {}, and is {}", known.join(", "), shown(given))))
 }
 
-/// Shows a value that is surely no piece of a password.
+/// Quotes a value for an error, unless it may be part of a password.
 fn shown(value: &str) -> String {
     let is_word = value.len() <= 30 && value.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
     if is_word { format!("`{value}`") } else { "none of them".into() }

@@ -42,8 +42,8 @@ pub(super) const KNOWN: [&str; 38] = [
     "user",
 ];
 
-/// Parameters of libpq that change nothing here: they are about logins and passphrases that are not supported, which fail by
-/// themselves where a server or a key asks for them.
+/// libpq parameters that are ignored. They configure unsupported logins and passphrases, which fail anyway if a server
+/// or a key requires them.
 pub(super) const IGNORED: [&str; 10] = [
     "gssdelegation",
     "gsslib",
@@ -57,5 +57,5 @@ pub(super) const IGNORED: [&str; 10] = [
     "sslpassword",
 ];
 
-/// Parameters of libpq that would be wrong to ignore and are not carried out here.
+/// libpq parameters that are not implemented and are unsafe to ignore.
 pub(super) const UNSUPPORTED: [&str; 3] = ["require_auth", "scram_client_key", "scram_server_key"];

@@ -14,7 +14,7 @@ struct Pair {
     is_quoted: bool,
 }
 
-/// Reads such a list; `None` if the text is none.
+/// Parses a semicolon-separated list. Returns `None` if the text has another format.
 ///
 /// libpq knows no semicolons: it would take all that follows `host=` for the name of the host, password included.
 pub(super) fn parse(text: &str) -> Result<Option<Params>> {
@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Result<Option<Params>> {
     let mut builder = ParamsBuilder::default();
     for Pair { name, value, .. } in pairs {
         match foreign::libpq_name(&name) {
-            // Npgsql takes a port behind each host; an address of IPv6 as it is has none.
+            // Npgsql allows `host:port`, but the colons of a bare IPv6 address do not introduce a port.
             Some("host") if value.parse::<Ipv6Addr>().is_err() => {
                 let (hosts, ports) = split_hosts(&value)?;
                 builder.add("host", hosts.join(","))?;
@@ -36,7 +36,7 @@ pub(super) fn parse(text: &str) -> Result<Option<Params>> {
     Ok(Some(builder.finish()))
 }
 
-/// Tells such a list from a list of libpq's that has a semicolon in a password.
+/// Distinguishes a semicolon-separated list from a libpq list that has a semicolon in its password.
 fn is_list(pairs: &[Pair]) -> bool {
     let is_known = |name: &str| foreign::libpq_name(name).is_some();
     let holds_a_pair = |pair: &Pair| {
@@ -47,7 +47,7 @@ fn is_list(pairs: &[Pair]) -> bool {
 }
 
 fn split(text: &str) -> Option<Vec<Pair>> {
-    // Braces are quotes for ODBC alone, whose strings name their driver.
+    // Only ODBC uses braces as quotes, and ODBC strings name their driver.
     let has_braces = text.to_ascii_lowercase().contains("driver");
     let (mut rest, mut pairs) = (text, Vec::new());
     loop {

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 /// The file of the whole system, as Debian and the PostgreSQL project's packages for it have it.
 const SYSTEM_FILE: &str = "/etc/postgresql-common/pg_service.conf";
 
-/// Adds what the service named in `params` gives, if one is named, to what is given already.
+/// Fills unset parameters from the service that `params` names, if any.
 pub(in crate::connect) fn add(params: &mut Params) -> Result<()> {
     let Some(name) = params.get("service").map(str::to_owned) else { return Ok(()) };
     let named = params.get("servicefile").map(PathBuf::from);
@@ -66,7 +66,7 @@ fn section(text: &str, name: &str) -> Result<Option<Params>, (usize, String)> {
         }
         let mut given = Params::default();
         given.set(key.trim(), value.trim()).map_err(|e| refuse(&format!("is refused: {e}")))?;
-        // Of a parameter that is there twice, the first counts.
+        // If a parameter appears twice, the first value wins.
         params.fill_from(given);
     }
     Ok(found)

@@ -1,13 +1,13 @@
 //! Connection strings, in each form that applications write: libpq's URLs and `keyword=value` lists, the URLs of other
 //! clients, and lists with semicolons.
 //!
-//! No refusal quotes what it refuses: a mistyped string has its password anywhere.
+//! Errors never quote the input, because a mistyped string may have its password anywhere.
 
 use super::Params;
 use super::{keywords, semicolons, url};
 use crate::error::{Error, Result};
 
-/// What a text begins and ends with when its quotes were copied with it, as out of an `.env` file.
+/// Pairs of quotes that get copied along with a string, for example from an `.env` file.
 const QUOTES: [(char, char); 8] = [
     ('\'', '\''),
     ('"', '"'),

@@ -5,7 +5,7 @@ use super::builder::ParamsBuilder;
 use super::foreign;
 use crate::error::{Error, Result};
 
-/// What other clients call PostgreSQL in the first word of a URL, where they do not call it `postgres` or `postgresql`.
+/// The URL schemes that other clients use for PostgreSQL.
 const OTHER_SCHEMES: [&str; 8] =
     ["ecto", "pdo-pgsql", "pdo_pgsql", "pg", "pgsql", "postgis", "postgresql_psycopg2", "psql"];
 
@@ -57,7 +57,7 @@ fn parse_rest(mut rest: &str, is_jdbc: bool) -> Result<Params> {
         let name = decode(name)?;
         match value {
             Some(value) => builder.add(&name, decode(value)?)?,
-            // JDBC and node-postgres write `?ssl`, and others so switch on what is theirs.
+            // JDBC and node-postgres allow `?ssl` without a value, and other clients do so for their own flags.
             None if foreign::meaning(&name, "").is_some() => builder.add(&name, "")?,
             None => return Err(Error::config("a parameter of the connection URL has no `=`")),
         }
@@ -76,7 +76,7 @@ pub(super) fn split_hosts(list: &str) -> Result<(Vec<&str>, Vec<&str>)> {
     list.split(',').map(split).collect::<Result<Vec<_>>>().map(|pairs| pairs.into_iter().unzip())
 }
 
-/// Sets a list that a URL has encoded item by item, so that a comma inside of one is none between two.
+/// Percent-decodes each item, and adds them as one comma-separated value.
 fn add_list(builder: &mut ParamsBuilder, name: &str, encoded: &[&str]) -> Result<()> {
     let list = encoded.iter().map(|item| decode(item)).collect::<Result<Vec<_>>>()?.join(",");
     if list.is_empty() { Ok(()) } else { builder.add(name, list) }

@@ -22,10 +22,10 @@ use crate::connect::primary::Primary;
 use crate::connect::settings::Settings;
 use crate::error::{Error, Result};
 
-/// How long a connection that is given up may take to say goodbye to the server.
+/// How long a dropped connection may take to send its Terminate message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Who hears of what happens on a connection while nobody asks anything on it.
+/// Receives the asynchronous events of a connection.
 pub(crate) trait Watch: Send + Sync {
     /// The connection was made, to this primary.
     fn reached(&self, _: &Primary) {}
@@ -33,7 +33,7 @@ pub(crate) trait Watch: Send + Sync {
     /// The connection has ended.
     fn ended(&self) {}
 
-    /// The server remarks something.
+    /// The server has sent a notice.
     fn remarked(&self, _: &DbError) {}
 }
 
@@ -43,13 +43,13 @@ impl Watch for () {}
 pub(super) struct Connector {
     pub(super) settings: Arc<Settings>,
     pub(super) names: Arc<Names>,
-    /// Whoever waits for the database need not wait longer once a connection is there.
+    /// Notified on each new connection, to wake the tasks that wait to reconnect.
     pub(super) reached: Arc<Notify>,
     pub(super) watch: Arc<dyn Watch>,
 }
 
 impl Connect for Connector {
-    /// The options are those of this handle; the ones that the pool passes on are empty.
+    /// Ignores the pool's `Config`, which is empty, and uses the handle's settings.
     fn connect(
         &self,
         _: &Config,
@@ -67,8 +67,8 @@ impl Connect for Connector {
             self.reached.notify_waiters();
             let (held, given_up) = oneshot::channel();
             tokio::spawn(run_connection(dialed.connection, given_up, self.watch.clone()));
-            // The pool aborts the task that it is given as soon as it drops the client. The one that moves the bytes
-            // lives on to say goodbye: otherwise the server counts the session as abandoned.
+            // The pool aborts this task when it drops the client, so it gets a placeholder. The I/O task lives on to
+            // send Terminate, or the server would count the session as abandoned.
             let task = tokio::spawn(async move {
                 let _held = held;
                 pending().await
@@ -78,13 +78,13 @@ impl Connect for Connector {
     }
 }
 
-/// Moves bytes until the server hangs up, or until goodbye was said to it.
+/// Polls the connection until it closes, or until [`CLOSE_TIMEOUT`] after its client was dropped.
 async fn run_connection(
     mut connection: Connection,
     given_up: oneshot::Receiver<Infallible>,
     watch: Arc<dyn Watch>,
 ) {
-    // What ends a connection is reported to whoever uses the client next.
+    // An error is not reported here: the next call on the client fails instead.
     let moving = async {
         while let Some(Ok(message)) = connection.next().await {
             if let AsyncMessage::Notice(remark) = message {
@@ -103,10 +103,9 @@ async fn run_connection(
     watch.ended();
 }
 
-/// Makes an error of the driver's that carries one of ours: the pool passes on no others.
+/// Wraps our error in a `tokio_postgres::Error`, the only type that the pool passes on.
 ///
-/// Only the driver can make its errors. So it is given a server whose first answer is a failure to read, with ours as the
-/// cause.
+/// That type has no public constructor. So the driver connects to a fake stream whose first read fails with our error.
 async fn wrap(error: Error) -> tokio_postgres::Error {
     let answer = stream::iter([Err::<&[u8], _>(io::Error::other(error))]);
     let server = tokio::io::join(StreamReader::new(answer), tokio::io::sink());
@@ -116,7 +115,7 @@ async fn wrap(error: Error) -> tokio_postgres::Error {
     }
 }
 
-/// Takes out of an error of the driver's the one that [`wrap`] put in.
+/// Extracts the error that [`wrap`] put in.
 pub(super) fn unwrap(error: tokio_postgres::Error) -> Error {
     let cause = error.into_source().and_then(|cause| cause.downcast::<io::Error>().ok());
     let own = cause.and_then(|cause| cause.into_inner()).and_then(|cause| cause.downcast::<Error>().ok());

@@ -1,4 +1,4 @@
-//! Signatures of servers that OpenSSL knows and rustls' own list lacks: by keys on the curve P-521, and by RSA-PSS keys.
+//! Signature algorithms that OpenSSL supports and rustls lacks: ECDSA on P-521, and RSA-PSS keys.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// Schemes of TLS 1.3 for a key that is for RSA-PSS alone, each with the one that any RSA key may use for the same.
+/// The TLS 1.3 `rsa_pss_pss_*` schemes, each with the equivalent scheme for ordinary RSA keys.
 const OF_PSS_KEYS: [(SignatureScheme, SignatureScheme); 3] = [
     (SignatureScheme::Unknown(0x0809), SignatureScheme::RSA_PSS_SHA256),
     (SignatureScheme::Unknown(0x080a), SignatureScheme::RSA_PSS_SHA384),
@@ -24,14 +24,14 @@ static P521: [Algorithm; 3] = [
     &P521 { signature: alg_id::ECDSA_SHA256, digest: |message: &[u8]| Sha256::digest(message).to_vec() },
 ];
 
-/// What TLS is made of. Of the two that rustls has, this one is built with a C compiler alone.
+/// Returns the `ring` provider, which needs only a C compiler to build.
 // Newer releases of rustls, which an application may bring, deprecate it for having no post-quantum algorithms.
 #[allow(deprecated)]
 pub(super) fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// All that can be verified.
+/// Returns the provider's signature algorithms together with those of this module.
 pub(super) fn supported() -> WebPkiSupportedAlgorithms {
     type Lists = (Vec<Algorithm>, Vec<(SignatureScheme, &'static [Algorithm])>);
     static LISTS: LazyLock<Lists> = LazyLock::new(|| {
@@ -49,7 +49,7 @@ pub(super) fn of_pss_keys() -> impl Iterator<Item = SignatureScheme> {
     OF_PSS_KEYS.into_iter().map(|(scheme, _)| scheme)
 }
 
-/// Returns what verifies a signature that only an RSA-PSS key makes.
+/// Returns the algorithm for an `rsa_pss_pss_*` scheme, or `None` for any other.
 pub(super) fn of_pss_key(scheme: SignatureScheme) -> Option<Algorithm> {
     let (_, same) = OF_PSS_KEYS.into_iter().find(|(own, _)| *own == scheme)?;
     supported().mapping.iter().find(|(known, _)| *known == same)?.1.first().copied()
@@ -78,14 +78,14 @@ impl SignatureVerificationAlgorithm for P521 {
     }
 }
 
-/// RSA-PSS by a key that says of itself that it is for nothing else; an authority may have one.
+/// RSA-PSS with a key that is restricted to it, as some certificate authorities have.
 #[derive(Debug)]
 struct PssKey(Algorithm);
 
 impl PssKey {
     fn with(known: &WebPkiSupportedAlgorithms, scheme: SignatureScheme) -> Option<Algorithm> {
         let (_, algorithms) = known.mapping.iter().find(|(known, _)| *known == scheme)?;
-        // Three of them, once a process.
+        // This leaks three small values per process.
         Some(Box::leak(Box::new(Self(*algorithms.first()?))))
     }
 }

@@ -15,12 +15,12 @@ pub(super) struct Identity {
     pub(super) name: String,
 }
 
-/// Where trust begins, and the name to give it in an error.
+/// The trusted root certificates, and their name in errors.
 #[derive(Debug)]
 pub(super) struct Roots {
     pub(super) certs: Vec<CertificateDer<'static>>,
     pub(super) name: String,
-    /// What their authorities have taken back.
+    /// The certificate revocation lists.
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
 }
 

@@ -174,7 +174,7 @@ impl TlsSettings {
         Ok(Some(MakeRustlsConnect::new(config)))
     }
 
-    /// libpq carries on without a file that was asked for and is not there. So does this, but not in silence.
+    /// Warns of configured files that do not exist. As in libpq, they are not an error.
     pub(crate) fn warn_of_absent_files(&self) {
         if let RootsFrom::File(file) = &self.roots
             && !file.exists()
@@ -189,7 +189,7 @@ impl TlsSettings {
         }
     }
 
-    /// Whatever the mode, a root certificate that is there is used; a mode that verifies needs one.
+    /// Loads the root certificates. They are used in every mode if present, and the `verify-*` modes require them.
     fn load_roots(&self) -> Result<Option<Roots>> {
         let file = match &self.roots {
             RootsFrom::System => return Roots::of_system().map(Some),
@@ -208,7 +208,7 @@ impl TlsSettings {
         }
     }
 
-    /// The lists given, or libpq's own file where none is.
+    /// Loads the configured revocation lists, or else libpq's default `root.crl`.
     fn load_revoked(&self) -> Result<Vec<CertificateRevocationListDer<'static>>> {
         let mut files: Vec<PathBuf> = self.revoked.iter().cloned().collect();
         files.extend(self.revoked_folder.iter().flat_map(|folder| files::hashed_lists(folder)));

@@ -1,4 +1,4 @@
-//! Whom to believe: libpq's rules for the server's certificate.
+//! Verifies the server's certificate by libpq's rules.
 //!
 //! rustls alone is stricter than OpenSSL in three ways that certificates made by the recipes of the PostgreSQL
 //! manual run into. They are accepted here as psql accepts them: a self-signed certificate that is its own root, a
@@ -34,7 +34,7 @@ type TlsResult<T> = Result<T, rustls::Error>;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// None: anybody may answer.
+    /// `None` accepts a certificate from any issuer.
     trust: Option<Trust>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
@@ -43,13 +43,13 @@ pub(super) struct Verifier {
 #[derive(Debug)]
 struct Trust {
     anchors: RootCertStore,
-    /// Certificates in the file that are no roots: links on the way to one, as for OpenSSL.
+    /// Certificates in the root file that are not self-signed. As in OpenSSL, they only help to build a chain.
     intermediates: Vec<CertificateDer<'static>>,
     roots: Vec<CertificateDer<'static>>,
     revocation: Option<Revocation>,
 }
 
-/// What the authorities have taken back.
+/// Checks certificates against the revocation lists.
 #[derive(Debug)]
 struct Revocation {
     /// Checks a whole chain.
@@ -100,7 +100,7 @@ impl Revocation {
         now: UnixTime,
     ) -> TlsResult<()> {
         match self.verifier.verify_server_cert(leaf, intermediates, host, &[], now) {
-            // The name comes after the chain, and has rules of its own here.
+            // rustls checks the name last, so the chain has passed. The name is left to `check_name`.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(()),
@@ -108,7 +108,7 @@ impl Revocation {
         }
     }
 
-    /// The same for a certificate that rustls itself would not take.
+    /// Checks a single certificate that rustls would reject: a self-signed one, or one of version 1.
     fn check_alone(&self, leaf: &Certificate, now: UnixTime) -> TlsResult<()> {
         let leaf = &leaf.tbs_certificate;
         let mut lists = self.lists.iter().map(|list| &list.tbs_cert_list);
@@ -274,8 +274,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// The host must be in the certificate, in its common name only where it lists no name of that sort. An address may also
-/// be listed as a name is, `DNS:10.0.0.1`.
+/// Checks that the certificate names the host. The common name counts only if there is no alternative name of the
+/// host's type, DNS or IP. An IP address also matches a DNS entry such as `DNS:10.0.0.1`.
 fn check_name(leaf: &CertificateDer<'_>, host: &ServerName<'_>) -> TlsResult<()> {
     let parsed = parse(leaf)?;
     let text = host.to_str();
