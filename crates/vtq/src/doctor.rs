@@ -1,4 +1,4 @@
-//! What is wrong, and what mends it: what the database finds by itself, and what only a client can see.
+//! Diagnoses an installation: the findings of `vtq.doctor`, and the checks that only a client can make.
 
 use tokio_postgres::types::Type;
 
@@ -13,14 +13,14 @@ use crate::worker;
 /// The oldest PostgreSQL that vtq works with, and the newest that it is tested on.
 const OLDEST: i32 = 14;
 const NEWEST: i32 = 18;
-/// What mends a schema that is missing, old or half there.
+/// The remedy for a schema that is missing, outdated or incomplete.
 const MIGRATE: &str = "vtq migrate";
 
 /// One thing that is wrong, or good to know.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Diagnosis {
-    /// How bad it is. Notes need no hand.
+    /// How serious it is. A note needs no action.
     pub severity: Severity,
     /// What it is about, such as `queue orders` or `session 4711`.
     pub object: String,
@@ -68,7 +68,7 @@ impl Vtq {
     async fn examine_one(&self, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {
         let client = self.client().await?;
         let mut found = client.bounded("look for what is wrong", examine(&*client, queues)).await?;
-        // A standby, or a server that is full, has told so already.
+        // An error is ignored: a standby or a full server has been reported above.
         if let Ok(false) = worker::hears(self).await {
             found.push(pooled());
         }
@@ -84,7 +84,7 @@ async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diag
         Ok(SchemaState::Current) => found.extend(changed(&functions::changed(client).await?)),
         Ok(SchemaState::Behind) => found.push(behind()),
         Err(error) if error.kind() == ErrorKind::NewerSchema => found.push(newer(&error)),
-        // Then it may not call the function either, which is told below.
+        // Such a role cannot call `vtq.doctor` either, which is reported below.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
         Err(error) => return Err(error),
     }
@@ -93,7 +93,7 @@ async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diag
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             found.push(refused(client, &error).await?)
         }
-        // An older schema, or none, has no such function, and one that is half there may lack a table that it needs.
+        // A missing or older schema lacks `vtq.doctor`, and an incomplete one may lack a table that it reads.
         Err(error) if error.kind() == ErrorKind::NotMigrated => {
             if !found.iter().any(|diagnosis| diagnosis.remedy.as_deref() == Some(MIGRATE)) {
                 found.push(behind());
@@ -151,7 +151,7 @@ fn behind() -> Diagnosis {
     }
 }
 
-/// Restores lose functions, and advisors change them: an empty `search_path`, SECURITY DEFINER, another text.
+/// Reports functions that are missing or altered, as happens after a restore or on the advice of a security linter.
 fn changed(functions: &[String]) -> Option<Diagnosis> {
     let named: Vec<String> = functions.iter().take(5).map(|name| format!("vtq.{name}")).collect();
     let more = if functions.len() > named.len() { " and others" } else { "" };
@@ -171,7 +171,7 @@ fn newer(error: &Error) -> Diagnosis {
     Diagnosis { severity: Severity::Error, object, says, remedy: None }
 }
 
-/// The role may not even call what looks.
+/// Reports a role that may not call `vtq.doctor`.
 async fn refused<C: Caller>(client: &C, error: &Error) -> Result<Diagnosis> {
     let role: String = call::value(client, "ask for the role", crate::sql::ROLE, &[]).await?;
     let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
@@ -183,8 +183,8 @@ async fn refused<C: Caller>(client: &C, error: &Error) -> Result<Diagnosis> {
     })
 }
 
-/// No fault by itself: workers may have an address of their own to listen at. One that has none and is deaf is found
-/// among the workers.
+/// Reports a transaction pooler. It is only a note, since workers may listen on another address; deaf workers are
+/// reported separately.
 fn pooled() -> Diagnosis {
     Diagnosis {
         severity: Severity::Note,

@@ -1,8 +1,7 @@
-//! The error of every fallible call; the file that gives SQLSTATE codes their kinds.
+//! The library's error type, and the mapping from SQLSTATE codes to its kinds.
 //!
-//! Nothing that Postgres or a driver says is kept as it came. DETAIL, HINT and CONTEXT quote row data, and
-//! conversion errors quote the value, so a payload could end up in a log: what is kept is the severity, the
-//! primary message and the code, as text.
+//! Errors of PostgreSQL and the driver are never stored as they are. DETAIL, HINT, CONTEXT and conversion errors quote
+//! row data, which could leak a payload into a log. Only the severity, the primary message and the code are kept.
 
 mod cause;
 
@@ -24,7 +23,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// password, nor the data of a message.
 pub struct Error(Box<Inner>);
 
-/// What a caller can tell errors apart by.
+/// The category of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -128,7 +127,8 @@ impl Error {
         self.code() == Some("25P02")
     }
 
-    /// What a missing function means where it is a queue's own, in a transaction that can be asked nothing more.
+    /// Reports a missing per-queue function as `QueueNotFound`, for when the transaction is aborted and cannot be
+    /// queried for the real cause.
     pub(crate) fn without_queue(self, what: &str) -> Self {
         let sentence = format!("cannot {what}: the queue does not exist, or lacks its own functions");
         Self(Box::new(Inner { kind: ErrorKind::QueueNotFound, message: sentence, ..*self.0 }))
@@ -139,7 +139,7 @@ impl Error {
         self.code() == Some("VT008")
     }
 
-    /// Names the shard that the error comes from, unless it is about what was asked, and so the same on all.
+    /// Prefixes the message with the shard, unless the error is about the request and so is the same on every shard.
     pub(crate) fn on_shard(mut self, place: usize) -> Self {
         if !matches!(
             self.kind(),
@@ -150,12 +150,12 @@ impl Error {
         self
     }
 
-    /// The same error once more, with its causes in its text.
+    /// Copies the error. Sources cannot be cloned, so they are appended to the message.
     pub(crate) fn copy(&self) -> Self {
         Self(Box::new(Inner { message: chain(self), code: self.0.code.clone(), source: None, ..*self.0 }))
     }
 
-    /// The same error in words that need no cause.
+    /// Replaces the message, and drops the source.
     pub(crate) fn reworded(self, message: String) -> Self {
         Self(Box::new(Inner { message, source: None, ..*self.0 }))
     }
@@ -207,7 +207,7 @@ impl Error {
 
     /// A failure reported by the driver; `what` completes the sentence "cannot ...".
     ///
-    /// A refusal worded by our own SQL becomes the text of the error; anything else becomes its cause.
+    /// A message raised by vtq's own SQL becomes the error's message. Any other becomes its source.
     pub(crate) fn db(what: impl AsRef<str>, error: &tokio_postgres::Error) -> Self {
         let what = what.as_ref();
         let Some(answer) = error.as_db_error() else { return Self::driver(what, error) };
@@ -226,7 +226,7 @@ impl Error {
         Self::from_sqlstate(what, code, message, false, cause)
     }
 
-    /// An answer of the database; `cause` tells it without the values that it quotes.
+    /// Builds an error from a SQLSTATE and its message. `cause` returns the source, with quoted values removed.
     fn from_sqlstate(
         what: &str,
         code: &str,
@@ -235,7 +235,7 @@ impl Error {
         cause: impl FnOnce() -> Box<dyn StdError + Send + Sync>,
     ) -> Self {
         let kind = match kind_of(code, db_message) {
-            // It ended the session, so it is about that, and not about what was asked.
+            // An unclassified FATAL error is about the session, not about the statement.
             ErrorKind::Database if is_fatal => ErrorKind::Unavailable,
             kind => kind,
         };
@@ -256,8 +256,8 @@ impl Error {
         made
     }
 
-    /// A refusal while a connection is made. What the next try may not meet again is no reason to give up: a server that
-    /// starts, is full or closed for maintenance, and whatever a pooler says of the server behind it, under codes of its own.
+    /// An error while connecting. It is retryable unless the credentials or options are wrong: the server may be
+    /// starting, full or in maintenance, and poolers report such states under their own codes.
     pub(crate) fn connecting(what: impl AsRef<str>, error: &tokio_postgres::Error) -> Self {
         let mut made = Self::db(what, error);
         let Some(is_final) = made.code().map(|code| is_final(code, made.kind())) else { return made };
@@ -270,7 +270,7 @@ impl Error {
         made
     }
 
-    /// A failure on this side of the wire: a broken connection, or a value that could not be converted.
+    /// A client-side failure: a broken connection, or a value that could not be converted.
     fn driver(what: &str, error: &tokio_postgres::Error) -> Self {
         let kind = match error.to_string().as_str() {
             "error performing TLS handshake" if !is_broken_pipe(error) => ErrorKind::Tls,
@@ -349,8 +349,8 @@ fn is_broken_pipe(error: &tokio_postgres::Error) -> bool {
     })
 }
 
-/// Codes under which `sql/` raises whole sentences. 22023 is also used by Postgres itself, whose
-/// sentences under it are about an argument too.
+/// Returns whether messages with this code are fit to show as they are. `sql/` raises these codes. PostgreSQL raises
+/// 22023 too, but also only about an argument.
 fn has_own_message(code: &str) -> bool {
     code == "22023" || code.starts_with("VT")
 }
@@ -368,12 +368,13 @@ fn kind_of(code: &str, message: &str) -> ErrorKind {
         // Not JSON · U+0000 · number out of range · NUL byte or not UTF-8 · jsonb's own limits · nested too deep.
         "22P02" | "22P05" | "22003" | "22021" | "54000" | "54001" => ErrorKind::InvalidPayload,
         "42501" | "28000" | "28P01" => ErrorKind::PermissionDenied,
-        // PgBouncer says everything under this code, wrong passwords too.
+        // PgBouncer uses this code for all errors, including a wrong password.
         "08P01" if message.contains("authentication failed") => ErrorKind::PermissionDenied,
         "08P01" if message.contains("no such user") => ErrorKind::PermissionDenied,
         "08P01" if message.contains("no such database") => ErrorKind::InvalidConfig,
         "3D000" => ErrorKind::InvalidConfig,
-        // A schema of ours, its functions or its catalogue are missing; a queue's own table is VT004's matter.
+        // The schema, its functions or its catalogue are missing. A queue's missing table is `TableMissing`, as with
+        // VT004.
         "3F000" if message.contains("vtq") => ErrorKind::NotMigrated,
         "42883" if message.contains("vtq.") => ErrorKind::NotMigrated,
         "42P01" if message.contains("vtq._") => ErrorKind::NotMigrated,
@@ -386,17 +387,17 @@ fn kind_of(code: &str, message: &str) -> ErrorKind {
     }
 }
 
-/// Whether no later try to connect can go better: the password, the role, the database or the options are wrong.
+/// Returns whether reconnecting cannot help, because the password, role, database or options are wrong.
 fn is_final(code: &str, kind: ErrorKind) -> bool {
     match kind {
-        // A right to connect that was taken back is mostly given again, after a maintenance.
+        // A revoked CONNECT privilege is usually granted again after maintenance.
         ErrorKind::PermissionDenied => code != "42501",
         ErrorKind::InvalidConfig => true,
         _ => code.starts_with("22") || code.starts_with("42"),
     }
 }
 
-/// Whether the session ended with this answer. A pooler says so of the one that it stands for.
+/// Returns whether the error ended the session. Poolers also report FATAL for their server connection.
 fn is_fatal(answer: &tokio_postgres::error::DbError) -> bool {
     match answer.parsed_severity() {
         Some(severity) => matches!(severity, Severity::Fatal | Severity::Panic),
@@ -404,8 +405,8 @@ fn is_fatal(answer: &tokio_postgres::error::DbError) -> bool {
     }
 }
 
-/// The server is restarting, full, or a standby, or a limit of its own ended the session. Class 08 is also what PgBouncer
-/// says of all its troubles, and 58000 what PgCat does.
+/// Returns whether the server is restarting, full or a standby, or has timed the session out. PgBouncer reports all its
+/// errors in class 08, and PgCat as 58000.
 fn is_unavailable(code: &str) -> bool {
     code.starts_with("08")
         || matches!(

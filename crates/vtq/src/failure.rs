@@ -49,24 +49,24 @@ pub struct Failure(pub(crate) Box<Report>);
 
 /// All that is known of a failure.
 ///
-/// It is also the source of the failure that holds it, and so a link in the chain of every error that the failure is put
-/// into. That is where [`convert`] finds it again: an `anyhow::Error` that has become a `Box<dyn Error>` no longer gives out
-/// the error that it holds, and a transparent error never did, but both hand on its source.
+/// The report is also its failure's `source()`, so it appears in the chain of any error that wraps the failure.
+/// [`convert`] looks for it there, because a boxed `anyhow::Error` or a transparent error hides the failure itself but
+/// forwards its source.
 #[derive(Clone)]
 pub(crate) struct Report {
     pub(crate) error: Record,
     pub(crate) wish: Wish,
-    /// The run did not fail: its message is put off, for as long as the wish says.
+    /// Whether the message is only deferred, for the delay in `wish`.
     is_deferral: bool,
-    /// The text for logs, where the message quotes what must not be in one.
+    /// Replaces the message in logs, if the message quotes sensitive data.
     discreet: Option<String>,
 }
 
-/// What a failure asks for.
+/// What should happen to the message after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wish {
     Retry(Option<Duration>),
-    /// No further run.
+    /// Move the message to the dead letters.
     Die(Reason),
 }
 
@@ -169,21 +169,20 @@ impl Failure {
         self.0.error.message.as_deref().unwrap_or_default()
     }
 
-    /// Gives logs another text, since the message quotes what must not be in one.
+    /// Sets the text to log in place of a message that quotes sensitive data.
     pub(crate) fn discreetly(mut self, text: impl Into<String>) -> Self {
         self.0.discreet = Some(text.into());
         self
     }
 
-    /// Returns the text for logs. What the database adds to an error of its own quotes the rows it is about, and where a
-    /// value was no number or date, the sentence itself quotes that.
+    /// Returns the text for logs. A database error loses its DETAIL and any quoted value, since they contain row data.
     pub(crate) fn told(&self) -> String {
         let text = self.0.discreet.as_deref().unwrap_or(self.message());
         let text = text.split("\nDETAIL: ").next().unwrap_or_default();
         without_value(self.0.error.code.as_deref().unwrap_or_default(), text)
     }
 
-    /// Names how the run ended, as the attempts do.
+    /// Returns the outcome as the attempts table records it.
     pub(crate) fn ending(&self) -> &'static str {
         match self.0.wish {
             Wish::Die(Reason::PermanentFailure) => "permanent",
@@ -192,7 +191,7 @@ impl Failure {
         }
     }
 
-    /// Marks how the run ended, where that was not by what the handler returned.
+    /// Sets the outcome of a run that did not end by the handler's returning.
     pub(crate) fn outcome(mut self, outcome: &'static str) -> Self {
         self.0.error.outcome = Some(outcome);
         self
@@ -225,7 +224,7 @@ impl Report {
     }
 
     fn fmt_as(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Not the texts: they may quote the message, and Debug ends up in logs.
+        // The texts are omitted because they may quote the payload, and `Debug` output ends up in logs.
         f.debug_struct(name)
             .field("class", &self.error.class)
             .field("wish", &self.wish)

@@ -1,4 +1,4 @@
-//! Giving roles their part in a queue.
+//! Grants and revokes the privileges that roles need on queues.
 
 use tokio_postgres::types::Type;
 
@@ -41,7 +41,7 @@ impl Purpose {
     }
 }
 
-/// How many queues one statement grants: it ends within the time limit of a statement.
+/// How many queues one statement covers, so that it stays within the statement limit.
 const BATCH: usize = 100;
 
 impl Vtq {
@@ -56,7 +56,7 @@ impl Vtq {
     /// Gives a role its part in many queues, and returns the GRANTs that were missing; see
     /// [`Queue::grant`](crate::Queue::grant). With `is_dry` it runs none.
     ///
-    /// A hundred queues go in a transaction: after an error those before it have what they need.
+    /// Each transaction covers 100 queues. After an error, the grants of earlier transactions remain.
     pub async fn grant_many(
         &self,
         queues: &[QueueName],

@@ -25,11 +25,11 @@ use crate::sql::{self, BASELINE_VERSION, MIGRATIONS, SCHEMA_FILE, install};
 impl Vtq {
     /// Brings the database's schema up to what this library works with, in one transaction.
     ///
-    /// Twice is as once, and twenty may do it at once: they take turns, and those that come later find all done. The
-    /// role needs CREATE on the database, or an empty schema `vtq` of its own, nothing more.
+    /// It is idempotent and safe to run concurrently: callers take turns, and the later ones find nothing to do. The
+    /// role needs only CREATE on the database, or an empty schema `vtq` that it owns.
     ///
-    /// What a restore, a cutover to another server or a hand has left half there is made whole: the record of
-    /// migrations, missing tables and functions, queues that the catalogue has lost, and the ids of new messages.
+    /// It also repairs what a restore, a cutover or a manual change has broken: the record of migrations, missing
+    /// tables and functions, queues missing from the catalogue, and the ids of new messages.
     ///
     /// # Errors
     /// [`ErrorKind::NewerSchema`] when a newer vtq was here, or a released migration is not the one that this library
@@ -58,7 +58,7 @@ impl Vtq {
     }
 
     async fn migrate_one(&self, is_pgmq_wanted: bool) -> Result<MigrateReport> {
-        // A connection of its own: waiting for another migrator, or for a lock, may take longer than a statement may.
+        // Use a connection outside the pool: waiting for another migrator or a lock may exceed the statement limit.
         let mut client = self.session().await?;
         let work = client.begin();
         let answer = match migrate(&mut client, is_pgmq_wanted).await {
@@ -156,7 +156,8 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
         for row in &runners {
             let role: String = call::column(row, 0, what)?;
             let grant = format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO {role}");
-            // It fails where the schema holds functions of others, which must not undo all that came before.
+            // The GRANT fails if the schema has functions of other owners. A savepoint keeps that from aborting the
+            // migration.
             let step = tx.transaction().await.map_err(db)?;
             match step.batch_execute(&grant).await {
                 Ok(()) => step.commit().await.map_err(db)?,
@@ -173,7 +174,7 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     Ok(report)
 }
 
-/// Says which GRANT the role lacks. Where nothing that is known is missing, the error stays as it was.
+/// Rewords a permission error to name the missing GRANT. Returns it unchanged if none is found.
 async fn name_missing_right<C: Caller>(client: &C, error: Error) -> Error {
     match call::rows(client, "look up the rights of the role", install::MISSING_RIGHT, &[]).await {
         Ok(rows) => match rows.first().and_then(|row| row.try_get(0).ok()) {

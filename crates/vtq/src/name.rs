@@ -1,4 +1,4 @@
-//! Queue names: checked once at the door, trusted afterwards.
+//! Queue names, validated on construction.
 
 use std::fmt;
 use std::str::FromStr;

@@ -47,7 +47,7 @@ use crate::shards::merge::first;
 
 /// Checks out a connection and runs a verb on it, within the statement limit.
 ///
-/// What follows `self` says where it runs if there are shards; without that it is refused there.
+/// The words after `self` choose the shards that it runs on. Without them, the call fails on a sharded handle.
 macro_rules! run {
     ($self:ident, $($call:tt)*) => { run!(@ $self.vtq, $($call)*) };
     ($self:ident on any, $($call:tt)*) => { run!(@ $self.vtq.any().await?, $($call)*) };
@@ -55,7 +55,7 @@ macro_rules! run {
     ($self:ident on shard for ($messages:expr, $options:expr), $($call:tt)*) => {
         send::spread::together(&$self.vtq, $messages, $options, |shard| async move { run!(@ shard, $($call)*) }).await
     };
-    // The answer is a list with that of each shard.
+    // Returns a list with each shard's result.
     ($self:ident on each, $($call:tt)*) => {
         $self.vtq.on_all(|shard| async move { run!(@ shard, $($call)*) }).await
     };
@@ -80,7 +80,7 @@ macro_rules! run {
     }};
 }
 
-// Below the macro, which its files use.
+// These modules use `run!`, so they must be declared after it.
 mod handle;
 pub(crate) mod settings;
 
@@ -345,8 +345,8 @@ impl Queue {
     /// Tells what workers got done within the `last` so long, up to eight days, in steps of `step`: whole minutes, or whole
     /// hours for more than a day.
     ///
-    /// Workers hand in what they counted each quarter of a minute. Those that speak SQL count nothing: where no others have
-    /// worked, the queue's archive tells, and where it has none the answer is empty.
+    /// Workers report their counts every 15 seconds. SQL clients report none: if only they have worked, the figures
+    /// come from the archive, and without an archive the result is empty.
     ///
     /// # SQL
     /// `sql/figures.sql`
@@ -354,8 +354,7 @@ impl Queue {
         run!(self on all, "look what was done in", figures::figures, &self.name, last, step)
     }
 
-    /// Tells what the deliveries failed with that ended between two instants, by default within the last hour; what most
-    /// failed with first.
+    /// Lists the errors of deliveries that ended between two instants, the most frequent first. Default: the last hour.
     ///
     /// # SQL
     /// `sql/outcomes.sql`

@@ -157,7 +157,7 @@ impl Vtq {
     pub async fn schedule_add(&self, schedule: &Schedule) -> Result<Created> {
         let cron = Cron::new(&schedule.cron, &schedule.timezone)?;
         QueueName::new(&schedule.queue)?;
-        // The database knows the zone by its own name alone.
+        // The database accepts only the canonical spelling of the zone.
         let schedule = &schedule.clone().timezone(cron.timezone());
         let client = self.first().await?.client().await?;
         client.bounded("add a schedule", add(&*client, schedule)).await

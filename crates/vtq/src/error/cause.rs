@@ -10,7 +10,7 @@ pub(crate) fn causes<'a>(
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// Joins errors into one text. What an error quotes of the next one at its end is not said again.
+/// Joins errors with `: `, and skips a cause that the text so far already ends with.
 pub(crate) fn joined<'a>(errors: impl Iterator<Item = &'a (dyn StdError + 'static)>) -> String {
     errors.map(ToString::to_string).fold(String::new(), |text, cause| match text.is_empty() {
         true => cause,
@@ -24,7 +24,7 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
     joined(causes(error))
 }
 
-/// A cause as text: all that is left of an error that might quote data.
+/// A source error reduced to text that contains no row data.
 pub(super) struct Cause {
     text: String,
     next: Option<Box<Cause>>,
@@ -34,7 +34,7 @@ impl Cause {
     pub(super) fn of_answer(answer: &tokio_postgres::error::DbError) -> Self {
         let code = answer.code().code();
         let mut message = without_value(code, answer.message());
-        // What depends on a table that is to go is named in the detail alone. It quotes no values, as others do.
+        // Only DETAIL names the object that blocks a DROP. For this code it contains no row data.
         if code == "2BP01"
             && let Some(first) = answer.detail().and_then(|detail| detail.lines().next())
         {
@@ -85,7 +85,7 @@ impl StdError for Cause {
     }
 }
 
-/// The driver's texts for a value that did not convert; what lies below them quotes the value.
+/// Returns whether this is one of the driver's conversion errors, whose sources quote the value.
 pub(super) fn is_conversion(text: &str) -> bool {
     text.starts_with("error serializing parameter") || text.starts_with("error deserializing column")
 }

@@ -13,22 +13,19 @@ use crate::error::{Error, causes, joined};
 
 type Boxed = Box<dyn StdError + Send + Sync>;
 
-/// What has a `From` for every error must have none for itself: the standard library has `From<T> for T` already, and the
-/// compiler refuses two that overlap. `Failure` is an error, so this one has to leave it out, by a property that other errors
-/// have and `Failure` has not. That property is `Unpin`: a type has it by itself, unless one of its parts lacks it.
-/// `Failure` lacks it by the `impl` below.
+/// Converts any error. `Failure` is an error too, so this would overlap with the standard `From<T> for T`. The `Unpin`
+/// bound prevents that: nearly every error is `Unpin`, and the `impl` below makes `Failure` the exception.
 impl<E: Into<Boxed> + Unpin> From<E> for Failure {
     fn from(error: E) -> Self {
         convert(error.into(), type_name::<E>())
     }
 }
 
-/// Takes `Unpin` away from `Failure`. An `impl` that is written out replaces the one that the compiler would make, and this
-/// one has a condition that is never met, since nothing implements `Met`. (`impl !Unpin for Failure` would say the same, and is
-/// not stable. Without a lifetime in it the compiler would refuse a condition that it sees to be false.)
+/// Makes `Failure` `!Unpin` on stable Rust. An explicit `impl` replaces the automatic one, and its bound never holds
+/// because nothing implements `Met`. The lifetime stops the compiler from rejecting the bound as trivially false.
 ///
-/// `Unpin` matters to futures, and an error is none, so nobody misses it but an error of a user's that holds a `Failure`: it lacks
-/// `Unpin` as well, and needs a line that gives it back. The compiler says so, in the words below.
+/// This affects only a user's error that contains a `Failure`: it must implement `Unpin` explicitly, as the diagnostic
+/// below explains.
 impl<'a> Unpin for Failure where Never<'a>: Met {}
 
 struct Never<'a>(PhantomData<&'a ()>);
@@ -39,13 +36,13 @@ struct Never<'a>(PhantomData<&'a ()>);
 )]
 trait Met {}
 
-/// Makes a failure of an error that was given as a `given`, which is the name of a type.
+/// Converts a boxed error. `given` is the name of its type before it was boxed.
 fn convert(error: Boxed, given: &str) -> Failure {
     let error = match error.downcast::<Failure>() {
         Ok(failure) => return *failure,
         Err(error) => error,
     };
-    // The report is no cause that an error has in words: it has its own meaning.
+    // A `Report` in the chain carries metadata, and is not part of the message.
     let message = joined(causes(&*error).filter(|cause| !cause.is::<Report>()));
     let found = causes(&*error).find_map(|cause| match cause.downcast_ref::<Failure>() {
         Some(failure) => Some(&*failure.0),
@@ -68,8 +65,8 @@ fn code<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a str> {
     }
 }
 
-/// Tells the type of an error: as it was given, or, where that was text or a type for any error, as the first in the chain
-/// that says what it is. None is better than a wrong one.
+/// Returns the error's type name. For a string or a type-erased error it is that of the first recognisable cause, if
+/// any.
 fn class(error: &(dyn StdError + 'static), given: &str) -> Option<String> {
     const ANY_ERROR: [&str; 3] = ["anyhow::Error", "eyre::Report", "miette::eyreish::Report"];
     const ANY_ERROR_OR_TEXT: [&str; 4] =
@@ -82,7 +79,7 @@ fn class(error: &(dyn StdError + 'static), given: &str) -> Option<String> {
     causes(error).find_map(|cause| known_type(cause).map(str::to_owned).or_else(|| type_by_debug(cause)))
 }
 
-/// Tells the type of those whose `Debug` does not: the name alone is `Error`.
+/// Recognises by downcast the common types whose `Debug` calls them just `Error`.
 fn known_type(error: &(dyn StdError + 'static)) -> Option<&'static str> {
     fn is<T: StdError + 'static>(error: &(dyn StdError + 'static)) -> Option<&'static str> {
         error.is::<T>().then(type_name::<T>)
@@ -96,9 +93,9 @@ fn known_type(error: &(dyn StdError + 'static)) -> Option<&'static str> {
 /// Reads the type's name off the beginning of a `Debug` that was derived: `Name`, `Name(` or `Name {`. Of an enum it is the
 /// variant's.
 ///
-/// An `anyhow::Error` shows what it holds there, in the alternate form alone.
+/// It uses `{:#?}`, the only form in which `anyhow::Error` shows its inner error.
 fn type_by_debug(error: &(dyn StdError + 'static)) -> Option<String> {
-    /// Names that do not say what went wrong. Contexts of `anyhow` and `eyre` have the first.
+    /// Names too generic to be a class. The contexts of `anyhow` and `eyre` are called `Error`.
     const EMPTY: [&str; 5] = ["Error", "Failure", "Report", "Kind", "Custom"];
     let shown = Beginning::of(error);
     let end = shown.find(|c: char| !(c.is_alphanumeric() || "_:".contains(c))).unwrap_or(shown.len());
@@ -127,7 +124,7 @@ impl Beginning {
 
     fn of(error: &(dyn StdError + 'static)) -> String {
         let mut beginning = Self(String::new());
-        // It fails when there is enough.
+        // The writer fails on purpose once it has enough text.
         let _ = write!(beginning, "{error:#?}");
         beginning.0
     }

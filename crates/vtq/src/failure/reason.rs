@@ -44,7 +44,7 @@ impl Reason {
         }
     }
 
-    /// Puts a reason into words that stands in a dead letter. One that a newer vtq has written stays as it is.
+    /// Describes a dead letter's reason in plain words. An unknown reason, as from a newer vtq, is returned unchanged.
     pub fn in_words(name: &str) -> &str {
         Self::WORDS.iter().find(|(known, _)| *known == name).map_or(name, |(_, words)| words)
     }
@@ -55,7 +55,7 @@ impl Reason {
         !matches!(name, "attempts_exhausted" | "expired")
     }
 
-    /// Returns what an error ends with that asks for this.
+    /// Returns the text that ends the error chain of a failure with this reason.
     pub(super) fn as_cause(self) -> &'static str {
         match self {
             Self::PermanentFailure => "no retry can mend it",

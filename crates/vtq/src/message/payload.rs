@@ -1,4 +1,4 @@
-//! What a `jsonb` cannot hold is refused here, with the place in the message, before anything is sent.
+//! Rejects JSON that `jsonb` cannot store before it is sent, and names the path of the offending value.
 //!
 //! PostgreSQL would refuse it too, but by a text that names neither the message nor the place.
 
@@ -49,14 +49,13 @@ fn check(what: &str, text: &str) -> Result<()> {
     }
 }
 
-/// Whether a glance tells that the text holds no fault, which it does for most: no `\uXXXX`, no exponent, and too short for
-/// a number with too many digits.
+/// A fast check that clears most texts: no `\uXXXX`, no exponent, and too short for a number with too many digits.
 fn is_plain(text: &str) -> bool {
     let bytes = text.as_bytes();
     let is_suspicious = |one: u8, next: u8| {
         (one == b'\\') & (next == b'u') | one.is_ascii_digit() & ((next == b'e') | (next == b'E'))
     };
-    // To the end, without a way out in between: so the compiler looks at many bytes at once.
+    // The loop has no early exit, so that the compiler can vectorise it.
     let mut found = bytes.len() > FRACTION_DIGITS as usize;
     for at in 1..bytes.len() {
         found |= is_suspicious(bytes[at - 1], bytes[at]);
@@ -64,15 +63,15 @@ fn is_plain(text: &str) -> bool {
     !found
 }
 
-/// What `serde` says of a value that does not fit its type, without the value: that is a message's, and the text may end
-/// up in a log. Names that the type itself gives stay.
+/// Returns the message of a `serde` error without the offending value, which is payload and must not be logged. Names
+/// from the target type are kept.
 pub(crate) fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let place = match error.line() {
         0 => String::new(),
         line => format!(" at line {line} column {}", error.column()),
     };
-    // Of text that is no JSON only the place is told anyway.
+    // A syntax error has only a position, and no value.
     let is_harmless = !error.is_data()
         || ["missing field `", "duplicate field `"].iter().any(|start| text.starts_with(start));
     if is_harmless {
@@ -82,14 +81,14 @@ pub(crate) fn reason(error: &serde_json::Error) -> String {
     let Some(start) = known.iter().find(|start| text.starts_with(**start)) else {
         return format!("it does not fit{place}");
     };
-    // What was expected stands last, and holds the place.
+    // The message ends with the expected type and the position.
     match text.rfind(", expected ") {
         Some(at) => format!("{start}{}", &text[at..]),
         None => format!("{start}{place}"),
     }
 }
 
-/// A walk over JSON text that knows where it is.
+/// A scanner over JSON text that tracks the current path.
 struct Scan<'a> {
     text: &'a str,
     bytes: &'a [u8],
@@ -223,7 +222,7 @@ impl<'a> Scan<'a> {
         for step in &self.path {
             match step {
                 Step::Index(index) => place.push_str(&format!("[{index}]")),
-                // A key that is a secret's name is fine to show; one of a kilobyte is not.
+                // Keys are safe to show, but may be very long.
                 Step::Key { start, end, .. } => {
                     let key: String = self.text[*start..*end].chars().take(60).collect();
                     place.push_str(&format!(".{key}"));

@@ -11,8 +11,8 @@ use crate::sql::{self, File, install};
 
 /// Installs the functions of a file, in place of those that are there.
 ///
-/// PostgreSQL does not replace a function whose answer has other columns than before. That one is dropped first, and whoever
-/// could run it may run the new one.
+/// PostgreSQL cannot replace a function whose result columns have changed. Such a function is dropped and created
+/// again, with the same grants.
 pub(super) async fn install<C: GenericClient + Caller>(client: &C, file: &File) -> Result<()> {
     if replace(client, file.name, file.text).await? {
         return Ok(());
@@ -34,8 +34,7 @@ pub(super) async fn install<C: GenericClient + Caller>(client: &C, file: &File) 
     Ok(())
 }
 
-/// Runs statements that create or replace functions. `false`: one of them has another answer than before, and nothing was
-/// done.
+/// Creates or replaces functions. Returns `false`, and changes nothing, if the result type of one has changed.
 async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result<bool> {
     let db = |error| Error::db(format!("run sql/{name}.sql"), &error);
     match client.batch_execute(&format!("SAVEPOINT replace; {text}\n; RELEASE SAVEPOINT replace")).await {
@@ -49,7 +48,7 @@ async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result
 
 /// Looks up which of our functions are missing or changed, by name.
 ///
-/// Restores lose some, and advisors "harden" others: they set an empty `search_path`, or let a function run as its owner.
+/// A restore can lose functions, and security linters advise changing their `search_path` or SECURITY DEFINER.
 pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
     let definitions: Vec<Definition<'_>> = sql::FUNCTIONS.iter().flat_map(Definition::all).collect();
     let names: Vec<&str> = definitions.iter().map(|definition| definition.name).collect();
@@ -67,7 +66,7 @@ pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
     call::values(client, "look up the functions", install::CHANGED_FUNCTIONS, &params).await
 }
 
-/// What the server keeps of a function, read from the statement that creates it.
+/// The properties of a function that are compared with `pg_proc`, parsed from its CREATE statement.
 struct Definition<'a> {
     name: &'a str,
     body: &'a str,

@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::{self, MIGRATIONS, install};
 
-/// The release that this library is; what it installs bears it.
+/// The version of this library, recorded with everything that it installs.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Key of the advisory lock that migrators take in turn: "vtq_migr" in ASCII.
 pub(super) const LOCK: i64 = 0x7674_715f_6d69_6772;
@@ -28,7 +28,7 @@ pub enum SchemaState {
 }
 
 pub(super) fn record_sql(version: i32, name: &str, checksum: &str) -> String {
-    // Names, numbers and digests of our own: nothing in here comes from outside.
+    // No escaping is needed: none of these values is user input.
     format!(
         "\nINSERT INTO vtq._migration (version, name, checksum, vtq_version) \
          VALUES ({version}, '{name}', '{checksum}', '{VERSION}');"
@@ -50,7 +50,7 @@ pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {
     Ok(if has_all && has_functions && has_pgmq { SchemaState::Current } else { SchemaState::Behind })
 }
 
-/// What the database says has run.
+/// The rows of `vtq._migration`.
 pub(super) struct History(Vec<Applied>);
 
 struct Applied {
@@ -120,7 +120,7 @@ impl History {
     }
 }
 
-/// Compares releases number by number; what is no number counts as 0.
+/// Compares versions component by component. A component that is not a number counts as 0.
 fn is_newer(theirs: &str, ours: &str) -> bool {
     let numbers =
         |version: &str| -> Vec<u64> { version.split('.').map(|part| part.parse().unwrap_or(0)).collect() };

@@ -1,8 +1,8 @@
-//! Taking over an installation of PGMQ: its queues with all that is in them, while their clients go on.
+//! Imports the queues of a PGMQ installation while its clients keep running.
 //!
-//! Messages are copied ahead. What counts is one transaction, so that an import that is interrupted has changed nothing for
-//! anybody. Clients that call meanwhile wait for its end. They find vtq's tables then, also from within a function of PGMQ that
-//! they had called before: it looks them up by their names.
+//! Messages are copied first, and one transaction then switches over, so an interrupted import does not affect clients.
+//! Their calls block during that transaction and then use vtq's tables, even from inside a PGMQ function that was
+//! already running, because it looks tables up by name.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use crate::sql::call::{self, Caller, Param};
 use crate::sql::{self, import, install};
 
 const WHAT: &str = "import from PGMQ";
-/// Somebody used a queue for longer than the others are to wait, or waits for a queue that was locked already.
+/// The SQLSTATEs of a lock timeout and a deadlock, which mean that a client is using a queue.
 const IN_USE: [&str; 2] = ["55P03", "40P01"];
 const SETTINGS: &str = "\
 SET LOCAL statement_timeout = 0; SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
 /// Messages that are copied in one transaction.
 const BATCH: i32 = 20_000;
-/// How long those who waited may go on before the next try.
+/// The delay before the next try, during which the blocked clients run.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A queue that was taken over.
@@ -132,7 +132,7 @@ impl Vtq {
     /// Returns the queues that [`import_pgmq`](Self::import_pgmq) would take over.
     ///
     /// # Errors
-    /// As that.
+    /// As [`import_pgmq`](Self::import_pgmq).
     pub async fn importable_from_pgmq(&self) -> Result<Vec<ImportedQueue>> {
         let client = self.session().await?;
         if Direction::Import.is_done(PgmqSchema::load(&client).await?)? {
@@ -175,8 +175,8 @@ fn pgmq_not_found() -> Error {
     )
 }
 
-/// Copies what there is now, while PGMQ's clients go on: a transaction for each batch, and each begins where the last one
-/// ended, whoever ran it.
+/// Copies the current messages while PGMQ's clients keep running. Each batch is a transaction, and continues after the
+/// last one, even if an earlier call copied that.
 async fn prepare(client: &mut NamingClient, progress: &mut impl FnMut(u64)) -> Result<()> {
     let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
     if Direction::Import.is_done(PgmqSchema::load(client).await?)? {
@@ -205,7 +205,7 @@ async fn prepare(client: &mut NamingClient, progress: &mut impl FnMut(u64)) -> R
     Ok(())
 }
 
-/// Goes one way, and lets PGMQ's clients go first for as long as one of them uses a queue without a pause.
+/// Repeats [`switch`] until it gets its locks, and lets PGMQ's clients run between tries.
 async fn switch_with_retries(
     client: &mut NamingClient,
     direction: Direction,
@@ -225,7 +225,7 @@ async fn switch_with_retries(
     }
 }
 
-/// Goes one way, in one transaction.
+/// Switches the clients from PGMQ to vtq or back, in one transaction.
 async fn switch(
     client: &mut NamingClient,
     direction: Direction,
@@ -275,7 +275,7 @@ async fn give_back<C: GenericClient>(tx: &C, progress: &mut impl FnMut(u64)) -> 
     Ok(ImportReport { queues, remarks: Vec::new() })
 }
 
-/// Has all who use the queues wait until the transaction ends.
+/// Locks the queues until the transaction ends. `list` is the query that builds the LOCK statement.
 async fn lock<C: GenericClient>(tx: &C, list: &str) -> Result<()> {
     run(tx, import::LOCK_LIST).await?;
     let statement: Option<String> = call::value(tx, WHAT, list, &[]).await?;
@@ -304,7 +304,7 @@ async fn run<C: GenericClient>(tx: &C, statements: &str) -> Result<()> {
     tx.batch_execute(statements).await.map_err(|error| Error::db(WHAT, &error))
 }
 
-/// Installs the functions that do the work, into the session's temporary schema. They need to know what vtq calls a queue.
+/// Installs the import functions into the session's temporary schema, with the mapping of queue names that they need.
 async fn install_tools<C: GenericClient>(client: &C) -> Result<()> {
     for file in sql::PGMQ.iter().filter(|file| file.name == "pgmq/name") {
         run_file(client, file.name, &file.text.replace("pgmq.", "pg_temp.")).await?;

@@ -1,4 +1,4 @@
-//! The functions for PGMQ's clients, in schema `pgmq`: installed where somebody asked for them, and kept up to date there.
+//! The PGMQ-compatible functions in schema `pgmq`. They are installed on request, and kept up to date from then on.
 
 use tokio_postgres::GenericClient;
 
@@ -13,7 +13,7 @@ use crate::sql::{self, install};
 /// What a migration has to do in schema `pgmq`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layer {
-    /// Nobody has asked for it, now or before.
+    /// The functions are neither installed nor requested.
     Unwanted,
     /// It is wanted, and the schema is missing or empty.
     Missing { has_schema: bool },
@@ -22,7 +22,7 @@ pub(super) enum Layer {
 }
 
 impl Layer {
-    /// Looks, and refuses to stand in for the real PGMQ where that is.
+    /// Queries the state of the schema, and fails if installing would collide with the real PGMQ.
     pub(super) async fn load<C: Caller>(client: &C, is_wanted: bool) -> Result<Self> {
         let what = "look up the schema pgmq";
         let row = call::row(client, what, install::PGMQ, &[]).await?;

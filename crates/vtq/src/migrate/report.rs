@@ -9,7 +9,7 @@ pub struct MigrateReport {
     /// The migrations that were applied now, by number and name; empty when there was nothing to do. Of a new
     /// database: all, since its baseline stands for them.
     pub applied: Vec<(i32, &'static str)>,
-    /// The migrations that were there and are written down again, as in a copy without the rows of vtq's tables.
+    /// The migrations that had run but had to be recorded again, as after a schema-only restore.
     pub recorded: Vec<(i32, &'static str)>,
     /// Whether the functions were installed anew.
     pub installed_functions: bool,
@@ -17,7 +17,7 @@ pub struct MigrateReport {
     pub installed_pgmq: bool,
     /// The number of the last migration, now in the database.
     pub version: i32,
-    /// What else was mended, and what could not be, with the way out: a sentence for each.
+    /// A sentence for each other repair, and for each remaining problem with its remedy.
     pub remarks: Vec<String>,
 }
 

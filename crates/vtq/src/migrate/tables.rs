@@ -85,7 +85,7 @@ async fn is_there<C: Caller>(client: &C, migration: &Migration) -> Result<bool> 
     call::value(client, "look up the schema", &format!("SELECT {}", migration.is_there), &[]).await
 }
 
-/// What there is of the schema before a migration.
+/// The state of the schema `vtq` before a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Schema {
     Missing,
@@ -94,7 +94,7 @@ pub(super) enum Schema {
 }
 
 impl Schema {
-    /// Looks, and refuses a schema `vtq` that is somebody else's.
+    /// Queries the state, and fails if the schema `vtq` belongs to another application.
     pub(super) async fn load<C: Caller>(client: &C) -> Result<Self> {
         let what = "look up the schema";
         let row = call::row(client, what, install::SCHEMA, &[]).await?;

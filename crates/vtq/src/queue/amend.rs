@@ -1,4 +1,4 @@
-//! Dead letters go back with a change, and what they were stays to be seen.
+//! Redrives dead letters with changes, and shows the copies kept of the originals.
 
 use std::time::Duration;
 

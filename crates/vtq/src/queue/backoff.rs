@@ -46,7 +46,7 @@ pub enum Jitter {
 }
 
 impl Backoff {
-    /// The kinds, each with the waits that it makes. In braces stand the keys of its JSON that it goes by.
+    /// The kinds of backoff, each with a description. The placeholders in braces are keys of its JSON.
     pub const KINDS: &'static [(&'static str, &'static str)] = &[
         ("exponential", "{base}, doubled each time, up to {max}"),
         ("linear", "{base} more each time, up to {max}"),

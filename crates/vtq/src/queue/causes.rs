@@ -1,4 +1,4 @@
-//! Which dead letters: by a filter, and by what they died of.
+//! Lists and counts dead letters, and groups them by cause.
 
 use chrono::{DateTime, Utc};
 use tokio_postgres::Row;
@@ -25,7 +25,7 @@ pub struct Cause {
     pub first_dead_at: DateTime<Utc>,
     /// When the last of them died.
     pub last_dead_at: DateTime<Utc>,
-    /// One of them, to which what follows belongs.
+    /// An example, which the fields below describe.
     pub example: MessageId,
     /// Why it died.
     pub reason: String,
@@ -37,7 +37,7 @@ pub struct Cause {
     pub error_message: Option<String>,
 }
 
-/// The causes of those that fit, the cause of most of them first.
+/// Returns the causes of the matching dead letters, the most frequent first.
 pub(crate) async fn dlq_causes<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -64,7 +64,7 @@ pub(crate) async fn dlq_causes<C: Caller>(
     rows.iter().map(cause).collect()
 }
 
-/// One page of those that fit, the last one to die first.
+/// Returns one page of matching dead letters, the most recent first.
 pub(crate) async fn dlq_find<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -101,7 +101,7 @@ fn letter_of(row: &Row) -> Result<DeadLetter> {
     })
 }
 
-/// How many fit.
+/// Counts the matching dead letters.
 pub(crate) async fn dlq_count<C: Caller>(
     client: &C,
     queue: &QueueName,

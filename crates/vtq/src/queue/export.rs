@@ -1,4 +1,4 @@
-//! Dead letters leave a database whole, and come back.
+//! Exports dead letters as JSON, and imports them.
 
 use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
@@ -78,7 +78,7 @@ pub(crate) async fn dlq_import<C: Caller>(
     })
 }
 
-/// Adds which letter is to blame: the sentence begins with its place, 1 for the first.
+/// Sets the error's index from its message, which begins with `letter N`, counted from 1.
 fn with_letter_index(error: Error) -> Error {
     let text = error.to_string();
     let place =

@@ -33,7 +33,7 @@ pub struct Figures {
     pub is_estimated: bool,
 }
 
-/// How long it took at the most, for most of them; 9 % off at the most.
+/// Percentiles of a duration, accurate to 9 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Percentiles {
@@ -100,8 +100,7 @@ pub struct Totals {
 pub struct Histogram {
     /// All of them together, in seconds.
     pub sum: f64,
-    /// The longest length of each bucket in seconds, the shortest first, and how many are in it. Four buckets double the
-    /// length.
+    /// Each bucket's upper bound in seconds and its count, in ascending order. The bound doubles every four buckets.
     pub buckets: Vec<(f64, u64)>,
 }
 
@@ -123,7 +122,7 @@ impl Vtq {
             let client = shard.client().await?;
             client.bounded("look what was done", totals(&*client)).await
         };
-        // A sum without one shard would fall, and a monitor takes that for a restart.
+        // Every shard must answer: a partial sum would drop, which monitoring takes for a counter reset.
         self.on_all(ask).await.map(merged)
     }
 }

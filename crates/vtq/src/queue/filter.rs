@@ -107,7 +107,7 @@ impl MessageFilter {
     }
 }
 
-/// Shows the keys alone: what they look for may be as secret as the messages.
+/// Shows only the keys, because the values may be as sensitive as the messages.
 impl fmt::Debug for MessageFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("MessageFilter").field(&self.0.keys().collect::<Vec<_>>()).finish()

@@ -1,4 +1,4 @@
-//! Live and archived messages: which, by a filter.
+//! Lists and counts the live and archived messages that match a filter.
 
 use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
@@ -66,7 +66,7 @@ pub struct FoundMessage {
     pub body: Option<Box<RawValue>>,
 }
 
-/// One page of those that fit, the last one sent first.
+/// Returns one page of matching messages, the most recently sent first.
 pub(crate) async fn find<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -108,7 +108,7 @@ fn message_of(row: &Row, what: &str) -> Result<FoundMessage> {
     })
 }
 
-/// How many fit.
+/// Counts the matching messages.
 pub(crate) async fn count<C: Caller>(client: &C, queue: &QueueName, filter: &MessageFilter) -> Result<u64> {
     let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
     let what = format!("count messages of queue `{queue}`");

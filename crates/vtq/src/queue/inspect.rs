@@ -1,4 +1,4 @@
-//! Looking: metrics of queues, dead letters, attempts. Nothing here changes anything.
+//! Read-only queries for metrics, workers, dead letters and attempts.
 
 use std::fmt;
 use std::time::Duration;
@@ -176,7 +176,7 @@ pub struct WorkerInfo {
     pub wake_up: Option<String>,
 }
 
-/// What the signs of a worker amount to.
+/// The state of a worker, derived from its last sign of life and its last claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WorkerState {
@@ -199,7 +199,7 @@ impl WorkerInfo {
         if self.heartbeat_age > SILENCE {
             return WorkerState::Gone;
         }
-        // One that has never asked has had since its start to do so.
+        // For a worker that has never claimed, count from its start.
         let asked_at = self.last_claim_at.unwrap_or(self.started_at);
         let silence = (self.heartbeat_at - asked_at).to_std().unwrap_or_default();
         if self.in_flight == 0 && silence > SILENCE { WorkerState::Stalled } else { WorkerState::Running }

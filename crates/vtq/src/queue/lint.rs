@@ -1,4 +1,4 @@
-//! What the settings of a queue amount to: contradictions, the way to the dead letters, what a backoff does to many.
+//! Analyses a queue's settings: contradictions, the time until a message is dead, and backoff simulations.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A person's verbs: creating, changing, dropping, pausing, maintaining queues; cancelling and hurrying messages.
+//! Administration: creating, changing, dropping, pausing and maintaining queues; cancelling a message or making it due.
 
 use std::time::Duration;
 
@@ -165,9 +165,9 @@ impl QueueOptions {
         self.with("unlogged", unlogged)
     }
 
-    /// Gives an option back, such as `max_attempts`: what holds for all queues, or is built in, holds again.
+    /// Resets an option, such as `max_attempts`, to the default for all queues or else the built-in one.
     pub fn give_back(self, option: &str) -> Self {
-        // A queue may be called default.
+        // `on_dead` is reset with null, because `default` is a valid queue name.
         let value = if option == "on_dead" { Value::Null } else { "default".into() };
         self.with(option, value)
     }

@@ -1,4 +1,4 @@
-//! What each kind of answer comes to over several shards.
+//! How each result type is merged across shards.
 //!
 //! Counts are summed. Percentiles cannot be, so they are those of the slowest shard: the true ones are not higher.
 
@@ -24,7 +24,7 @@ macro_rules! fields {
     ($one:ident, $other:ident: $($field:ident),*) => {{ $($one.$field.merge($other.$field);)* }};
 }
 
-/// Says of rows what their key is, which fields are merged, and perhaps by which count they are ordered.
+/// Implements [`Listed`] from a row's key, the fields to merge, and optionally the count to sort by.
 macro_rules! listed {
     ($($row:ty: |$one:ident| $key:expr $(, merge($($field:ident),*))? $(, most($weight:ident))?;)*) => {$(
         impl Listed for $row {
@@ -57,12 +57,12 @@ listed! {
     FailedWith: |row| (row.error_class.clone(), row.error_code.clone(), without_digits(&row.error_message)), merge(deliveries), most(deliveries);
 }
 
-/// Texts of one error mostly differ in their numbers.
+/// Removes digits, so that error messages which differ only in numbers are grouped together.
 fn without_digits(text: &Option<String>) -> Option<String> {
     text.as_ref().map(|text| text.replace(|one: char| one.is_ascii_digit(), ""))
 }
 
-/// Merges the metrics of the shards. Each queue says where it was not counted, since that shard is away or lacks it.
+/// Merges the metrics of all shards. A queue's `error` names each shard that is down or lacks the queue.
 pub(super) fn metrics(answers: Vec<Option<Vec<Metrics>>>) -> Vec<Metrics> {
     if answers.len() == 1 {
         return merged(answers.into_iter().flatten());
@@ -208,7 +208,7 @@ impl Batch for Redriven {
     }
 }
 
-/// Ids rise from shard to shard, so one id says where a loop over all of them goes on.
+/// Ids increase from shard to shard, so a single id works as a cursor over all shards.
 impl Merge for BatchReport {
     fn merge(&mut self, other: Self) {
         fields!(self, other: done, locked, in_flight, taken);

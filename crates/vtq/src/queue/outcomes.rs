@@ -54,9 +54,9 @@ pub struct Throughput {
     pub done: Option<u64>,
     /// When the last one was, today or yesterday.
     pub last_done_at: Option<DateTime<Utc>>,
-    /// How long half of them ran at the most, and 95 %.
+    /// The median and the 95th percentile of the run time.
     pub ran: Option<(Duration, Duration)>,
-    /// How long half of them waited for their first run at the most, and 95 %.
+    /// The median and the 95th percentile of the wait for the first run.
     pub waited: Option<(Duration, Duration)>,
     /// Whether the number is worked out from a shorter time.
     pub is_estimated: bool,

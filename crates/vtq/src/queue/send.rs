@@ -25,7 +25,7 @@ use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::{Interval, Json};
 use crate::trace::Sender;
 
-/// What a send says about all of its messages, as values that the wire takes.
+/// The options that apply to all messages of a send, converted to SQL parameters.
 struct Shared<'a> {
     sender: Sender,
     headers: Option<String>,
@@ -64,7 +64,7 @@ impl<'a> Shared<'a> {
         })
     }
 
-    /// The headers of a message: its own, or else those of all.
+    /// Returns the message's own headers, or else those of the options.
     fn headers_of<'b>(&'b self, message: &'b Outgoing) -> Option<Json<Cow<'b, str>>> {
         let headers = match message.headers.as_deref() {
             Some(own) => self.sender.inject(Some(own)),
@@ -73,7 +73,7 @@ impl<'a> Shared<'a> {
         headers.map(Json)
     }
 
-    /// A key of a message: its own, or else that of all.
+    /// Returns the message's own key, or else that of the options.
     fn key_of<'b>(&'b self, message: &'b Outgoing, of: fn(&Keys) -> &Option<String>) -> Option<&'b str> {
         of(&message.keys).as_deref().or(of(self.keys).as_deref())
     }
@@ -117,7 +117,7 @@ impl<'a> Shared<'a> {
         }
     }
 
-    /// Whether the options say more than a queue's own functions take.
+    /// Returns whether an option is set that the per-queue send functions do not accept.
     fn has_rules(&self) -> bool {
         self.retry_until.is_some()
             || self.unique_until.is_some()
@@ -127,7 +127,7 @@ impl<'a> Shared<'a> {
     }
 }
 
-/// The statement of a verb, and that of the queue's own function for the same, where there is one.
+/// The statement that calls a public function, and the one for its faster per-queue equivalent, if there is one.
 #[derive(Clone, Copy)]
 struct Call {
     verb: &'static str,
@@ -169,7 +169,7 @@ impl<'a> One<'a> {
 
 impl<'a> Many<'a> {
     fn of(messages: &'a [Outgoing], shared: &'a Shared<'_>) -> Self {
-        /// An array of which no element says anything is left out.
+        /// Collects the values, or returns `None` if all are absent, so that a single NULL is sent.
         fn unless_all_null<T>(all: impl Iterator<Item = Option<T>> + Clone) -> Option<Vec<Option<T>>> {
             all.clone().any(|one| one.is_some()).then(|| all.collect())
         }
@@ -188,7 +188,7 @@ impl<'a> Many<'a> {
     }
 }
 
-/// `vtq.send` for a driver that has no types of ours: all of its parameters are texts.
+/// Calls `vtq.send` with text parameters only, for sqlx, which cannot encode our types.
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 pub(crate) const WITH_TEXTS: &str = "\
 SELECT vtq.send($1, $2::text::jsonb, $3::text::jsonb, make_interval(secs => $4::text::double precision), $5::text::timestamptz, $6::text::integer, \
@@ -204,7 +204,7 @@ pub(crate) fn texts(
 ) -> Result<Vec<Option<String>>> {
     let shared = Shared::of(options)?;
     let one = One::of(message, &shared);
-    // In seconds: before PostgreSQL 15 a text cannot say more microseconds than an integer holds.
+    // Intervals are sent as seconds: before PostgreSQL 15, the microseconds of an interval literal must fit 32 bits.
     let length = |length: Option<Interval>| length.map(|Interval(of)| of.as_secs_f64().to_string());
     let instant = |at: Option<DateTime<Utc>>| at.map(|at| at.to_rfc3339());
     let text = |text: Option<&str>| text.map(str::to_owned);
@@ -229,7 +229,7 @@ pub(crate) fn texts(
     ])
 }
 
-/// Sends what `message` encodes to.
+/// Sends one message.
 pub(crate) async fn send<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -352,7 +352,7 @@ fn report(row: &Row, what: &str) -> Result<SendReport> {
     Ok(SendReport { id: call::column(row, 0, what)?, outcome })
 }
 
-/// Adds which message is to blame: the error's text begins with its place, 1 for the first.
+/// Sets the error's index from its text, which begins with `message N: `, counted from 1.
 fn with_conflict_index(error: Error) -> Error {
     let text = error.to_string();
     let place = text.strip_prefix("message ").and_then(|rest| rest.split_once(": "));
@@ -362,8 +362,8 @@ fn with_conflict_index(error: Error) -> Error {
     }
 }
 
-/// Adds which message is to blame, when the database refused one and does not say which. It is stricter than
-/// [`payload`] only about nesting, so it is the message that is nested deepest.
+/// Sets the index of a payload error, which the database does not report. The client checks everything but nesting
+/// depth, so the most deeply nested message is the cause.
 fn with_deepest_index(messages: &[Outgoing], error: Error) -> Error {
     let deepest = messages.iter().enumerate().max_by_key(|(_, message)| depth(&message.body));
     match deepest {

@@ -1,4 +1,4 @@
-//! Options for all queues, and where the value of each option comes from; another name for a queue.
+//! Default options for all queues, the source of each option's value, and renaming a queue.
 
 use serde_json::{Map, Value};
 use tokio_postgres::Row;

@@ -111,7 +111,7 @@ pub(crate) async fn beat<C: Caller>(
     call::own_values(client, &what, &sql::own::beat(queue), sql::BEAT, &params).await
 }
 
-/// Tells of deliveries whose leases are gone how their own handlers settled them, in words; see `sql/settle/late.sql`.
+/// Looks up how handlers themselves settled deliveries whose leases are gone; see `sql/settle/late.sql`.
 pub(crate) async fn endings<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -134,7 +134,7 @@ pub(crate) async fn locked<C: Caller>(
     call::values(client, &format!("look up locks in queue `{queue}`"), sql::LOCKED, &params).await
 }
 
-/// Writes down how runs ended whose leases were lost.
+/// Records the outcomes of runs that ended after their leases were lost.
 pub(crate) async fn late<C: Caller>(client: &C, queue: &QueueName, runs: &[(Lease, bool)]) -> Result<i64> {
     let (leases, successes): (Vec<Lease>, Vec<bool>) = runs.iter().copied().unzip();
     let leases = LeaseParams::new(queue, &leases);
@@ -170,7 +170,7 @@ pub(crate) async fn fail<C: Caller>(
     fail_by(sql::FAIL, client, queue, lease, error, retry_after, holder).await
 }
 
-/// Settles as failed, in a queue that rests: only the first run of a message counts.
+/// Settles as failed while the circuit breaker is open: only a message's first run counts as an attempt.
 pub(crate) async fn fail_resting<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -240,7 +240,7 @@ pub(crate) async fn defer_batch<C: Caller>(
     call::rows(client, &what, sql::DEFER_BATCH, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
-/// Settles as failed, for good, where the table of dead letters is missing. Without a reason, all attempts have failed.
+/// Records a final failure when the dead-letter table is missing. No `reason` means that the attempts are exhausted.
 pub(crate) async fn keep_dead<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -315,7 +315,7 @@ fn fate(row: &Row, what: &str) -> Result<Fate> {
     })
 }
 
-/// Tells whether the one lease of a call is among the ids that it answered.
+/// Converts the ids that a batch call returned into the result for one lease.
 pub(crate) fn settled(lease: Lease, ids: &[MessageId]) -> Settled {
     if ids.contains(&lease.id) { Settled::Done } else { Settled::LeaseLost }
 }

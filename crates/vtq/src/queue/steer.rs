@@ -1,4 +1,4 @@
-//! What a person does to all live messages that fit a filter, batch by batch.
+//! Cancels, moves or makes due the live messages that match a filter, in batches.
 
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;

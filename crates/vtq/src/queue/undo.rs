@@ -1,4 +1,4 @@
-//! What was removed by a filter, and how it returns.
+//! Lists and undoes bulk operations on a queue.
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;

@@ -32,7 +32,7 @@ pub struct Cron {
     expression: String,
     zone: Zone,
     parsed: croner::Cron,
-    /// Whether its times are those on the wall, each once a day, rather than a count of the time that passes.
+    /// Whether ticks follow the wall clock, each time once a day, rather than elapsed time.
     is_by_the_clock: bool,
 }
 
@@ -49,7 +49,7 @@ impl Cron {
         let zone = zone(timezone)?;
         let read = expression::read(expression).map_err(|why| refusal(expression, &why))?;
         let cron = Self::of(expression, zone, &read)?;
-        // A year that is past has had its ticks.
+        // An expression with a year is valid even if all its ticks are in the past.
         let has_year = cron.parsed.pattern.as_str().split(' ').count() == 7;
         if !has_year && cron.next_after(Utc::now()).is_none() {
             return Err(refusal(expression, "it has no tick at all"));
@@ -57,7 +57,8 @@ impl Cron {
         Ok(cron)
     }
 
-    /// Reads the expression of a schedule that has had ticks: what it meant then, it goes on to mean.
+    /// Parses the expression of a schedule that is already running. If [`new`](Self::new) rejects it, `croner` reads it
+    /// directly, so that the schedule keeps its meaning.
     pub(super) fn in_use(expression: &str, timezone: &str) -> Result<Self> {
         Self::new(expression, timezone).or_else(|refusal| {
             let zone = zone(timezone)?;
@@ -89,19 +90,19 @@ impl Cron {
         if !self.is_by_the_clock {
             return self.next_as_time_passes(after);
         }
-        // The clock on the wall knows no zone: it is looked up as a calendar, and what it shows is dated afterwards.
+        // Find the next local time without regard to the zone, and then convert it to an instant.
         let mut wall = self.zone.wall(after);
         loop {
             wall = self.parsed.find_next_occurrence(&wall.and_utc(), false).ok()?.naive_utc();
             let at = self.zone.first_shown(wall)?;
-            // Not so when the clock shows this for the second time, or when the tick was made up for already.
+            // The instant is not later if this local time is a repeat, or lies in a gap whose tick has already fired.
             if at > after {
                 return Some(at);
             }
         }
     }
 
-    /// The first tick after an instant, by a clock that is changed in between and never shows a time as the same twice.
+    /// Returns the next tick by elapsed time: an hour that the clock repeats has its ticks twice.
     fn next_as_time_passes(&self, after: DateTime<Utc>) -> Option<DateTime<Utc>> {
         let (mut from, mut counts_itself) = (after, false);
         loop {
@@ -109,7 +110,7 @@ impl Cron {
             let wall = (from.naive_utc() + offset).and_utc();
             let next = self.parsed.find_next_occurrence(&wall, counts_itself).ok()? - offset;
             match self.zone.next_change(from) {
-                // From there on the clock shows something else.
+                // The UTC offset changes before this tick, so search again from the change.
                 Some(change) if change <= next => (from, counts_itself) = (change, true),
                 _ => return Some(next),
             }

@@ -14,7 +14,7 @@ use crate::sql;
 use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::Interval;
 
-/// The most ticks that one step looks at, so that a plan in seconds that was left alone for a year holds up nobody.
+/// The most ticks that one step examines, so that a long backlog does not block the worker.
 const MAX_SCANNED: usize = 2000;
 /// The most messages of one transaction.
 const MAX_SENT: usize = 1000;
@@ -24,7 +24,7 @@ const MAX_SENT: usize = 1000;
 pub(crate) struct Due {
     /// The database's clock.
     at: DateTime<Utc>,
-    /// How long until it is due; nothing when it is.
+    /// How long until it is due; zero if it is due now.
     pub(crate) due_in: Duration,
     pub(crate) name: String,
     pub(crate) revision: i64,
@@ -68,10 +68,10 @@ impl Due {
         })
     }
 
-    /// Decides about the ticks up to the database's clock.
+    /// Decides which ticks up to the database's current time are sent, and which are skipped.
     ///
-    /// Those within the grace are sent, each; those before it were missed. A step that does not see all of them passes
-    /// over what is too old in any case, and the next step goes on.
+    /// Ticks within the grace period are sent, and older ones follow the [`Missed`] policy. If the backlog is too long
+    /// for one step, it skips only the ticks that are too old in any case, and the next step continues.
     fn step(&self, cron: &Cron) -> Step {
         let Some(first) = self.next_at else {
             return Step { ticks: Vec::new(), skipped: 0, next_at: cron.next_after(self.at) };
@@ -87,7 +87,7 @@ impl Due {
         let is_all_missed = missed == ticks.len();
         let made_up_for = match self.missed {
             Missed::Skip => 0,
-            // One that is sent in time stands for those before it.
+            // A tick that is sent on time also covers the missed ones.
             Missed::Once => usize::from(is_all_missed),
             Missed::All { cap } => missed.min(cap.into()),
         };
@@ -103,7 +103,7 @@ impl Due {
         Step { ticks, skipped: i64::try_from(skipped).unwrap_or(i64::MAX), next_at }
     }
 
-    /// Sends what is to be sent, and moves the plan on. Nothing is sent when another worker was first.
+    /// Sends the due ticks and advances the schedule. Nothing is sent if another worker did so first.
     pub(crate) async fn fire<C: Caller>(&self, client: &C) -> Result<Vec<Fired>> {
         let what = format!("fire schedule `{}`", self.name);
         let cron = match self.next_at {

@@ -34,7 +34,7 @@ const NICKNAMES: [(&str, &str); 7] = [
 /// What is typed for a `-` by word processors, in web pages and in chats.
 const DASHES: [char; 6] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}'];
 
-/// A place in an expression.
+/// One field of a cron expression.
 struct Field {
     name: &'static str,
     /// What may stand in it, in words.
@@ -42,7 +42,7 @@ struct Field {
     lowest: u16,
     highest: u16,
     names: &'static [&'static str],
-    /// What a step starts anew with, and how many of its own units that has.
+    /// The enclosing period, at which a step restarts, and its length in this field's unit.
     cycle: (&'static str, u16),
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Expression {
 }
 
 impl Expression {
-    /// Takes a text as `croner` reads it, with nothing refused that it lets pass.
+    /// Passes a text to `croner` without the checks of this module.
     pub(super) fn as_it_is(text: &str) -> Self {
         let fields: Vec<&str> = text.split_whitespace().collect();
         let names_hours = match fields.as_slice() {
@@ -132,7 +132,8 @@ pub(super) fn read(text: &str) -> Result<Expression, String> {
 const COMMAND: &str =
     "more follows its five fields, such as the command of a crontab: give the five fields alone";
 
-/// The words of a text that can be part of an expression, for an error: a line of a crontab may hold a password.
+/// Returns the leading words that look like cron fields, for an error. The rest of a crontab line may contain a
+/// password.
 pub(super) fn redacted(text: &str) -> String {
     let text = tidy(text);
     let is_known = |(place, word): &(usize, &str)| {
@@ -180,7 +181,8 @@ fn tidy(text: &str) -> String {
     tidy
 }
 
-/// Whether a word that begins with a sign can go on with a field: a path or an option of a command cannot.
+/// Returns whether a word that starts with `,`, `-` or `/` continues a field, rather than being a path or a command
+/// option.
 fn is_short(word: &str) -> bool {
     word[1..]
         .split([',', '-', '/'])
@@ -200,7 +202,7 @@ fn nickname(text: &str) -> Result<&'static str, String> {
     })
 }
 
-/// What other schedulers put around an expression.
+/// Rejects the prefixes and wrappers of other schedulers.
 fn refuse_other_tools(text: &str) -> Result<(), String> {
     let upper = text.to_ascii_uppercase();
     let why = match &upper {
@@ -222,7 +224,7 @@ fn refuse_other_dialects(given: &[&str]) -> Result<(), String> {
     if given.len() == 5 || !given.iter().any(|value| value.contains('?')) {
         return Ok(());
     }
-    // The `?` stands in one of the two fields for days, and tells by its place which order it is.
+    // `?` is valid only in a day field, so its position reveals the field order of AWS.
     if given.len() == 6 && (given[2].contains('?') || given[4].contains('?')) {
         return Err(AWS.into());
     }
@@ -239,13 +241,13 @@ fn refuse_other_dialects(given: &[&str]) -> Result<(), String> {
     ))
 }
 
-/// Days of the week with names for numbers, where 0 is the day after so many others.
+/// Replaces weekday numbers with names. The number 0 is `shift` days after Sunday.
 fn named(days: &str, shift: usize) -> String {
     let mut text = String::new();
     let mut before = ' ';
     for c in days.chars() {
         match c.to_digit(8) {
-            // Behind these stands how many, and not which.
+            // A digit after `#` or `/` is a count, not a day.
             Some(day) if !['#', '/'].contains(&before) => {
                 text.push_str(&DAYS[(day as usize + shift) % 7][..3])
             }
@@ -332,7 +334,7 @@ impl Field {
         Some(days.iter().map(|day| format!("{day}#{nth}")).collect::<Vec<_>>().join(","))
     }
 
-    /// Years are too many to be listed.
+    /// Parses a year item into `first-last/step`, since a list of years would be too long.
     fn year(&self, item: &str) -> Option<String> {
         let (range, step) = item.split_once('/').unwrap_or((item, "1"));
         let (first, last) = match range {
@@ -384,7 +386,7 @@ impl Field {
         let is_named = range.contains(|c: char| c.is_ascii_alphabetic());
         let last = match last < first {
             false => last,
-            // From Friday to Monday, and from November to February, there is one way.
+            // A range of names, such as FRI-MON or NOV-FEB, wraps around.
             true if is_named => last + length,
             true => return Err(self.reversed(value, (first, highest), (self.lowest, last))),
         };

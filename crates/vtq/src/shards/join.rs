@@ -1,4 +1,4 @@
-//! Databases become shards. `sql/shards/join.sql` explains the steps.
+//! Joins databases into a set of shards. `sql/shards/join.sql` explains the steps.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::sql::call::{self, Param, column};
 use crate::sql::shards as sql;
 
 const WHAT: &str = "join the shards";
-/// Senders queue up behind a step that waits for a lock. After it has given up, they go on for this long.
+/// A step that waits for a lock blocks senders. After it times out, they get this long before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Vtq {
@@ -66,7 +66,8 @@ impl Vtq {
             ids.extend(self.verify(place).await?.map(|identity| identity.id));
         }
 
-        // Of two calls with different lists, the first shard refuses one before that has changed any other.
+        // The first shard goes first, so that of two concurrent joins with different lists, one fails before it changes
+        // another shard.
         let params: [Param<'_>; 1] = [(&ids, Type::TEXT_ARRAY)];
         let mut pinned = vec![self.step(0, sql::PIN_KEYS, &params).await?];
         pinned.extend(
@@ -90,7 +91,7 @@ impl Vtq {
         Ok(pinned.iter().map(|rows| rows.len() as u64).sum())
     }
 
-    /// Runs a statement on one database, and again while open transactions are in its way, up to the statement limit.
+    /// Runs a statement on one database, and retries after lock timeouts until the statement limit has passed.
     async fn step(&self, place: usize, statement: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
         let (shard, began_at) = (&self.shards()[place], Instant::now());
         loop {

@@ -1,10 +1,10 @@
-//! To which shard a key hashes, and of which an id is. `sql/shards/route.sql` has the same rules, and the last word.
+//! Maps keys and ids to shards. It mirrors `sql/shards/route.sql`, which is authoritative.
 
 use sha2::{Digest, Sha256};
 
 use crate::message::MessageId;
 
-/// What decides on the shard of a key: what stands in braces at its beginning, or else all of it.
+/// Returns the part of a key that is hashed: the text in leading braces, or else the whole key.
 pub(crate) fn tag(key: &str) -> &str {
     let braced = key.strip_prefix('{').and_then(|rest| rest.split_once('}'));
     braced.map(|(tag, _)| tag).filter(|tag| !tag.is_empty()).unwrap_or(key)
@@ -23,7 +23,7 @@ pub(super) fn of_key(key: &str, count: usize) -> usize {
     }
 }
 
-/// The shard of a message among `count`. The first answers for ids that none can have given.
+/// Returns the shard that issued an id. An id outside every shard's range maps to the first shard.
 pub(crate) fn of_id(id: MessageId, count: usize) -> usize {
     usize::try_from(id >> 45).ok().filter(|shard| *shard < count).unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! How the answers of several shards become one. The answer of a single database stays as it is.
+//! Merges the results of several shards. The result of a single database is returned unchanged.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub(crate) trait Merge {
 pub(crate) trait Listed: Sized {
     fn key(&self) -> impl Ord + use<Self>;
 
-    /// Rows of messages need not say how: no two shards have the same id.
+    /// Merges a row with the same key. The default suits messages, whose ids are unique across shards.
     fn add(&mut self, _: Self) {}
 
     /// The list is in the order of this number, the highest first, and then of the keys.
@@ -22,9 +22,9 @@ pub(crate) trait Listed: Sized {
     }
 }
 
-/// The answer of a verb that takes up to so many messages, from one shard after the other.
+/// The result of a call that processes up to `qty` messages, one shard after the other.
 pub(crate) trait Batch: Merge {
-    /// How much of that number this shard has used up.
+    /// Returns how much of `qty` this shard has used.
     fn used(&self) -> u64;
 }
 

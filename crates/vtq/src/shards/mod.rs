@@ -1,7 +1,7 @@
 //! Several databases behind one handle: `docs/shards.md`.
 //!
-//! A handle on shards gives out no connection. So a verb is refused on it unless it says where it runs, by a method of
-//! `reach`; on one database each of these methods comes to that database.
+//! A sharded handle hands out no connections, so a call fails unless it selects shards with a method of `reach`. On an
+//! unsharded handle, those methods all select its one database.
 
 mod join;
 pub(crate) mod key;
@@ -11,7 +11,7 @@ pub(crate) mod reach;
 use crate::connect::Vtq;
 use crate::error::{Error, Result};
 
-/// With more of them, ids would pass 2^53.
+/// The most shards there can be. With more, message ids would exceed 2^53.
 const MAX_SHARDS: usize = 256;
 
 /// Shards: queues that lie in several databases.

@@ -18,9 +18,9 @@ use crate::sql::shards::{IS_SHARD, SHARD, SHARDS_OF};
 
 /// How long a shard may take to answer before another one is used in its place.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long it may take before an overview is shown without it.
+/// How long a shard may take to answer before an overview is returned without it.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the shards are asked for a key that one has given up, and the other has not taken yet.
+/// The poll interval for a key that is moving between two shards.
 const LOCATE_INTERVAL: Duration = Duration::from_millis(50);
 
 const WHICH: &str = "ask which shard the database is";
@@ -45,7 +45,7 @@ impl Vtq {
         client.bounded(WHICH, identity(&*client)).await
     }
 
-    /// Has an error name its shard, where there are several.
+    /// Adds the shard's number to an error, if the handle is sharded.
     pub(crate) fn blame(&self, place: usize, error: Error) -> Error {
         if self.list().is_some() { error.on_shard(place) } else { error }
     }
@@ -59,7 +59,7 @@ impl Vtq {
         checked.map_err(|error| error.on_shard(place))
     }
 
-    /// Returns a shard that has answered a moment ago, and is the right database.
+    /// Returns a shard, and first verifies its identity unless that was done recently.
     pub(crate) async fn reach(&self, place: usize) -> Result<Self> {
         if self.list().is_some_and(|list| !list.is_trusted(place)) {
             self.verify(place).await?;
@@ -67,7 +67,7 @@ impl Vtq {
         Ok(self.shards()[place].clone())
     }
 
-    /// How many shards there are. At first the quickest of them tells.
+    /// Returns the number of shards. If it is not known yet, all are asked and the first answer is used.
     async fn count(&self) -> Result<usize> {
         let Some(list) = self.list() else { return Ok(1) };
         if let Some(count) = list.count() {
@@ -91,7 +91,7 @@ impl Vtq {
         Err(of_first.unwrap_or_else(|| Error::unavailable("no shard answers")))
     }
 
-    /// Returns a shard that has a connection ready within `patience`. One that has not counts as away from then on.
+    /// Returns the shard if it provides a connection within `limit`. Otherwise the shard is marked as down.
     async fn reach_within(&self, place: usize, limit: Duration) -> Result<Option<Self>> {
         let Some(list) = self.list() else { return Ok(Some(self.clone())) };
         if list.is_down(place) {
@@ -110,7 +110,7 @@ impl Vtq {
         Ok(None)
     }
 
-    /// Asks the shards that are away whether they are back. No caller waits for that.
+    /// Checks in the background whether the shards that are down have recovered.
     fn probe_down_shards(&self) {
         let Some(list) = self.list() else { return };
         for place in (0..list.databases.len()).filter(|place| list.is_due(*place, FAILOVER_TIMEOUT)) {
@@ -130,7 +130,7 @@ impl Vtq {
                 return Ok(shard);
             }
         }
-        // All are slow or away, so each gets the time that one database would.
+        // Every shard is slow or down, so try all at once with the normal timeouts.
         select_ok((0..count).map(|place| self.reach(place).boxed())).await.map(|(shard, _)| shard)
     }
 
@@ -161,12 +161,12 @@ impl Vtq {
         join_all(self.all().await?.into_iter().enumerate().map(run)).await.into_iter().collect()
     }
 
-    /// The same for an overview, which is needed most while a shard is away: there the answer is `None`. At least one is not.
+    /// Like [`on_all`](Self::on_all), but returns `None` for a shard that is down. Fails if all are down.
     pub(crate) async fn on_present<T, F>(&self, verb: impl Fn(Self) -> F) -> Result<Vec<Option<T>>>
     where
         F: Future<Output = Result<T>>,
     {
-        // This fails where all are away, and tells of shards that have joined.
+        // This fails if all shards are down, and discovers shards that have joined.
         self.any().await?;
         let verb = &verb;
         let run = |place| async move {
@@ -180,13 +180,13 @@ impl Vtq {
         Ok(answers)
     }
 
-    /// The shard that a key hashes to. Nearly always it is there.
+    /// Returns the shard that a key hashes to, which is right unless the key is pinned or moving.
     pub(crate) async fn guess(&self, key: &str) -> Result<usize> {
         Ok(key::of_key(key, self.count().await?))
     }
 
-    /// Asks a shard where keys belong. While it takes no keys yet, that is asked again until the statement limit has passed
-    /// since the search began.
+    /// Asks a shard where keys belong. While it is still joining, the query is repeated until `search` exceeds the
+    /// statement limit.
     pub(crate) async fn locate(
         &self,
         place: usize,
@@ -201,14 +201,14 @@ impl Vtq {
             let homes: Vec<Option<i32>> =
                 client.bounded(what, call::values(&*client, what, SHARDS_OF, &params)).await?;
             let homes: Option<Vec<_>> = homes.into_iter().map(|home| Some(home? as usize)).collect();
-            // Of a shard that is not in the list, a later `reach` tells.
+            // If a shard is missing from our list, a later `reach` reports the error.
             if let Some(homes) = homes.filter(|homes| homes.iter().all(|home| *home < self.shards().len())) {
                 return Ok(homes);
             }
         }
     }
 
-    /// Follows a key to the shard that calls it its own.
+    /// Follows redirects until a shard confirms that it owns the key.
     pub(super) async fn locate_one(&self, key: &str) -> Result<usize> {
         let (mut place, mut search) = (self.guess(key).await?, Search::new());
         loop {
@@ -220,7 +220,7 @@ impl Vtq {
     }
 }
 
-/// The way of one call from shard to shard, after its keys.
+/// Limits how long one call follows its keys from shard to shard.
 #[derive(Clone, Copy)]
 pub(crate) struct Search {
     began_at: Instant,

@@ -1,4 +1,4 @@
-//! The wish to stop, as operators and supervisors say it.
+//! Graceful shutdown on SIGTERM and Ctrl-C.
 
 #[cfg(unix)]
 mod unix;
@@ -16,10 +16,10 @@ pub use self::unix::{Signals, catch, given};
 #[cfg(windows)]
 use self::windows::Signals;
 
-/// The exit code of a process that was told twice: a shell's for Ctrl-C.
+/// The exit code after a second signal, which is what a shell reports for Ctrl-C.
 const FORCED_EXIT_CODE: i32 = 130;
 
-/// Whether this process was asked to stop. One for all who wait: each hears of it, also who asks later.
+/// Whether a shutdown was requested. It is global, so that callers who start waiting later see it too.
 static ASKED: OnceLock<watch::Receiver<bool>> = OnceLock::new();
 
 /// Ends when the program is asked to stop: at the first Ctrl-C or SIGTERM; on Windows at Ctrl-C alone.
@@ -42,7 +42,7 @@ pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
     let mut asked = ASKED.get_or_init(listen).clone();
     async move {
         if asked.wait_for(|is_asked| *is_asked).await.is_err() {
-            // Nobody listens, so the signals end the process by themselves.
+            // No handler could be installed, so the signals keep their default action.
             std::future::pending::<()>().await;
         }
     }
@@ -56,13 +56,13 @@ fn listen() -> watch::Receiver<bool> {
     receiver
 }
 
-/// Waits for the signals on a thread of its own: the second one counts most when handlers block all the others. Returns once
-/// they are caught.
+/// Starts a thread that waits for the signals, so that the second one works even if the runtime is blocked. Returns
+/// once the signal handlers are installed.
 fn start(asked: watch::Sender<bool>) -> io::Result<()> {
     let (caught, is_caught) = mpsc::channel();
     let wait = move || match catch_all() {
         Ok((runtime, signals)) => {
-            // Whoever started this waits for the answer.
+            // This cannot fail, because `start` is waiting on the channel.
             let _ = caught.send(Ok(()));
             runtime.block_on(until_second_signal(signals, asked));
             exit()

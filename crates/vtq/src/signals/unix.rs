@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Signals that come this soon after one another are one wish: shorter than between two that somebody types.
+/// Signals within this interval count as one. It is shorter than the time between two key presses.
 const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// SIGTERM from supervisors, SIGINT from the terminal, SIGHUP when the terminal is gone.
@@ -18,12 +18,12 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From here on none of them ends the process by itself.
+    /// Installs handlers for all three signals, so that they no longer end the process.
     pub fn catch() -> io::Result<Self> {
         Ok(Self { hup: catch(SignalKind::hangup())?, ..Self::catch_but_hangup()? })
     }
 
-    /// SIGHUP is left alone: to many services it says that they are to read their configuration again.
+    /// Installs handlers for SIGTERM and SIGINT only, since many services use SIGHUP to reload their configuration.
     pub(super) fn catch_but_hangup() -> io::Result<Self> {
         let (term, int) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
         Ok(Self { term, int, hup: None, debounce: Debounce::default() })
@@ -44,12 +44,12 @@ impl Signals {
     }
 }
 
-/// Tells a wish from its echo: `timeout` signals its command and then the whole group, which the command is in.
+/// Filters out duplicate signals: `timeout` signals its command, and then the command's whole process group.
 #[derive(Debug, Default)]
 struct Debounce(Option<Instant>);
 
 impl Debounce {
-    /// Takes note of a signal, and tells whether it is a wish of its own.
+    /// Records a signal, and returns whether it is a new request.
     fn is_new(&mut self) -> bool {
         let is_new = self.0.is_none_or(|last| last.elapsed() > DEBOUNCE);
         if is_new {

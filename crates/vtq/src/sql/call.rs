@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// A parameter with its type, as `query_typed` takes it.
 pub(crate) type Param<'a> = (&'a (dyn ToSql + Sync), Type);
 
-/// Who runs statements: any connection or transaction, or a session that has names for them.
+/// Something that runs statements: a connection, a transaction, or a client that caches prepared statements.
 pub(crate) trait Caller {
     async fn call(&self, statement: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error>;
 }
@@ -32,8 +32,8 @@ pub(crate) async fn rows<C: Caller>(
     client.call(statement, params).await.map_err(|error| Error::db(what, &error))
 }
 
-/// Runs a queue's own function. Where there is none, the verb says why: its sentences tell a queue that does not exist
-/// from one without its functions.
+/// Runs `own`, a per-queue function. If that is missing it runs `verb`, the public function, whose error says whether
+/// the queue or only its functions are missing.
 pub(crate) async fn own_rows<C: Caller>(
     client: &C,
     what: &str,
@@ -100,7 +100,7 @@ pub(crate) async fn values<C: Caller, T: FromSqlOwned>(
     rows(client, what, statement, params).await?.iter().map(|row| column(row, 0, what)).collect()
 }
 
-/// Takes one column of a row, by its name or its place.
+/// Reads one column of a row, by name or index.
 pub(crate) fn column<T: FromSqlOwned>(row: &Row, column: impl RowIndex + Display, what: &str) -> Result<T> {
     row.try_get(column).map_err(|error| Error::db(what, &error))
 }

@@ -1,6 +1,7 @@
-//! What is sent to take over an installation of PGMQ. The work is done by the temporary functions of `sql/import/`.
+//! The statements that import a PGMQ installation. The temporary functions of `sql/import/` do the work.
 
-/// Whether somebody's PGMQ is in schema `pgmq`, vtq's functions are, and the schema of an import is kept.
+/// Returns whether `pgmq.meta` exists, whether vtq's functions are in `pgmq`, and whether an import has kept the old
+/// schema.
 pub(crate) const STATE: &str = "\
 SELECT to_regclass('pgmq.meta') IS NOT NULL, to_regproc('pgmq._attach') IS NOT NULL, to_regnamespace('pgmq_before_vtq') IS NOT NULL";
 
@@ -16,15 +17,15 @@ SELECT string_agg(format('SELECT %L, count(*) FROM pgmq.%I', m.name, 'q_' || low
 pub(crate) const PREPARE_QUEUE: &str = "SELECT pg_temp._prepare_queue($1)";
 pub(crate) const COPY_BATCH: &str = "SELECT pg_temp._copy_batch($1, $2)";
 
-/// Has all wait who create or drop queues, so that the list of them is complete.
+/// Blocks creating and dropping queues, so that the list of queues stays complete.
 pub(crate) const LOCK_LIST: &str = "LOCK TABLE pgmq.meta";
-/// The statement that has all wait who use the queues of PGMQ.
+/// Builds the statement that locks PGMQ's queue and archive tables.
 pub(crate) const LOCK: &str = "\
 SELECT 'LOCK TABLE ' || string_agg(format('pgmq.%I', c.relname), ', ' ORDER BY c.relname COLLATE \"C\" DESC)
 FROM pg_class AS c
 WHERE c.relnamespace = to_regnamespace('pgmq') AND c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relname ~ '^[qa]_'";
 
-/// The old schema makes room, and keeps all that it had.
+/// Renames PGMQ's schema, and creates an empty one in its place.
 pub(crate) const MAKE_ROOM: &str = "ALTER SCHEMA pgmq RENAME TO pgmq_before_vtq; CREATE SCHEMA pgmq;";
 pub(crate) const MOVE_TYPES: &str = "SELECT pg_temp._move_types('pgmq_before_vtq', 'pgmq')";
 pub(crate) const COPY_SCHEMA_RIGHTS: &str = "SELECT pg_temp._copy_schema_rights()";
@@ -32,7 +33,7 @@ pub(crate) const TAKE_QUEUE: &str = "SELECT pg_temp._take_queue($1)";
 pub(crate) const TAKE_SETTINGS: &str = "SELECT pg_temp._take_settings()";
 pub(crate) const LEFT_BEHIND: &str = "SELECT pg_temp._left_behind()";
 
-/// The statement that has all wait who use the queues of PGMQ's clients, as they are since the import.
+/// Builds the statement that locks the vtq tables which PGMQ's clients use after an import.
 pub(crate) const LOCK_IMPORTED: &str = "\
 SELECT 'LOCK TABLE ' || string_agg(format('vtq.%I', pgmq._queue(m.queue_name)), ', ' ORDER BY m.queue_name COLLATE \"C\")
 FROM pgmq.meta AS m";

@@ -1,4 +1,4 @@
-//! What is sent to install the schema, to look whether it is there, and to write down that it is.
+//! The statements that install the schema, check it, and record what was installed.
 
 /// Where the migrations that ran are kept. It exists before the first of them.
 pub(crate) const BOOTSTRAP: &str = "\
@@ -12,10 +12,9 @@ CREATE TABLE IF NOT EXISTS vtq._migration (
 );
 COMMENT ON TABLE vtq._migration IS 'The migrations that ran; version 0 is the set of functions, installed anew whenever it changed.';";
 
-/// Makes each queue whole; with `true` it also builds the functions anew that each queue has of its own.
+/// Repairs every queue. With `true` it also rebuilds the per-queue functions.
 pub(crate) const REPAIR: &str = "SELECT vtq._repair($1)";
-/// Whether this session may give something to a role. A member WITH SET FALSE may not, which PostgreSQL 16 was the first to
-/// have.
+/// A condition: whether this session may transfer ownership to a role. Since PostgreSQL 16 that needs the SET option.
 macro_rules! may_become {
     ($role:literal) => {
         concat!(
@@ -26,7 +25,7 @@ macro_rules! may_become {
     };
 }
 
-/// What drops a function, and what then lets those roles run the one in its place that could run it.
+/// Builds the DROP of a function, and the GRANTs that restore its privileges afterwards.
 pub(crate) const DROP_AND_GRANT: &str = "\
 SELECT format('DROP FUNCTION %s', p.oid::regprocedure), coalesce((
     SELECT string_agg(format(
@@ -37,12 +36,12 @@ SELECT format('DROP FUNCTION %s', p.oid::regprocedure), coalesce((
 ), '')
 FROM pg_proc AS p WHERE p.oid = $1::text::regproc";
 
-/// Nobody but their owner runs vtq's functions, unless granted. PostgreSQL lets PUBLIC run new ones. Only those that this
-/// transaction has installed are closed: an application may have functions of its own in the schema. They are told by
-/// their age, since each savepoint has a transaction number of its own, above that of the whole.
+/// Revokes the default EXECUTE of PUBLIC from the functions that this transaction has installed, and leaves an
+/// application's own functions alone. They are found by `age(xmin) <= 0`, because each savepoint has its own, higher
+/// transaction id.
 ///
-/// They belong to the role that the catalogue belongs to, whoever migrates: some run with the rights of their owner, which
-/// must be no more and no less than those over the queues, and these call the others.
+/// It also transfers them to the owner of the catalogue, whichever role migrates. Some are SECURITY DEFINER and call
+/// the others, so their owner must have exactly the privileges on the queues.
 pub(crate) const CLOSE: &str = concat!(
     "DO $$
 DECLARE
@@ -66,8 +65,7 @@ BEGIN
 END;
 $$"
 );
-/// The functions that each queue has of its own belong to the owner of its tables, who would else not be able to build them
-/// anew.
+/// Transfers the per-queue functions to the owner of the queue's tables, who must be able to rebuild them.
 pub(crate) const HAND_OVER: &str = concat!(
     "DO $$
 DECLARE
@@ -88,8 +86,8 @@ BEGIN
 END;
 $$"
 );
-/// Who was granted functions, and may run all of them. The default privileges that `vtq.grant` sets are those of the
-/// schema's owner, and a migration may be run by a member of that role, to whom its new functions belong.
+/// Lists the grantees that may execute every function, so that they are granted new ones too. The default privileges of
+/// `vtq.grant` cover only the schema's owner, and a member of that role may run the migration.
 pub(crate) const RUNNERS: &str = "\
 SELECT quote_ident(pg_get_userbyid(g.grantee)) FROM (
     SELECT DISTINCT a.grantee FROM pg_proc AS p CROSS JOIN LATERAL aclexplode(p.proacl) AS a
@@ -141,22 +139,21 @@ pub(super) const HAS_NO_CHECKS: &str = concat!(
       AND k.conname IN ('refund_within_deliveries', 'max_attempts_positive')))"
 );
 
-/// The tables are there when this is asked. Whoever may write to that of the workers may write to them.
+/// Whether roles have the same privileges on `vtq._figure` as on `vtq._worker`. Both tables exist when this runs.
 pub(super) const HAS_FIGURES_OPEN: &str = "\
 NOT EXISTS (SELECT FROM pg_class AS c CROSS JOIN LATERAL aclexplode(c.relacl) AS a \
 WHERE c.oid = to_regclass('vtq._worker') AND a.grantee <> c.relowner AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE') \
 AND NOT has_table_privilege(a.grantee, 'vtq._figure', a.privilege_type))";
 
-/// Whoever may look up the options of a queue may look up those for all, and former names.
+/// Whether every role that may read `vtq._queue` may also read `vtq._default` and `vtq._former`.
 pub(super) const HAS_OPEN_DEFAULTS: &str = "\
 NOT EXISTS (SELECT FROM pg_class AS c CROSS JOIN LATERAL aclexplode(c.relacl) AS a \
 WHERE c.oid = to_regclass('vtq._queue') AND a.privilege_type = 'SELECT' AND a.grantee <> 0 \
 AND NOT (has_table_privilege(a.grantee, 'vtq._default', 'SELECT') AND has_table_privilege(a.grantee, 'vtq._former', 'SELECT')))";
 
-/// Which of our functions are missing, or not as they were installed: another text, other settings, or run as their
-/// owner, or open to everybody, as a restore without privileges leaves them. The arrays are paired: names, digests of the
-/// texts, their settings of `search_path`, how many settings they
-/// have, and whether they run as their owner.
+/// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
+/// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
+/// settings, and SECURITY DEFINER.
 pub(crate) const CHANGED_FUNCTIONS: &str = "\
 SELECT f.name FROM unnest($1, $2, $3, $4, $5) AS f (name, digest, path, setting_ct, is_definer)
 WHERE NOT EXISTS (

@@ -1,4 +1,4 @@
-//! What is sent to find out which shard a database is, and to have databases join.
+//! The statements that identify a shard and join databases.
 
 /// Any role may ask this of any database, whichever vtq it has.
 pub(crate) const IS_SHARD: &str = "\
@@ -15,6 +15,6 @@ pub(crate) const COPY_QUEUES: &str = "SELECT vtq._copy_queues($1::jsonb)";
 pub(crate) const BECOME_SHARD: &str = "SELECT vtq._become_shard($1)";
 pub(crate) const PIN_KEYS: &str = "SELECT key_hash, home FROM vtq._pin_keys($1)";
 pub(crate) const OPEN_SHARD: &str = "SELECT vtq._open_shard($1, $2, $3)";
-/// The same for two connections only if they have reached the same database, by whichever address.
+/// Returns a value that identifies a database, whichever address it was reached by.
 pub(crate) const WHICH_DATABASE: &str =
     "SELECT extract(epoch FROM pg_postmaster_start_time()) || current_database()";

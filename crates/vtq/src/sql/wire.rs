@@ -1,4 +1,4 @@
-//! How values cross to PostgreSQL and back: lengths of time, and JSON kept as the text it is.
+//! Binary encodings of intervals, timestamps and raw JSON.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -54,7 +54,8 @@ impl<'a> FromSql<'a> for Interval {
 
 /// An instant out of a `timestamptz`.
 ///
-/// chrono's own conversion goes by the calendar, from the year 2000 on; a message has four of them.
+/// It avoids the calendar arithmetic of the driver's chrono conversion, which matters because each message has four
+/// timestamps.
 pub(crate) struct Moment(pub(crate) DateTime<Utc>);
 
 impl<'a> FromSql<'a> for Moment {
@@ -77,7 +78,7 @@ pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: AsRef<str>> fmt::Debug for Json<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The driver asks it of every parameter.
+        // The driver logs parameters with `Debug`, so the content is left out.
         write!(f, "{} bytes of JSON", self.0.as_ref().len())
     }
 }

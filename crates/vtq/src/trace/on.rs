@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 use crate::message::Message;
 use crate::name::QueueName;
 
-/// The header without which the others of a trace say nothing.
+/// The W3C header that identifies the parent span.
 const TRACEPARENT: &str = "traceparent";
 
 /// The span that is active where a message is sent, as the headers that a message carries: `traceparent`, and
@@ -36,7 +36,7 @@ impl Sender {
             return headers.map(Cow::Borrowed);
         }
         let mut merged = match headers.map(serde_json::from_str::<Map<String, Value>>) {
-            // The database refuses what is no object, and says so better.
+            // Headers that are not an object are left for the database to reject, with a better message.
             Some(Err(_)) => return headers.map(Cow::Borrowed),
             Some(Ok(own)) if own.keys().any(|name| name.eq_ignore_ascii_case(TRACEPARENT)) => {
                 return headers.map(Cow::Borrowed);
@@ -67,7 +67,7 @@ impl RunSpan {
                 KeyValue::new("messaging.vtq.message.delivery_count", i64::from(message.lease.read_ct)),
                 KeyValue::new("messaging.vtq.message.attempt", i64::from(message.attempt)),
             ]);
-        // The conventions ask for the link, and allow the parent, by which most programs that show traces find it.
+        // The conventions require the link. The parent is optional, but most trace viewers rely on it.
         if sender.has_active_span() {
             span = span.with_links(vec![Link::with_context(sender.span().span_context().clone())]);
         }
@@ -81,7 +81,7 @@ impl RunSpan {
         work()
     }
 
-    /// Has the span active whenever the run goes on.
+    /// Makes the span active whenever the future is polled.
     pub(crate) fn follow<F: Future>(&self, run: F) -> impl Future<Output = F::Output> + use<F> {
         run.with_context(self.0.clone())
     }
@@ -99,7 +99,7 @@ impl RunSpan {
     }
 }
 
-/// Reads whose span a message names.
+/// Extracts the sender's trace context from the headers of a message.
 fn sender(message: &Message) -> Context {
     let headers = message.headers.as_deref().map(|headers| serde_json::from_str(headers.get()));
     let Some(Ok(Value::Object(headers))) = headers else { return Context::new() };

@@ -197,7 +197,7 @@ impl Queue {
     /// `sql/dead_letters/compare.sql`
     pub async fn dlq_common(&self, filter: &RedriveFilter) -> Result<Vec<Common>> {
         let all = run!(self on each, "compare dead letters of", outcomes::dlq_common, &self.name, filter)?;
-        // Each shard compares a sample of its own, and the largest says most.
+        // Each shard compares its own sample, so use the result of the largest.
         Ok(all.into_iter().max_by_key(|found| found.first().map(|common| common.dead_of)).unwrap_or_default())
     }
 

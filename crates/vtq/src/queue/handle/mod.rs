@@ -1,4 +1,4 @@
-//! Methods of [`Queue`](super::Queue), by what they are about. Those on one message, and on the queue itself, stand beside it.
+//! Methods of [`Queue`](super::Queue), by topic. Those for one message or the queue itself are in `queue.rs`.
 
 mod dead_letter;
 mod filter;

@@ -37,7 +37,7 @@ pub(crate) async fn copy(
     writer.finish().await.map_err(db)
 }
 
-/// The level of a send that names none.
+/// Returns the queue's default priority.
 fn usual_level(options: &Map<String, Value>) -> i16 {
     let levels: Vec<i16> = options
         .get("priorities")
@@ -47,7 +47,7 @@ fn usual_level(options: &Map<String, Value>) -> i16 {
     if levels.contains(&0) { 0 } else { levels.last().copied().unwrap_or(0) }
 }
 
-/// Refuses what the checks of a send would refuse, which COPY goes past.
+/// Repeats the checks of `vtq.send`, which COPY bypasses.
 fn check(message: &Outgoing) -> Result<()> {
     let keys = &message.keys;
     if keys.unique.is_some() || keys.group.is_some() || keys.exclusive.is_some() {

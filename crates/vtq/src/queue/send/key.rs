@@ -1,4 +1,4 @@
-//! Keys of messages: what a send says about them, and what it is told.
+//! The keys of a message, the options for conflicts, and the outcome of a send.
 
 use crate::message::MessageId;
 

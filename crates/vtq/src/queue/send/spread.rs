@@ -1,6 +1,6 @@
-//! Sending where there may be several shards: to that of the key, or to any that answers.
+//! Routes a send to the shard of its key, or to any available shard if it has none.
 //!
-//! A send goes to a second shard only after the first has refused it. Without an answer, it may have been sent.
+//! A send is retried on another shard only after an explicit rejection. If no answer came, it may have succeeded.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::name::QueueName;
 use crate::shards::key::tag;
 use crate::shards::reach::Search;
 
-/// The key that decides on a message's shard. A shard refuses a message whose two keys differ in that.
+/// Returns the key that selects a message's shard. The database rejects a message whose keys have different tags.
 fn key_of<'a>(message: &'a Outgoing, options: &'a SendOptions) -> Option<&'a str> {
     let (own, all) = (&message.keys, &options.keys);
     let keys = [&own.group, &all.group, &own.exclusive, &all.exclusive, &own.unique, &all.unique];
@@ -45,7 +45,8 @@ where
     }
 }
 
-/// Refuses keys with several tags also where they are on one shard by chance, so that a test finds what production would.
+/// Returns a key that stands for the whole batch. Different tags are an error even if they hash to the same shard, so
+/// that tests fail where production would.
 fn common_key<'a>(messages: &'a [Outgoing], options: &'a SendOptions) -> Result<Option<&'a str>> {
     let mut keys = messages.iter().enumerate().filter_map(|(at, one)| Some((at, key_of(one, options)?)));
     let Some((_, first)) = keys.next() else { return Ok(None) };
@@ -61,7 +62,7 @@ fn common_key<'a>(messages: &'a [Outgoing], options: &'a SendOptions) -> Result<
 type Part = Vec<(usize, Outgoing)>;
 type Answers = Vec<(usize, Result<SendReport>)>;
 
-/// Sends each message to its shard. What keeps a shard from taking its messages is the answer for each of them.
+/// Sends each message to its shard. If a shard fails, each of its messages gets that error.
 pub(crate) async fn apart(
     vtq: &Vtq,
     queue: &QueueName,
