@@ -1,0 +1,164 @@
+//! The source files of the library and of the CLI form no import cycle, parent and child modules included.
+//!
+//! A file depends on the file that defines an item which it names, in a `use` or by a path, macro arguments included.
+//! `mod x;`, re-exports and `#[cfg(test)]` items are not dependencies. Method calls are not followed.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+#[test]
+fn library_has_no_import_cycle() {
+    assert_eq!(find_cycle(Path::new("src"), "lib.rs"), None);
+}
+
+#[test]
+fn cli_has_no_import_cycle() {
+    assert_eq!(find_cycle(Path::new("../vtq-cli/src"), "main.rs"), None);
+}
+
+#[test]
+fn cycle_is_found_and_named() {
+    for (parent, child, is_cycle) in [
+        ("use a::A;", "use super::Parent;", true),
+        ("fn f() { run!(a::f()) }", "fn f() { crate::f() }", true),
+        ("pub use a::{A as B}; fn f(_: B) {}", "use crate::{f, g};", true),
+        ("pub use a::A; fn f(a: u8) {}", "use super::f;", false),
+        ("pub use a::A; fn f(_: A) {}", "pub(super) fn f(_: crate::A) {}", false),
+        ("use a::A;", "#[cfg(test)] use super::Parent;", false),
+    ] {
+        let src = tempfile::tempdir().unwrap();
+        fs::write(src.path().join("lib.rs"), format!("mod a; {parent}")).unwrap();
+        fs::write(src.path().join("a.rs"), child).unwrap();
+
+        let expected = is_cycle.then_some("a.rs -> lib.rs -> a.rs");
+        assert_eq!(find_cycle(src.path(), "lib.rs").as_deref(), expected, "{parent} / {child}");
+    }
+}
+
+/// A path such as `crate::error::Error`, split at `::`.
+type Segments = Vec<String>;
+
+#[derive(Default)]
+struct Module {
+    file: String,
+    children: Vec<String>,
+    /// The path behind each name that a `use` brings into scope.
+    imports: BTreeMap<String, Segments>,
+    /// The paths that the file depends on.
+    paths: BTreeSet<Segments>,
+}
+
+impl Module {
+    fn scan(&mut self, stream: TokenStream) {
+        let tokens: Vec<_> = stream.into_iter().collect();
+        for item in tokens.split_inclusive(|token| matches!(&*text(token), ";" | "," | "{}")) {
+            let words: Vec<_> = item.iter().map(text).collect();
+            let find = |word: &str| words.iter().position(|other| other == word);
+            // The path in `pub(in crate::x)` is a visibility.
+            if find("[cfg(test)]").is_some() || words[0] == "in" {
+                continue;
+            }
+            if let Some(at) = find("mod").filter(|at| words[at + 2] == ";") {
+                self.children.push(words[at + 1].clone());
+            } else if let Some(at) = find("use").filter(|at| words[at + 1] != "<") {
+                self.scan_use(Vec::new(), &item[at + 1..], find("pub").is_some());
+            } else {
+                self.scan_code(item, &words.join(" "));
+            }
+        }
+    }
+
+    fn scan_use(&mut self, mut path: Segments, tree: &[TokenTree], is_reexport: bool) {
+        let mut names = tree.iter().filter(|token| matches!(token, TokenTree::Ident(_))).map(text);
+        path.extend(names.by_ref().take_while(|name| name != "as").filter(|name| name != "self"));
+        if let Some(TokenTree::Group(group)) = tree.last() {
+            let tokens: Vec<_> = group.stream().into_iter().collect();
+            for branch in tokens.split(|token| text(token) == ",").filter(|branch| !branch.is_empty()) {
+                self.scan_use(path.clone(), branch, is_reexport);
+            }
+            return;
+        }
+        self.imports.insert(names.next().or(path.last().cloned()).unwrap(), path.clone());
+        if !is_reexport {
+            self.paths.insert(path);
+        }
+    }
+
+    fn scan_code(&mut self, item: &[TokenTree], code: &str) {
+        for word in code.replace(" : : ", "::").split(' ') {
+            if word.contains("::") || self.imports.contains_key(word) {
+                self.paths.insert(word.split("::").map(String::from).collect());
+            }
+        }
+        for token in item {
+            if let TokenTree::Group(group) = token {
+                self.scan(group.stream());
+            }
+        }
+    }
+}
+
+/// Returns a token as one word. The content of a block or a literal is left out.
+fn text(token: &TokenTree) -> String {
+    match token {
+        TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => "{}".into(),
+        TokenTree::Literal(_) => String::new(),
+        _ => token.to_string().replace(' ', ""),
+    }
+}
+
+/// Reads a module and all modules below it.
+fn load(src: &Path, file: String, name: Segments, modules: &mut BTreeMap<Segments, Module>) {
+    let tokens = fs::read_to_string(src.join(&file)).unwrap().parse().unwrap();
+    let mut module = Module { file, ..Module::default() };
+    module.scan(tokens);
+    for child in &module.children {
+        let child: Segments = name.iter().chain([child]).cloned().collect();
+        let files = [".rs", "/mod.rs"].map(|ending| child.join("/") + ending);
+        load(src, files.into_iter().find(|file| src.join(file).exists()).unwrap(), child, modules);
+    }
+    modules.insert(name, module);
+}
+
+/// Returns the file that defines `path`, as seen from the module `from`. A path into another crate stays in `from`.
+fn resolve<'a>(modules: &'a BTreeMap<Segments, Module>, from: &[String], path: &[String]) -> &'a str {
+    let module = &modules[from];
+    let Some((first, rest)) = path.split_first() else { return &module.file };
+    match (first.as_str(), module.imports.get(first)) {
+        ("crate", _) => resolve(modules, &[], rest),
+        ("self", _) => resolve(modules, from, rest),
+        ("super", _) => resolve(modules, &from[..from.len() - 1], rest),
+        _ if module.children.contains(first) => resolve(modules, &[from, &path[..1]].concat(), rest),
+        (_, Some(import)) if import[0] != *first => resolve(modules, from, &[import, rest].concat()),
+        _ => &module.file,
+    }
+}
+
+/// Returns one cycle among the files of a crate, as `a.rs -> b.rs -> a.rs`.
+fn find_cycle(src: &Path, root: &str) -> Option<String> {
+    let mut modules = BTreeMap::new();
+    load(src, root.into(), Vec::new(), &mut modules);
+    let mut edges = BTreeSet::new();
+    for (name, module) in &modules {
+        let files = module.paths.iter().map(|path| resolve(&modules, name, path));
+        edges.extend(files.filter(|to| *to != module.file).map(|to| (module.file.as_str(), to)));
+    }
+    // A file that depends on nothing is in no cycle. Once all such files are gone, every edge leads into a cycle.
+    for _ in &modules {
+        let dependents: BTreeSet<_> = edges.iter().map(|(from, _)| *from).collect();
+        edges.retain(|(_, to)| dependents.contains(to));
+    }
+    let mut file = edges.first()?.0;
+    let next: BTreeMap<_, _> = edges.into_iter().collect();
+    let mut visited = Vec::new();
+    while !visited.contains(&file) {
+        visited.push(file);
+        file = next[file];
+    }
+    let cycle: Vec<_> = visited.into_iter().skip_while(|other| *other != file).chain([file]).collect();
+    Some(cycle.join(" -> "))
+}
