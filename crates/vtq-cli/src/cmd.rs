@@ -15,6 +15,7 @@ mod health;
 mod import;
 mod keys;
 mod lint;
+mod load;
 mod locate;
 mod maintain;
 mod many;

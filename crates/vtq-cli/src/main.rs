@@ -5,6 +5,7 @@
 mod args;
 mod cmd;
 mod exit;
+mod input;
 mod interrupt;
 mod log;
 mod output;

@@ -1,17 +1,7 @@
 //! `vtq send`: one message, a file, or a stream.
 
-mod ahead;
-mod envelope;
-pub(super) mod file;
-mod kind;
-mod place;
-pub(super) mod reader;
-mod scan;
-mod source;
+mod file;
 mod stream;
-mod text;
-mod values;
-pub(super) mod whole;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -20,13 +10,12 @@ use anyhow::bail;
 use serde_json::{Value, json};
 use vtq::{OnConflict, Outgoing, Queue, SendOptions, UniqueUntil, Vtq};
 
-pub(super) use self::file::messages;
-use self::reader::Wanted;
 use crate::args::Global;
 use crate::args::header::header;
 use crate::args::send::{self, KeyArgs, OptionArgs, SendArgs};
 use crate::cmd::pause::from_now;
 use crate::exit::Exit;
+use crate::input::reader::Wanted;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 

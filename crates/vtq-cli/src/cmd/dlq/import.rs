@@ -9,9 +9,9 @@ use vtq::{Outgoing, Queue};
 use super::letters;
 use crate::args::Global;
 use crate::args::dlq::ImportArgs;
-use crate::cmd::send::file::{self, Intake, Place};
-use crate::cmd::send::reader::Wanted;
+use crate::cmd::load::{self, Intake, Place};
 use crate::exit::Exit;
+use crate::input::reader::Wanted;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 
@@ -26,7 +26,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let path = if args.file == Path::new("-") { Path::new("/dev/stdin") } else { &args.file };
     let place = Place { queue: &args.queue, path, batch: BATCH };
-    file::take_in(global, output, place, Wanted::whole(), Import::default(), interrupt).await
+    load::take_in(global, output, place, Wanted::whole(), Import::default(), interrupt).await
 }
 
 /// Dead letters to be brought back.

@@ -15,10 +15,10 @@ use crate::cmd::cancel::{Words, each_of};
 use crate::cmd::conclude::conclude;
 use crate::cmd::locate;
 use crate::cmd::many::at_most;
-use crate::cmd::send::whole;
 use crate::cmd::trouble::Troubles;
 use crate::cmd::undo::hint;
 use crate::exit::Exit;
+use crate::input::whole;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 

@@ -7,14 +7,14 @@ use anyhow::anyhow;
 use tokio::time::{Instant, timeout, timeout_at};
 use vtq::{ErrorKind, Queue, SendOptions, Vtq};
 
-use super::ahead::{Ahead, Batch, refused};
-use super::place::Position;
-use super::reader::{Entry, Stop, Wanted};
-use super::source::Source;
 use super::{conclude, expiring};
 use crate::args::Global;
 use crate::args::send::SendArgs;
 use crate::exit::Exit;
+use crate::input::ahead::{Ahead, Batch, refused};
+use crate::input::place::Position;
+use crate::input::reader::{Entry, Stop, Wanted};
+use crate::input::source::Source;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
 

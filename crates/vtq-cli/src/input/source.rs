@@ -7,7 +7,7 @@ use super::values::Place;
 
 /// An input, and where its messages go.
 #[derive(Debug, Clone)]
-pub(super) struct Source {
+pub(crate) struct Source {
     /// As a word of the shell; `None`: standard input.
     file: Option<String>,
     queue: String,
@@ -16,7 +16,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(file: Option<&Path>, queue: &str) -> Self {
+    pub(crate) fn new(file: Option<&Path>, queue: &str) -> Self {
         Self {
             file: file.map(|path| word(&path.to_string_lossy())),
             queue: queue.to_owned(),

@@ -6,7 +6,7 @@ use super::values::Layout;
 
 /// What a message is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Name {
+pub(crate) enum Name {
     Line(u64),
     /// One of several on a line.
     Message {
@@ -41,7 +41,7 @@ impl fmt::Display for Name {
 
 /// A place where sending can begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Position {
+pub(crate) enum Position {
     Line(u64),
     /// The message of this number, counted from a line on.
     Message {
@@ -52,7 +52,7 @@ pub(super) enum Position {
 
 impl Position {
     /// The options with which `vtq send` begins here.
-    pub(super) fn options(self) -> String {
+    pub(crate) fn options(self) -> String {
         match self {
             Self::Line(line) => format!("--from-line {line}"),
             Self::Message { number, from_line: 1 } => format!("--from-message {number}"),
@@ -61,7 +61,7 @@ impl Position {
     }
 
     /// Whether it is the very beginning of an input.
-    pub(super) fn is_start(self) -> bool {
+    pub(crate) fn is_start(self) -> bool {
         matches!(self, Self::Line(1) | Self::Message { number: 1, from_line: 1 })
     }
 }

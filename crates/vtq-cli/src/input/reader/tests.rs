@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::*;
-use crate::cmd::send::values::tests::Crumbs;
+use crate::input::values::tests::Crumbs;
 
 /// What an input is read as: names of messages, remarks and reasons.
 fn read(input: impl Into<Vec<u8>>, wanted: Wanted) -> Vec<String> {

@@ -19,11 +19,11 @@ const MOST_BYTES_AHEAD: usize = 4 * 1024 * 1024;
 const MOST_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads on a thread of its own: nothing else can wait for standard input and for the clock at once.
-pub(super) struct Ahead(mpsc::Receiver<(Entry, Option<OwnedSemaphorePermit>)>);
+pub(crate) struct Ahead(mpsc::Receiver<(Entry, Option<OwnedSemaphorePermit>)>);
 
 impl Ahead {
     /// Starts to read.
-    pub(super) fn spawn(input: impl Read + Send + 'static, wanted: Wanted, source: Source) -> Self {
+    pub(crate) fn spawn(input: impl Read + Send + 'static, wanted: Wanted, source: Source) -> Self {
         let (sender, receiver) = mpsc::channel(MOST_AHEAD);
         let runtime = Handle::current();
         thread::spawn(move || {
@@ -53,7 +53,7 @@ impl Ahead {
     }
 
     /// Returns what comes next; `None` at the end of the input.
-    pub(super) async fn next(&mut self) -> Option<Entry> {
+    pub(crate) async fn next(&mut self) -> Option<Entry> {
         // The space is free again once the message is in a batch, which has a limit of its own.
         self.0.recv().await.map(|(entry, _)| entry)
     }
@@ -61,42 +61,42 @@ impl Ahead {
 
 /// Messages on their way, with their places in the input.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) messages: Vec<Outgoing>,
+pub(crate) struct Batch {
+    pub(crate) messages: Vec<Outgoing>,
     names: Vec<Name>,
     bytes: usize,
     /// Where to go on when all of them have been sent.
-    pub(super) next: Option<Position>,
+    pub(crate) next: Option<Position>,
 }
 
 impl Batch {
-    pub(super) fn push(&mut self, item: Item) {
+    pub(crate) fn push(&mut self, item: Item) {
         self.names.push(item.name);
         self.messages.push(item.message);
         self.bytes += item.bytes;
         self.next = Some(item.next);
     }
 
-    pub(super) fn is_full(&self, most: u32) -> bool {
+    pub(crate) fn is_full(&self, most: u32) -> bool {
         self.messages.len() >= most as usize || self.bytes >= MOST_BYTES
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.messages.len() as u64
     }
 
     /// Names the message that the database refused, if that is what the error says.
-    pub(super) fn blamed(&self, error: &vtq::Error) -> Option<String> {
+    pub(crate) fn blamed(&self, error: &vtq::Error) -> Option<String> {
         self.names.get(error.index()?).map(ToString::to_string)
     }
 }
 
 /// Says which message the database refused, and why.
-pub(super) fn refused(name: &str, error: &vtq::Error) -> String {
+pub(crate) fn refused(name: &str, error: &vtq::Error) -> String {
     let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
     format!("{name} was refused by the database{cause}")
 }

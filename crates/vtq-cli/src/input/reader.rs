@@ -16,14 +16,14 @@ use crate::args::send::Format;
 
 /// Which messages of an input are wanted, and how they are to be read.
 #[derive(Debug, Clone)]
-pub(in crate::cmd) struct Wanted {
-    pub(super) format: Format,
+pub(crate) struct Wanted {
+    pub(crate) format: Format,
     /// Whether each value is taken as it is, also the row of a queue.
-    pub(super) is_whole: bool,
-    pub(super) from_line: u64,
-    pub(super) from_message: u64,
+    pub(crate) is_whole: bool,
+    pub(crate) from_line: u64,
+    pub(crate) from_message: u64,
     /// Headers of every message; they go before those that a message brings along.
-    pub(super) headers: Map<String, Value>,
+    pub(crate) headers: Map<String, Value>,
 }
 
 impl Default for Wanted {
@@ -34,12 +34,12 @@ impl Default for Wanted {
 
 impl Wanted {
     /// All values of an input as they are, one after the other or in one array.
-    pub(in crate::cmd) fn whole() -> Self {
+    pub(crate) fn whole() -> Self {
         Self { is_whole: true, ..Self::default() }
     }
 
     /// Where reading begins.
-    pub(super) fn start(&self) -> Position {
+    pub(crate) fn start(&self) -> Position {
         match self.from_message {
             1 => Position::Line(self.from_line),
             number => Position::Message { number, from_line: self.from_line },
@@ -49,7 +49,7 @@ impl Wanted {
 
 /// What comes next in an input.
 #[derive(Debug)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     Message(Item),
     /// What is to be said before the messages that follow are sent.
     Remark(&'static str),
@@ -60,7 +60,7 @@ pub(super) enum Entry {
 
 /// Why reading ends before the end of an input.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// There is no message here, for this reason.
     Bad(String),
     Unreadable(io::Error),
@@ -68,16 +68,16 @@ pub(super) enum Stop {
 
 /// A message and where it is from.
 #[derive(Debug)]
-pub(super) struct Item {
-    pub(super) message: Outgoing,
-    pub(super) bytes: usize,
-    pub(super) name: Name,
+pub(crate) struct Item {
+    pub(crate) message: Outgoing,
+    pub(crate) bytes: usize,
+    pub(crate) name: Name,
     /// Where to go on when this one has been sent.
-    pub(super) next: Position,
+    pub(crate) next: Position,
 }
 
 /// Reads messages.
-pub(super) struct Reader {
+pub(crate) struct Reader {
     wanted: Wanted,
     source: Source,
     values: Values<Box<dyn Read + Send>>,
@@ -102,7 +102,7 @@ impl Reader {
     /// Finds out what an input is. What holds no messages is the answer in place of a reader.
     ///
     /// Calls `wait` when it has one array, and reads on to learn whether something follows.
-    pub(super) fn open(
+    pub(crate) fn open(
         input: impl Read + Send + 'static,
         wanted: Wanted,
         mut source: Source,
@@ -145,7 +145,7 @@ impl Reader {
     }
 
     /// Returns the next message, or why there is none; `None` at the end of the input.
-    pub(super) fn next(&mut self) -> Option<Entry> {
+    pub(crate) fn next(&mut self) -> Option<Entry> {
         if self.kept.is_some() {
             return self.kept.take();
         }

@@ -1,0 +1,198 @@
+//! A file goes into a queue, all of it or nothing: `vtq send --file`, `vtq dlq import`.
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::{Context, anyhow};
+use tokio_postgres::{IsolationLevel, Transaction};
+use vtq::{Outgoing, Queue, QueueName, Vtq};
+
+use crate::args::Global;
+use crate::exit::Exit;
+use crate::input::ahead::{Ahead, Batch};
+use crate::input::reader::{Entry, Wanted};
+use crate::input::source::Source;
+use crate::input::whole::{open_file, read, refusal};
+use crate::interrupt::Interrupt;
+use crate::output::{Output, Progress};
+
+/// A large file takes its time, and a pipe may rest, whatever limits the role has.
+const NO_LIMITS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
+
+/// What a command does with what a file holds, and how it says so.
+pub(super) trait Intake {
+    /// `sent`
+    const DONE: &'static str;
+    /// `message`
+    const ONE: &'static str;
+
+    /// Takes from the database what it needs first, and returns the one that the file goes into.
+    async fn prepare(&mut self, vtq: Vtq) -> anyhow::Result<Vtq> {
+        Ok(vtq)
+    }
+
+    /// Puts a batch into the queue, in the transaction of the whole file.
+    async fn put(&mut self, queue: &Queue, tx: &Transaction<'_>, batch: &[Outgoing]) -> vtq::Result<()>;
+
+    /// Says why the database refused one.
+    fn refused(name: &str, error: &vtq::Error) -> String;
+
+    /// Says what was done.
+    fn conclude(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()>;
+}
+
+/// Where a file is, where it goes, and how many of it at once.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) queue: &'a QueueName,
+    pub(super) path: &'a Path,
+    pub(super) batch: u32,
+}
+
+/// Checks a whole file, and then puts all of it into a queue in one transaction.
+pub(super) async fn take_in<I: Intake>(
+    global: &Global,
+    output: Output,
+    place: Place<'_>,
+    wanted: Wanted,
+    mut intake: I,
+    interrupt: &Interrupt,
+) -> anyhow::Result<Exit> {
+    let path = place.path;
+    let is_committing = Cell::new(false);
+    let stopped = async {
+        interrupt.requested(1).await;
+        if is_committing.get() {
+            // Only the server can say now whether the messages are in.
+            std::future::pending::<()>().await;
+        }
+    };
+    let connection = RefCell::new(None);
+    let sent = async {
+        // A pipe cannot be read again: a command that names it would find nothing.
+        let source = Source::new(Some(path).filter(|path| !is_pipe(path)), place.queue.as_str());
+        let nothing_sent = || format!("nothing of {} was {}", path.display(), I::DONE);
+        let total = match is_pipe(path) {
+            true => None,
+            false => {
+                Some(check(output, open_file(path)?, &wanted, &source).await.with_context(nothing_sent)?)
+            }
+        };
+        let vtq = intake.prepare(global.connect().await?).await?;
+        let queue = vtq.queue(place.queue)?;
+        // A connection of its own, without a limit: a large file takes its time, and must not be cut off half-way.
+        let (mut client, _notifications) = vtq.dedicated().await?.spawn();
+        connection.replace(Some((vtq.clone(), client.cancel_token())));
+        let begin =
+            client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).read_only(false);
+        let begun = async {
+            let tx = begin.start().await?;
+            tx.batch_execute(NO_LIMITS).await?;
+            Ok(tx)
+        };
+        let tx = begun.await.map_err(|error: tokio_postgres::Error| {
+            cannot("begin", error.as_db_error().map(|e| e.message()))
+        })?;
+        // What is to be said of a file that was checked has been said.
+        let remarks = total.is_none().then_some(output);
+        // A named pipe opens when somebody writes to it. Signals are to be heard meanwhile.
+        let named = path.to_owned();
+        let file = tokio::task::spawn_blocking(move || open_file(&named)).await??;
+        let ahead = Ahead::spawn(file, wanted, source);
+        let bar = output.progress(I::DONE, total);
+        let sent = put_all(place.batch, ahead, remarks, bar, &mut intake, &queue, &tx)
+            .await
+            .with_context(nothing_sent)?;
+        is_committing.set(true);
+        tx.commit().await.map_err(|error| cannot("commit", error.as_db_error().map(|e| e.message())))?;
+        intake.conclude(output, &queue, sent)?;
+        if sent == 0 {
+            output.remark(&format!("{} holds no {}", path.display(), I::ONE));
+            return Ok(Exit::Nothing);
+        }
+        Ok(Exit::Done)
+    };
+    tokio::select! {
+        answer = sent => return answer,
+        () = stopped => {}
+    }
+    if let Some((vtq, statement)) = connection.take() {
+        vtq.cancel(&statement).await;
+    }
+    output.remark(&format!("interrupted: nothing was {}", I::DONE));
+    Ok(Exit::Interrupted)
+}
+
+/// Whether a file can be read only once. Its messages are looked at as they are sent, in the transaction that a bad one
+/// undoes. Not by opening it: whoever writes into a named pipe would meet a reader that leaves.
+fn is_pipe(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
+}
+
+/// Looks at every message before anything is sent, and counts them.
+async fn check(output: Output, file: File, wanted: &Wanted, source: &Source) -> anyhow::Result<u64> {
+    let bar = output.progress("checked", None);
+    let (wanted, source) = (wanted.clone(), source.clone());
+    let checked = tokio::task::spawn_blocking(move || {
+        let mut number = 0;
+        read(file, wanted, source, |entry| match entry {
+            Entry::Message(_) => {
+                number += 1;
+                bar.add(1);
+            }
+            Entry::Remark(text) => output.remark(text),
+            _ => {}
+        })
+        .map(|()| number)
+    });
+    checked.await.context("the check of the file broke off")?
+}
+
+/// Puts all that there is into the queue, and returns how many there were.
+async fn put_all<I: Intake>(
+    most: u32,
+    mut ahead: Ahead,
+    remarks: Option<Output>,
+    bar: Progress,
+    intake: &mut I,
+    queue: &Queue,
+    tx: &Transaction<'_>,
+) -> anyhow::Result<u64> {
+    let mut sent = 0;
+    let mut is_over = false;
+    while !is_over {
+        let mut batch = Batch::default();
+        while !is_over && !batch.is_full(most) {
+            match ahead.next().await {
+                None => is_over = true,
+                Some(Entry::Message(item)) => batch.push(item),
+                Some(Entry::Remark(text)) => {
+                    if let Some(output) = remarks {
+                        output.remark(text);
+                    }
+                }
+                // Whoever writes into a pipe is waited for.
+                Some(Entry::Waiting) => {}
+                Some(Entry::Stop(stop)) => return Err(refusal(stop)),
+            }
+        }
+        if batch.is_empty() {
+            break;
+        }
+        if let Err(error) = intake.put(queue, tx, &batch.messages).await {
+            return Err(match batch.blamed(&error) {
+                Some(name) => anyhow!("{}", I::refused(&name, &error)),
+                None => error.into(),
+            });
+        }
+        sent += batch.len();
+        bar.add(batch.len());
+    }
+    Ok(sent)
+}
+
+/// Of what the server answers, only the first sentence: the others may quote a row.
+fn cannot(what: &str, answer: Option<&str>) -> anyhow::Error {
+    anyhow!("cannot {what} the transaction: {}", answer.unwrap_or("the connection broke"))
+}

@@ -1,0 +1,98 @@
+//! A file as text, whatever it was saved as, for commands that read something else than messages.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use anyhow::{Context, anyhow, bail};
+use serde_json::Value;
+use vtq::Outgoing;
+
+use super::kind::Encoding;
+use super::reader::{Entry, Reader, Stop, Wanted};
+use super::source::Source;
+use super::text::{self, Opened};
+
+/// A file that somebody named, or standard input for `-`.
+pub(crate) struct Named {
+    pub(crate) name: String,
+    pub(crate) text: Box<dyn Read + Send>,
+    /// As `iconv` calls it.
+    pub(crate) encoding: &'static str,
+}
+
+/// Opens a file, unpacks it, and writes it as UTF-8.
+pub(crate) fn open(path: &Path) -> anyhow::Result<Named> {
+    let (name, input): (String, Box<dyn Read + Send>) = match path == Path::new("-") {
+        true => ("standard input".into(), Box::new(io::stdin())),
+        false => {
+            let name = path.display().to_string();
+            let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+            if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
+                bail!("cannot read {name}: it is a folder");
+            }
+            (name, Box::new(file))
+        }
+    };
+    match text::open(input).with_context(|| format!("cannot read {name}"))? {
+        Opened::Text { text, encoding, .. } => Ok(Named { name, text, encoding: Encoding::name(encoding) }),
+        Opened::Foreign(foreign) => bail!("{name} is {}, and not JSON", foreign.what),
+    }
+}
+
+/// Reads a file that is one JSON value.
+pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
+    let Named { name, mut text, encoding } = open(path)?;
+    let mut bytes = Vec::new();
+    text.read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
+    let Ok(text) = std::str::from_utf8(&bytes) else { bail!("{name} is not {encoding}") };
+    let text = text.trim_start_matches('\u{feff}');
+    if text.trim().is_empty() {
+        bail!("{name} is empty: it must hold the body as JSON");
+    }
+    serde_json::from_str(text).map_err(|error| anyhow!("{name} is not one JSON value: {error}"))
+}
+
+/// Reads a whole file into memory, for a command that needs its messages more than once.
+pub(crate) fn messages(path: &Path) -> anyhow::Result<Vec<Outgoing>> {
+    let mut messages = Vec::new();
+    read(open_file(path)?, Wanted::default(), Source::new(Some(path), "QUEUE"), |entry| {
+        if let Entry::Message(item) = entry {
+            messages.push(item.message);
+        }
+    })?;
+    Ok(messages)
+}
+
+/// Reads to the end, or to the first thing that is no message.
+pub(crate) fn read(
+    file: File,
+    wanted: Wanted,
+    source: Source,
+    mut take: impl FnMut(Entry),
+) -> anyhow::Result<()> {
+    let mut reader = Reader::open(file, wanted, source, || ()).map_err(refusal)?;
+    while let Some(entry) = reader.next() {
+        match entry {
+            Entry::Stop(stop) => return Err(refusal(stop)),
+            entry => take(entry),
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn open_file(path: &Path) -> anyhow::Result<File> {
+    let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+    if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
+        bail!("cannot read {}: it is a folder", path.display());
+    }
+    Ok(file)
+}
+
+/// Why reading ended.
+pub(crate) fn refusal(stop: Stop) -> anyhow::Error {
+    match stop {
+        Stop::Bad(why) => anyhow!("{why}"),
+        Stop::Unreadable(error) => anyhow::Error::new(error).context("cannot read on"),
+    }
+}
