@@ -26,14 +26,11 @@ pub(crate) mod start;
 pub(crate) mod undo;
 mod usage;
 
-pub(crate) use usage::Refusal;
-
-use std::ffi::OsStr;
-
+pub(crate) use self::global::{CHOOSE_ONE, Color, Global, ONE_SHARD, is_blank};
+pub(crate) use self::usage::Refusal;
 use clap::builder::Resettable;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches, Parser, Subcommand};
-pub(crate) use global::{CHOOSE_ONE, Color, Global, ONE_SHARD};
 
 /// A message queue inside PostgreSQL.
 ///
@@ -200,7 +197,7 @@ pub(crate) struct CompletionsArgs {
 /// Reads the command line; what is wrong with it comes back as one sentence, or as a help text to print.
 pub(crate) fn parse() -> Result<Args, Refusal> {
     let words: Vec<_> = std::env::args_os().collect();
-    let refuse = |error: clap::Error| Refusal::of(&error, &words);
+    let refuse = |error: clap::Error| Refusal::of(&command(), &error, &words);
     let matches = without_blank_variables(command()).try_get_matches_from(&words).map_err(|error| {
         // The help names every variable, whatever is in it.
         let help = || command().try_get_matches_from(&words).err();
@@ -220,11 +217,6 @@ fn without_blank_variables(command: clap::Command) -> clap::Command {
         _ => arg,
     };
     command.mut_args(given).mut_subcommands(without_blank_variables)
-}
-
-/// Tells whether a variable is set and has nothing in it but blanks.
-pub(crate) fn is_blank(variable: impl AsRef<OsStr>) -> bool {
-    std::env::var_os(variable).is_some_and(|value| value.to_string_lossy().trim().is_empty())
 }
 
 /// The whole command, with its help.

@@ -3,24 +3,24 @@
 mod clean;
 mod cut;
 mod length;
+mod plural;
 mod progress;
 mod redrawn;
+mod stdio;
 mod table;
 
-use std::fmt;
-use std::io::{self, IsTerminal, Write};
-use std::os::fd::AsFd;
-use std::thread;
+use std::io::{self, IsTerminal};
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Serialize;
-use tokio::sync::oneshot;
 
 pub(crate) use self::clean::{clean, clean_lines};
 pub(crate) use self::cut::{cut, error_line};
 pub(crate) use self::length::{ago, brief, millis};
+pub(crate) use self::plural::{letters, messages};
 pub(crate) use self::progress::Progress;
 pub(crate) use self::redrawn::Redrawn;
+use self::stdio::print_as_it_is;
+pub(crate) use self::stdio::{Closed, ask, complain, nobody_reads, print};
 pub(crate) use self::table::{Cell, Table, Tone, instant};
 use crate::args::{Color, Global};
 
@@ -31,18 +31,6 @@ pub(crate) struct Output {
     is_quiet: bool,
     is_coloured: bool,
 }
-
-/// Whoever reads our output has had enough, as `head` has. That is a success.
-#[derive(Debug)]
-pub(crate) struct Closed;
-
-impl fmt::Display for Closed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("nobody reads the output")
-    }
-}
-
-impl std::error::Error for Closed {}
 
 impl Output {
     /// Takes the form from the options.
@@ -93,7 +81,7 @@ impl Output {
 
     /// Starts to show tables, each in the place of the one before.
     pub(crate) fn redrawn(self) -> Redrawn {
-        Redrawn::start(self)
+        Redrawn::start(io::stdout().is_terminal() && !self.is_json, self.is_coloured)
     }
 
     /// Says what was done, unless quiet; where JSON was asked for, the document says it.
@@ -140,43 +128,6 @@ impl Output {
     }
 }
 
-/// Prints to standard output, with its line breaks and tabs.
-pub(crate) fn print(text: &str) -> anyhow::Result<()> {
-    print_as_it_is(&clean_lines(text))
-}
-
-/// Prints what holds nothing from elsewhere.
-fn print_as_it_is(text: &str) -> anyhow::Result<()> {
-    let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Closed.into()),
-        Err(error) => Err(anyhow::Error::new(error).context("cannot write to standard output")),
-    }
-}
-
-/// Waits until whoever reads standard output has gone, as `head` does. A file and a terminal have no such reader.
-pub(crate) async fn nobody_reads() {
-    let (gone, is_gone) = oneshot::channel();
-    // Nothing is asked for: errors are told all the same, and the end of the reader is one.
-    thread::spawn(move || {
-        let stdout = io::stdout();
-        let ended = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::NONE);
-        if ended.is_ok() {
-            let _ = gone.send(());
-        }
-    });
-    if is_gone.await.is_err() {
-        std::future::pending::<()>().await;
-    }
-}
-
-/// Prints one line to standard error, as this program.
-pub(crate) fn complain(text: &str) {
-    // There is nobody left to tell that it cannot be told.
-    let _ = writeln!(io::stderr().lock(), "vtq: {}", clean(text));
-}
-
 /// Tells whether a stream is to be coloured.
 pub(crate) fn is_coloured(when: Color, is_terminal: bool) -> bool {
     let refuses = std::env::var_os("NO_COLOR").is_some() && !crate::args::is_blank("NO_COLOR");
@@ -185,15 +136,4 @@ pub(crate) fn is_coloured(when: Color, is_terminal: bool) -> bool {
         Color::Never => false,
         Color::Auto => is_terminal && !refuses,
     }
-}
-
-/// Asks a question on the terminal; `None` where there is none to ask on.
-pub(crate) fn ask(question: &str) -> anyhow::Result<Option<bool>> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Ok(None);
-    }
-    let _ = write!(io::stderr().lock(), "{} [y/N] ", clean(question));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(Some(matches!(answer.trim(), "y" | "Y" | "yes")))
 }

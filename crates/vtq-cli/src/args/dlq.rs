@@ -125,6 +125,14 @@ impl FilterArgs {
             || self.message.as_ref().is_some_and(is_narrow)
     }
 
+    /// Says that there are none, or none that fit.
+    pub(crate) fn no_match(&self) -> &'static str {
+        match self.is_given() {
+            true => "there are no dead letters that fit",
+            false => "there are no dead letters",
+        }
+    }
+
     /// What was asked for, and nothing that dies after `now`.
     pub(crate) fn until(&self, now: DateTime<Utc>) -> anyhow::Result<RedriveFilter> {
         let filter = self.at(now)?;

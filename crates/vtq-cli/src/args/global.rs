@@ -1,6 +1,7 @@
 //! What every command takes.
 
 use std::convert::identity;
+use std::ffi::OsStr;
 use std::sync::Once;
 use std::time::Duration;
 
@@ -161,7 +162,7 @@ impl Global {
 
     /// Tells whether a server was named, by option or in the environment.
     pub(crate) fn names_a_database(&self) -> bool {
-        let is_set = |name| std::env::var_os(name).is_some() && !super::is_blank(name);
+        let is_set = |name| std::env::var_os(name).is_some() && !is_blank(name);
         self.has_database_url() || !self.shard_urls().is_empty() || is_set("PGHOST") || is_set("PGHOSTADDR")
     }
 
@@ -196,4 +197,9 @@ impl std::fmt::Debug for Secret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("...")
     }
+}
+
+/// Tells whether a variable is set and has nothing in it but blanks.
+pub(crate) fn is_blank(variable: impl AsRef<OsStr>) -> bool {
+    std::env::var_os(variable).is_some_and(|value| value.to_string_lossy().trim().is_empty())
 }

@@ -119,7 +119,7 @@ const CONCURRENCY: [&str; 6] =
 const CONSUMERS: [&str; 4] = ["--consumers", "--consumer", "--readers", "--pollers"];
 
 /// Words a refusal for somebody who knows another queue; `None` where clap says all there is to say.
-pub(super) fn of(error: &clap::Error, words: &[OsString]) -> Option<String> {
+pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
@@ -128,20 +128,20 @@ pub(super) fn of(error: &clap::Error, words: &[OsString]) -> Option<String> {
         ErrorKind::InvalidSubcommand => {
             let word = text(ContextKind::InvalidSubcommand)?;
             let place = words.iter().position(|given| given == word)?;
-            let parent = command_in(&words[..place]);
+            let parent = command_in(root, &words[..place]);
             let (_, _, instead) =
                 COMMANDS.iter().find(|(of, from, _)| *of == parent && from.contains(&word))?;
             Some(format!("there is no `{parent} {word}`: type {instead}"))
         }
         ErrorKind::UnknownArgument => {
             let word = text(ContextKind::InvalidArg)?;
-            let (name, command) = find(words);
+            let (name, command) = find(root, words);
             let known = OPTIONS.iter().find(|(of, from, _)| *of == name && from.contains(&word));
             if let Some((_, _, instead)) = known {
                 return Some(format!("`{name}` has no {word}: {instead}"));
             }
             match name.as_str() {
-                "vtq start" => start(word, words),
+                "vtq start" => start(root, word, words),
                 "vtq bench" if CONSUMERS.contains(&word) => {
                     Some(format!("`vtq bench` has no {word}: type --workers"))
                 }
@@ -152,7 +152,7 @@ pub(super) fn of(error: &clap::Error, words: &[OsString]) -> Option<String> {
             }
         }
         // It is no option of one queue that is missing, but which queue, or the word for all.
-        ErrorKind::MissingRequiredArgument if command_in(words) == "vtq dlq retry-all" => {
+        ErrorKind::MissingRequiredArgument if command_in(root, words) == "vtq dlq retry-all" => {
             Some("whose dead letters? Type `vtq dlq retry-all QUEUE`, or --all-queues".into())
         }
         _ => None,
@@ -160,13 +160,13 @@ pub(super) fn of(error: &clap::Error, words: &[OsString]) -> Option<String> {
 }
 
 /// The name of the command that a line is about, as far as it names one.
-pub(super) fn command_in(words: &[OsString]) -> String {
-    find(words).0
+pub(super) fn command_in(root: &clap::Command, words: &[OsString]) -> String {
+    find(root, words).0
 }
 
 /// The same, with the command itself.
-fn find(words: &[OsString]) -> (String, clap::Command) {
-    let mut command = super::command();
+fn find(root: &clap::Command, words: &[OsString]) -> (String, clap::Command) {
+    let mut command = root.clone();
     let mut name = command.get_name().to_owned();
     for word in words.iter().skip(1) {
         if let Some(inner) = word.to_str().and_then(|word| command.find_subcommand(word)) {
@@ -178,14 +178,14 @@ fn find(words: &[OsString]) -> (String, clap::Command) {
 }
 
 /// What `vtq start` does not take.
-fn start(word: &str, words: &[OsString]) -> Option<String> {
+fn start(root: &clap::Command, word: &str, words: &[OsString]) -> Option<String> {
     let place = words.iter().position(|given| given.to_string_lossy().starts_with(word))?;
     if CONCURRENCY.contains(&word) {
         return Some(format!(
             "`vtq start` has no {word}: how many messages run at once stands behind the queues, as in --queues \"orders: 5\""
         ));
     }
-    if word.strip_prefix("--").is_some_and(is_of_the_queue) {
+    if word.strip_prefix("--").is_some_and(|name| is_of_the_queue(root, name)) {
         return Some(format!(
             "{word} is an option of the queue, not of its workers: type `vtq queue set QUEUE {word} ...`"
         ));
@@ -208,9 +208,8 @@ fn takes_queues(command: &clap::Command) -> bool {
 }
 
 /// Whether `vtq queue set` has an option of this name.
-fn is_of_the_queue(name: &str) -> bool {
-    let command = super::command();
-    let set = command.find_subcommand("queue").and_then(|queue| queue.find_subcommand("set"));
+fn is_of_the_queue(root: &clap::Command, name: &str) -> bool {
+    let set = root.find_subcommand("queue").and_then(|queue| queue.find_subcommand("set"));
     set.is_some_and(|set| {
         set.get_arguments().any(|arg| {
             arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
@@ -224,7 +223,8 @@ mod tests {
 
     fn said(line: &str) -> Option<String> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        of(&crate::args::command().try_get_matches_from(&words).expect_err(line), &words)
+        let root = crate::args::command();
+        of(&root, &root.clone().try_get_matches_from(&words).expect_err(line), &words)
     }
 
     #[test]

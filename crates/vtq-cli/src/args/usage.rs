@@ -19,32 +19,32 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     /// Words what clap says, without any of the given words that may hold a password.
-    pub(super) fn of(error: &clap::Error, words: &[OsString]) -> Self {
+    pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Self {
         let text = error.render().to_string();
         match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Self::Text(text),
             // What most programs answer to, besides the option.
             ErrorKind::InvalidSubcommand if words.len() == 2 && words[1] == "version" => {
-                Self::Text(super::command().render_version())
+                Self::Text(root.render_version())
             }
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Self::Help(text),
             // clap only sends help by itself when no option is set, and DATABASE_URL sets one.
             ErrorKind::MissingSubcommand if words.len() < 2 => {
-                Self::Help(super::command().render_help().to_string())
+                Self::Help(root.clone().render_help().to_string())
             }
-            _ => Self::Wrong(match hint::of(error, words) {
+            _ => Self::Wrong(match hint::of(root, error, words) {
                 Some(hint) => without_secrets(&hint, words),
-                None => sentence(&text, words),
+                None => sentence(root, &text, words),
             }),
         }
     }
 }
 
-fn sentence(text: &str, words: &[OsString]) -> String {
+fn sentence(root: &clap::Command, text: &str, words: &[OsString]) -> String {
     let body = text.split("\n\nUsage:").next().unwrap_or(text);
     let body = body.split("\n\nFor more information").next().unwrap_or(body);
     let body = body.strip_prefix("error: ").unwrap_or(body).replace("\n\n", "; ");
-    format!("{}; see `{} --help`", without_secrets(&body, words), command_in(words))
+    format!("{}; see `{} --help`", without_secrets(&body, words), command_in(root, words))
 }
 
 /// One line, which may quote any of the given words, but for what may hold a password.
@@ -74,7 +74,11 @@ mod tests {
 
     fn wrong(line: &[&str]) -> String {
         let error = crate::args::command().try_get_matches_from(line).expect_err("the line is wrong");
-        match Refusal::of(&error, &line.iter().map(OsString::from).collect::<Vec<_>>()) {
+        match Refusal::of(
+            &crate::args::command(),
+            &error,
+            &line.iter().map(OsString::from).collect::<Vec<_>>(),
+        ) {
             Refusal::Wrong(text) => text,
             other => panic!("{other:?}"),
         }

@@ -1,10 +1,12 @@
 //! The end of a command that acts on all that fit.
 
 use serde::Serialize;
+use serde_json::json;
+use vtq::Queue;
 
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::Output;
+use crate::output::{Output, messages};
 
 /// Prints what a command did with all that fit, and tells whether it came to its end.
 pub(super) fn conclude(
@@ -25,4 +27,10 @@ pub(super) fn conclude(
         return Ok(Exit::Interrupted);
     }
     Ok(if number == 0 { Exit::Nothing } else { Exit::Done })
+}
+
+/// Says how many were sent.
+pub(super) fn print_sent(output: Output, queue: &Queue, sent: u64) -> anyhow::Result<()> {
+    let text = format!("{} sent to {}", messages(sent), queue.name());
+    output.done(&text, &json!({"queue": queue.name().as_str(), "sent": sent}))
 }

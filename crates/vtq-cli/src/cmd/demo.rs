@@ -19,7 +19,7 @@ use vtq::{Outgoing, SendOptions};
 
 use self::crew::Crew;
 use self::facts::Facts;
-use self::place::Place;
+use self::place::{Place, QUEUE};
 use self::progress::Progress;
 use crate::args::Global;
 use crate::args::demo::DemoArgs;
@@ -28,8 +28,6 @@ use crate::cmd::serve::Served;
 use crate::exit::Exit;
 use crate::output::Output;
 use vtq::signals::Signals;
-
-const QUEUE: &str = "demo";
 
 /// One statement sends this many.
 const BATCH: usize = 500;

@@ -11,10 +11,9 @@ mod show;
 mod trial;
 
 use serde_json::json;
-use vtq::{Exact, Queue, QueueName, Vtq};
 
 use crate::args::Global;
-use crate::args::dlq::{DlqCommand, FilterArgs, NoticeArgs};
+use crate::args::dlq::{DlqCommand, NoticeArgs};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
@@ -46,25 +45,4 @@ async fn notice(global: &Global, output: Output, args: &NoticeArgs) -> anyhow::R
         &json!({ "told": told }),
     )?;
     Ok(Exit::Done)
-}
-
-/// The queue that was named, or all.
-async fn queues(vtq: &Vtq, name: Option<&QueueName>) -> vtq::Result<Vec<Queue>> {
-    if let Some(name) = name {
-        return Ok(vec![vtq.queue(name)?]);
-    }
-    vtq.metrics_all(Exact::No).await?.iter().map(|metrics| vtq.queue(&metrics.queue)).collect()
-}
-
-/// `1 dead letter`, `2 dead letters`.
-fn letters(number: u64) -> String {
-    format!("{number} dead letter{}", if number == 1 { "" } else { "s" })
-}
-
-/// Says that there are none, or none that fit.
-fn none(filter: &FilterArgs) -> &'static str {
-    match filter.is_given() {
-        true => "there are no dead letters that fit",
-        false => "there are no dead letters",
-    }
 }

@@ -6,14 +6,13 @@ use serde_json::json;
 use vtq::{BatchReport, MessageFilter, MessageId, Queue, QueueName, Undo};
 
 use super::conclude::conclude;
-use super::messages::messages;
 use super::undo::hint;
 use crate::args::Global;
 use crate::args::message::ManyArgs;
 use crate::args::messages::SelectArgs;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, ask};
+use crate::output::{Output, ask, messages};
 
 /// One transaction each: long enough to be quick, short enough to be in nobody's way.
 const BATCH: u16 = 1000;

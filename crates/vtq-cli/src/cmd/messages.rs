@@ -9,7 +9,7 @@ use vtq::{FoundMessage, MessageId, Payload, QueueName};
 use crate::args::Global;
 use crate::args::messages::MessagesArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, error_line, instant};
+use crate::output::{Cell, Output, Table, error_line, instant, messages};
 
 /// A message, in JSON.
 #[derive(Serialize)]
@@ -65,11 +65,6 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
         output.remark(&format!("there may be more: --before {}", last.id));
     }
     Ok(Exit::Done)
-}
-
-/// `1 message`, `2 messages`.
-pub(super) fn messages(number: u64) -> String {
-    format!("{number} message{}", if number == 1 { "" } else { "s" })
 }
 
 fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool) -> Table {

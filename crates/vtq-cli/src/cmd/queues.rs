@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use vtq::{ErrorKind, Exact, Metrics, Throughput, Vtq};
+use vtq::{ErrorKind, Exact, Metrics, Vtq};
 
+use self::table::Row;
 use crate::args::{Global, QueuesArgs};
 use crate::cmd::trouble::Troubles;
 use crate::exit::Exit;
@@ -48,12 +49,6 @@ struct Document<'a> {
     wait_p95_ms: Option<u64>,
     run_p50_ms: Option<u64>,
     run_p95_ms: Option<u64>,
-}
-
-/// A queue, and what it got done within the last minute where that is known.
-struct Row {
-    metrics: Metrics,
-    throughput: Option<Throughput>,
 }
 
 pub(super) async fn run(

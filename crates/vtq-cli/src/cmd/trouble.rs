@@ -1,6 +1,6 @@
 //! A broken queue keeps a command for many from none of the others.
 
-use vtq::{Error, ErrorKind};
+use vtq::{Error, ErrorKind, Exact, Queue, QueueName, Vtq};
 
 use crate::args::Global;
 use crate::exit::Exit;
@@ -56,4 +56,12 @@ impl Troubles {
 fn concerns_one_queue(error: &Error) -> bool {
     use ErrorKind::{Database, PermissionDenied, QueueNotFound, TableMissing};
     matches!(error.kind(), Database | PermissionDenied | QueueNotFound | TableMissing)
+}
+
+/// The queue that was named, or all.
+pub(super) async fn queues(vtq: &Vtq, name: Option<&QueueName>) -> vtq::Result<Vec<Queue>> {
+    if let Some(name) = name {
+        return Ok(vec![vtq.queue(name)?]);
+    }
+    vtq.metrics_all(Exact::No).await?.iter().map(|metrics| vtq.queue(&metrics.queue)).collect()
 }

@@ -6,16 +6,15 @@ use anyhow::{Context, bail};
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::{Value, json};
-use vtq::{Act, Exact, Queue, QueueName, Undo, Vtq};
+use vtq::{Act, Queue, QueueName, Undo};
 
 use super::conclude::conclude;
-use super::messages::messages;
-use super::trouble::Troubles;
+use super::trouble::{Troubles, queues};
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Cell, Output, Table, instant};
+use crate::output::{Cell, Output, Table, instant, messages};
 
 /// One transaction each: long enough to be quick, short enough to be in nobody's way.
 const BATCH: u16 = 1000;
@@ -154,14 +153,6 @@ async fn list(global: &Global, output: Output, name: Option<&QueueName>) -> anyh
         return Ok(Exit::Nothing);
     }
     Ok(Exit::Done)
-}
-
-/// The queue that was named, or all.
-async fn queues(vtq: &Vtq, name: Option<&QueueName>) -> vtq::Result<Vec<Queue>> {
-    match name {
-        Some(name) => Ok(vec![vtq.queue(name)?]),
-        None => vtq.metrics_all(Exact::No).await?.iter().map(|metrics| vtq.queue(&metrics.queue)).collect(),
-    }
 }
 
 fn table(acts: &[(QueueName, Act)]) -> Table {

@@ -1,27 +1,27 @@
 //! A table on the terminal that is drawn again and again in one place.
 
-use std::io::{self, IsTerminal};
-
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::{Output, Table, clean_lines, print_as_it_is};
+use super::clean::clean_lines;
+use super::stdio::print_as_it_is;
+use super::table::Table;
 
 /// Tables in one place on a terminal, and one after the other elsewhere.
 #[derive(Debug)]
 pub(crate) struct Redrawn {
-    output: Output,
+    is_coloured: bool,
     /// Nothing where standard output is no terminal.
     place: Option<ProgressBar>,
 }
 
 impl Redrawn {
-    pub(super) fn start(output: Output) -> Self {
-        let place = (io::stdout().is_terminal() && !output.is_json).then(|| {
+    pub(super) fn start(is_in_place: bool, is_coloured: bool) -> Self {
+        let place = is_in_place.then(|| {
             let place = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
             place.set_style(ProgressStyle::with_template("{msg}").expect("the template is well-formed"));
             place
         });
-        Self { output, place }
+        Self { is_coloured, place }
     }
 
     /// Tells whether there is such a place, and remarks are shown there.
@@ -31,7 +31,7 @@ impl Redrawn {
 
     /// Puts a table where the one before was, with a remark below it.
     pub(crate) fn show(&self, table: Table, remark: &str) -> anyhow::Result<()> {
-        let text = table.render(self.output.is_coloured);
+        let text = table.render(self.is_coloured);
         match &self.place {
             Some(place) => {
                 place.set_message(format!("{text}\n{}", clean_lines(remark)));

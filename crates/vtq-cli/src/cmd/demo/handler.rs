@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use vtq::{Capsule, Exact, Failure, Message, MessageId, Outcome, Worker, handler_fn};
 
-use super::QUEUE;
+use super::place::QUEUE;
 use crate::args::Global;
 use crate::exit::Exit;
 

@@ -7,11 +7,12 @@ use tokio::task;
 use vtq::{Backoff, ConnectOptions, ErrorKind, Exact, Queue, QueueOptions, Vtq};
 use vtq_dev::Cluster;
 
-use super::QUEUE;
 use super::progress::{self, Progress};
 use crate::args::Global;
 use vtq::signals::Signals;
 
+/// The queue that the demo creates.
+pub(super) const QUEUE: &str = "demo";
 /// The database in a throwaway cluster.
 const DATABASE: &str = "postgres";
 

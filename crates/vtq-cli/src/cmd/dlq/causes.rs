@@ -6,12 +6,11 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use vtq::{Cause, MessageId, Reason};
 
-use super::{letters, queues};
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
-use crate::cmd::trouble::Troubles;
+use crate::cmd::trouble::{Troubles, queues};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, brief, error_line, instant};
+use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
 
 /// A cause, in JSON.
 #[derive(Serialize)]
@@ -53,7 +52,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
         return Ok(exit);
     }
     let Some(first) = found.first() else {
-        output.remark(super::none(&args.filter));
+        output.remark(args.filter.no_match());
         return Ok(Exit::Nothing);
     };
     if output.is_json() {

@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use vtq::ExportedLetter;
 
-use super::letters;
 use crate::args::Global;
 use crate::args::dlq::ExportArgs;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::Output;
+use crate::output::{Output, letters};
 
 /// So many at once: their bodies are in memory.
 const BATCH: u16 = 100;
@@ -47,7 +46,7 @@ pub(super) async fn run(
     }
     bar.finish();
     if number == 0 {
-        output.remark(super::none(&args.filter));
+        output.remark(args.filter.no_match());
         return Ok(Exit::Nothing);
     }
     target.finish()?;

@@ -6,14 +6,13 @@ use serde_json::json;
 use tokio_postgres::Transaction;
 use vtq::{Outgoing, Queue};
 
-use super::letters;
 use crate::args::Global;
 use crate::args::dlq::ImportArgs;
 use crate::cmd::load::{self, Intake, Place};
 use crate::exit::Exit;
 use crate::input::reader::Wanted;
 use crate::interrupt::Interrupt;
-use crate::output::Output;
+use crate::output::{Output, letters};
 
 /// So many at once: their bodies are in memory.
 const BATCH: u32 = 1000;

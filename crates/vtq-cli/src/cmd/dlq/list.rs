@@ -9,12 +9,11 @@ use serde::Serialize;
 use serde_json::json;
 use vtq::{DeadLetter, MessageId, Queue, QueueName, RedriveFilter};
 
-use super::queues;
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
-use crate::cmd::trouble::Troubles;
+use crate::cmd::trouble::{Troubles, queues};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, cut, instant};
+use crate::output::{Cell, Output, Table, cut, instant, letters};
 
 /// A place in the order of the list: the last to die first; of those that died at once, by queue and id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +74,7 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
     }
     match listed.last() {
         None => {
-            output.remark(super::none(&args.filter));
+            output.remark(args.filter.no_match());
             return Ok(Exit::Nothing);
         }
         Some((cursor, _)) if has_more && !output.is_json() => {
@@ -94,7 +93,7 @@ async fn count(output: Output, queues: &[Queue], filter: &RedriveFilter) -> anyh
     }
     match output.is_json() {
         true => output.json(&json!({"letters": number}))?,
-        false => output.line(&super::letters(number))?,
+        false => output.line(&letters(number))?,
     }
     Ok(if number == 0 { Exit::Nothing } else { Exit::Done })
 }

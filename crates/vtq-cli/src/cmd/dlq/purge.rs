@@ -4,7 +4,6 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use vtq::{Exact, Purge, Queue, QueueName, RedriveFilter, Undo};
 
-use super::letters;
 use crate::args::Global;
 use crate::args::dlq::PurgeArgs;
 use crate::cmd::cancel::{Words, each, has_no_store};
@@ -14,7 +13,7 @@ use crate::cmd::many::at_most;
 use crate::cmd::undo::hint;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, ask};
+use crate::output::{Output, ask, letters};
 
 /// The most that one call removes.
 const BATCH: u16 = 10_000;

@@ -8,19 +8,19 @@ use serde_json::json;
 use vtq::{Queue, QueueName, RedriveFilter, RedriveOptions, Undo};
 
 use super::pace::{BATCH, Pacer};
-use super::{letters, queues, trial};
+use super::trial;
 use crate::args::dlq::{PatchArgs, RetryAllArgs, RetryArgs};
 use crate::args::{Global, name};
 use crate::cmd::cancel::{Words, each_of};
 use crate::cmd::conclude::conclude;
 use crate::cmd::locate;
 use crate::cmd::many::at_most;
-use crate::cmd::trouble::Troubles;
+use crate::cmd::trouble::{Troubles, queues};
 use crate::cmd::undo::hint;
 use crate::exit::Exit;
 use crate::input::whole;
 use crate::interrupt::Interrupt;
-use crate::output::Output;
+use crate::output::{Output, letters};
 
 pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> anyhow::Result<Exit> {
     locate::to_change(global, &args.names.words, locate::DEAD).await?;

@@ -10,10 +10,9 @@ use vtq::{
     WorkerState,
 };
 
-use super::letters;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, clean, cut};
+use crate::output::{Output, clean, cut, letters};
 
 /// How often to look what has become of them.
 const EVERY: Duration = Duration::from_millis(300);

@@ -4,11 +4,16 @@ use std::time::Duration;
 
 use vtq::{Metrics, Throughput};
 
-use super::Row;
 use crate::output::{Cell, Table, Tone, brief, instant};
 
 /// Counts up to this one are never estimates; see `sql/metrics.sql`.
 const COUNTED_TO: u64 = 5000;
+
+/// A queue, and what it got done within the last minute where that is known.
+pub(super) struct Row {
+    pub(super) metrics: Metrics,
+    pub(super) throughput: Option<Throughput>,
+}
 
 pub(super) fn of(queues: &[Row]) -> Table {
     let has = |count: fn(&Metrics) -> Option<u64>| {

@@ -5,9 +5,10 @@ use std::path::Path;
 use tokio_postgres::Transaction;
 use vtq::{Outgoing, Queue, SendOptions, Vtq};
 
-use super::{conclude, expiring};
+use super::options::expiring;
 use crate::args::Global;
 use crate::args::send::SendArgs;
+use crate::cmd::conclude::print_sent;
 use crate::cmd::load::{Intake, Place, take_in};
 use crate::exit::Exit;
 use crate::input::ahead::refused;
@@ -43,7 +44,7 @@ impl Intake for Send<'_> {
     }
 
     fn conclude(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()> {
-        conclude(output, queue, number)
+        print_sent(output, queue, number)
     }
 }
 

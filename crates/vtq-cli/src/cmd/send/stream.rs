@@ -7,9 +7,10 @@ use anyhow::anyhow;
 use tokio::time::{Instant, timeout, timeout_at};
 use vtq::{ErrorKind, Queue, SendOptions, Vtq};
 
-use super::{conclude, expiring};
+use super::options::expiring;
 use crate::args::Global;
 use crate::args::send::SendArgs;
+use crate::cmd::conclude::print_sent;
 use crate::exit::Exit;
 use crate::input::ahead::{Ahead, Batch, refused};
 use crate::input::place::Position;
@@ -68,7 +69,7 @@ pub(super) async fn run(
     let position = stream.position();
     let Stream { queue, sent, bar, .. } = stream;
     bar.finish();
-    conclude(output, &queue, sent)?;
+    print_sent(output, &queue, sent)?;
     if interrupt.is_requested() {
         output.remark(&format!("interrupted: {position}"));
         return Ok(Exit::Interrupted);

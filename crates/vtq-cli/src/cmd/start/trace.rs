@@ -5,18 +5,11 @@
 
 mod shape;
 
+pub(super) use self::shape::Cause;
 use self::shape::{
     Headline, above_frames, end_of_traceback, headline, indented_cause, is_complaint, is_frame,
 };
 use super::ending::MESSAGE;
-
-/// What happened.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Cause {
-    /// The type of the exception, if there is one.
-    pub(super) class: Option<String>,
-    pub(super) message: String,
-}
 
 /// Looks at lines until there are no more. It keeps a few of them, so that its size is bounded.
 #[derive(Debug, Default)]

@@ -1,6 +1,12 @@
 //! The shapes in which languages report an error, line by line.
 
-use super::Cause;
+/// What happened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Cause {
+    /// The type of the exception, if there is one.
+    pub(crate) class: Option<String>,
+    pub(crate) message: String,
+}
 
 /// What a line says of an error.
 #[derive(Debug, PartialEq, Eq)]

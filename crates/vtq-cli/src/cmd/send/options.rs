@@ -1,0 +1,85 @@
+//! Turns the flags of `vtq send` into the library's options.
+
+use vtq::{OnConflict, SendOptions, UniqueUntil, Vtq};
+
+use crate::args::header::header;
+use crate::args::send::{self, KeyArgs, OptionArgs};
+use crate::cmd::pause::from_now;
+
+pub(super) fn headers(args: &OptionArgs) -> anyhow::Result<Vec<(&str, &str)>> {
+    args.header.iter().map(|word| header(word)).collect()
+}
+
+/// Takes from the options what needs no database.
+pub(super) fn options(args: &OptionArgs) -> anyhow::Result<SendOptions> {
+    let mut options = SendOptions::new();
+    for (name, value) in headers(args)? {
+        options = options.header(name, value);
+    }
+    if let Some(delay) = args.delay {
+        options = options.delay(delay);
+    }
+    if let Some(at) = args.at {
+        options = options.visible_at(at);
+    }
+    if let Some(priority) = args.priority {
+        options = options.priority(priority);
+    }
+    if let Some(max_attempts) = args.max_attempts {
+        options = options.max_attempts(max_attempts);
+    }
+    if let Some(at) = args.expires_at {
+        options = options.expires_at(at);
+    }
+    if let Some(at) = args.retry_until {
+        options = options.retry_until(at);
+    }
+    Ok(options)
+}
+
+pub(super) fn keys(mut options: SendOptions, args: &KeyArgs) -> SendOptions {
+    if let Some(key) = &args.unique_key {
+        options = options.unique_key(key);
+    }
+    if let Some(until) = args.unique_until {
+        options = options.unique_until(match until {
+            send::UniqueUntil::Done => UniqueUntil::Done,
+            send::UniqueUntil::Started => UniqueUntil::Started,
+        });
+    }
+    if let Some(length) = args.unique_for {
+        options = options.unique_for(length);
+    }
+    if let Some(how) = args.on_conflict {
+        options = options.on_conflict(match how {
+            send::OnConflict::Skip => OnConflict::Skip,
+            send::OnConflict::Replace => OnConflict::Replace,
+            send::OnConflict::Error => OnConflict::Error,
+        });
+    }
+    if let Some(length) = args.max_wait {
+        options = options.max_wait(length);
+    }
+    if let Some(key) = &args.group_key {
+        options = options.group_key(key);
+    }
+    if let Some(key) = &args.exclusive_key {
+        options = options.exclusive_key(key);
+    }
+    options
+}
+
+/// Counts --expires-in and --retry-for from now, on the database's clock.
+pub(super) async fn expiring(
+    vtq: &Vtq,
+    mut options: SendOptions,
+    args: &OptionArgs,
+) -> anyhow::Result<SendOptions> {
+    if let Some(length) = args.expires_in {
+        options = options.expires_at(from_now(vtq, "--expires-in", length).await?);
+    }
+    if let Some(length) = args.retry_for {
+        options = options.retry_until(from_now(vtq, "--retry-for", length).await?);
+    }
+    Ok(options)
+}

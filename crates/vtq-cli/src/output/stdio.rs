@@ -1,0 +1,71 @@
+//! Writes to standard output and standard error, and detects a closed pipe.
+
+use std::fmt;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::thread;
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use tokio::sync::oneshot;
+
+use super::clean::{clean, clean_lines};
+
+/// Whoever reads our output has had enough, as `head` has. That is a success.
+#[derive(Debug)]
+pub(crate) struct Closed;
+
+impl fmt::Display for Closed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("nobody reads the output")
+    }
+}
+
+impl std::error::Error for Closed {}
+
+/// Prints to standard output, with its line breaks and tabs.
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
+    print_as_it_is(&clean_lines(text))
+}
+
+/// Prints what holds nothing from elsewhere.
+pub(super) fn print_as_it_is(text: &str) -> anyhow::Result<()> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Closed.into()),
+        Err(error) => Err(anyhow::Error::new(error).context("cannot write to standard output")),
+    }
+}
+
+/// Waits until whoever reads standard output has gone, as `head` does. A file and a terminal have no such reader.
+pub(crate) async fn nobody_reads() {
+    let (gone, is_gone) = oneshot::channel();
+    // Nothing is asked for: errors are told all the same, and the end of the reader is one.
+    thread::spawn(move || {
+        let stdout = io::stdout();
+        let ended = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::NONE);
+        if ended.is_ok() {
+            let _ = gone.send(());
+        }
+    });
+    if is_gone.await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Prints one line to standard error, as this program.
+pub(crate) fn complain(text: &str) {
+    // There is nobody left to tell that it cannot be told.
+    let _ = writeln!(io::stderr().lock(), "vtq: {}", clean(text));
+}
+
+/// Asks a question on the terminal; `None` where there is none to ask on.
+pub(crate) fn ask(question: &str) -> anyhow::Result<Option<bool>> {
+    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+        return Ok(None);
+    }
+    let _ = write!(io::stderr().lock(), "{} [y/N] ", clean(question));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(Some(matches!(answer.trim(), "y" | "Y" | "yes")))
+}
