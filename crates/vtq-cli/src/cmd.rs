@@ -3,6 +3,8 @@
 mod attempts;
 mod backoff;
 mod bench;
+mod by_filter;
+mod by_id;
 mod cancel;
 mod completions;
 mod conclude;
@@ -18,7 +20,6 @@ mod lint;
 mod load;
 mod locate;
 mod maintain;
-mod many;
 mod messages;
 mod migrate;
 mod pause;

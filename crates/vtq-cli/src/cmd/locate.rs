@@ -3,7 +3,7 @@
 
 use anyhow::bail;
 use serde_json::{Map, Value};
-use vtq::{Exact, MessageId, QueueName, Vtq};
+use vtq::{Exact, MessageId, Queue, QueueName, Vtq};
 
 use crate::args::{Global, name};
 
@@ -60,4 +60,11 @@ async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Ve
         }
     }
     Ok(found)
+}
+
+/// Tells whether a message is at a place, as `vtq explain` names it. Where that cannot be told, nobody is sent there.
+pub(super) async fn lies_at(queue: &Queue, id: MessageId, place: &str) -> bool {
+    let Ok(told) = queue.explain(id).await else { return false };
+    let facts: Map<String, Value> = serde_json::from_str(told.get()).unwrap_or_default();
+    facts.get("where").is_some_and(|at| at == place)
 }

@@ -9,7 +9,8 @@ use vtq::{Created, ErrorKind, Exact, Queue, QueueOptions, WorkerInfo, WorkerStat
 
 use crate::args::Global;
 use crate::args::queue::{ChangeArgs, DropArgs, QueueCommand, RenameArgs, SetArgs, ShowArgs};
-use crate::cmd::cancel::{self, has_no_store};
+use crate::cmd::cancel;
+use crate::cmd::undo::has_no_store;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, Tone, ask, instant};

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::{Value, json};
-use vtq::{Act, Queue, QueueName, Undo};
+use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
 
 use super::conclude::conclude;
 use super::trouble::{Troubles, queues};
@@ -192,4 +192,9 @@ fn document((queue, act): &(QueueName, Act)) -> Document<'_> {
         messages: act.messages,
         filter: &act.filter,
     }
+}
+
+/// Tells whether nothing can be kept: the table for it is missing, or the role may not write there.
+pub(super) fn has_no_store(error: &vtq::Error) -> bool {
+    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::TableMissing)
 }

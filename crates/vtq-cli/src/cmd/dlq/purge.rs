@@ -6,11 +6,11 @@ use vtq::{Exact, Purge, Queue, QueueName, RedriveFilter, Undo};
 
 use crate::args::Global;
 use crate::args::dlq::PurgeArgs;
-use crate::cmd::cancel::{Words, each, has_no_store};
+use crate::cmd::by_filter::at_most;
+use crate::cmd::by_id::{Words, each};
 use crate::cmd::conclude::conclude;
 use crate::cmd::locate;
-use crate::cmd::many::at_most;
-use crate::cmd::undo::hint;
+use crate::cmd::undo::{has_no_store, hint};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, letters};

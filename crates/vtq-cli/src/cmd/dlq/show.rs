@@ -8,7 +8,7 @@ use vtq::{Attempt, DeadLetterDetail, MessageId, QueueName};
 
 use crate::args::Global;
 use crate::args::dlq::ShowArgs;
-use crate::cmd::cancel::lies_at;
+use crate::cmd::locate::lies_at;
 use crate::cmd::{attempts, locate};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, instant};

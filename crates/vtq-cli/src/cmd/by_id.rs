@@ -1,0 +1,71 @@
+//! Applies a command to messages that are named by id, and reports those that it did not match.
+
+use serde_json::{Map, Value, json};
+use vtq::{MessageId, Queue, Vtq};
+
+use super::locate::lies_at;
+use crate::args::Global;
+use crate::args::name::{self, OfQueue};
+use crate::exit::Exit;
+use crate::output::Output;
+
+/// How a command says what it did, and what it did not do.
+#[derive(Clone, Copy)]
+pub(super) struct Words {
+    pub(super) done: &'static str,
+    pub(super) not: &'static str,
+    /// Where somebody may have thought that the message is, as `vtq explain` names it.
+    pub(super) place: &'static str,
+    /// What to type there; `{}` stands for the messages.
+    pub(super) instead: &'static str,
+}
+
+/// Does something with each message that is named; those that are not there do not keep it from the others.
+pub(super) async fn each(
+    global: &Global,
+    output: Output,
+    names: &[String],
+    words: Words,
+    verb: impl AsyncFn(&Queue, MessageId) -> vtq::Result<bool>,
+) -> anyhow::Result<Exit> {
+    let names = name::messages(names)?;
+    each_of(&global.connect().await?, output, names, words, verb).await
+}
+
+/// The same on a connection that is there, for messages whose names were read.
+pub(super) async fn each_of(
+    vtq: &Vtq,
+    output: Output,
+    names: Vec<OfQueue<MessageId>>,
+    words: Words,
+    verb: impl AsyncFn(&Queue, MessageId) -> vtq::Result<bool>,
+) -> anyhow::Result<Exit> {
+    let (mut done, mut not, mut elsewhere) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, ids) in names {
+        let queue = vtq.queue(&name)?;
+        for id in ids {
+            let is_done = verb(&queue, id).await?;
+            if !is_done && lies_at(&queue, id, words.place).await {
+                elsewhere.push(format!("{name}/{id}"));
+            }
+            (if is_done { &mut done } else { &mut not }).push(format!("{name}/{id}"));
+        }
+    }
+    let document = Map::from_iter([
+        (words.done.replace(' ', "_"), Value::from(done.clone())),
+        ("unmatched".to_owned(), json!(not)),
+    ]);
+    if output.is_json() || !done.is_empty() {
+        let lines: Vec<String> = done.iter().map(|name| format!("{name} {}", words.done)).collect();
+        output.done(&lines.join("\n"), &document)?;
+    }
+    if not.is_empty() {
+        return Ok(Exit::Done);
+    }
+    let mut remark = format!("{}: {}", words.not, not.join(", "));
+    if !elsewhere.is_empty() {
+        remark = format!("{remark}; {}", words.instead.replace("{}", &elsewhere.join(" ")));
+    }
+    output.remark(&remark);
+    Ok(Exit::Nothing)
+}
