@@ -3,13 +3,13 @@
 //! The input is decoded to UTF-8, split into JSON values, and turned into messages that know their position, so that an
 //! error can say where to resume.
 
-pub(crate) mod ahead;
+mod decode;
 mod envelope;
-mod kind;
-pub(crate) mod place;
+pub(crate) mod file;
+pub(crate) mod position;
+pub(crate) mod read_ahead;
 pub(crate) mod reader;
 mod scan;
+mod sniff;
 pub(crate) mod source;
-mod text;
 mod values;
-pub(crate) mod whole;

@@ -1,27 +1,27 @@
 //! What a command prints: results on standard output, remarks on standard error, JSON or text.
 
 mod clean;
-mod cut;
 mod length;
+mod live_table;
 mod plural;
 mod progress;
-mod redrawn;
 mod stdio;
 mod table;
+mod truncate;
 
 use std::io::{self, IsTerminal};
 
 use serde::Serialize;
 
 pub(crate) use self::clean::{clean, clean_lines};
-pub(crate) use self::cut::{cut, error_line};
 pub(crate) use self::length::{ago, brief, millis};
+pub(crate) use self::live_table::Redrawn;
 pub(crate) use self::plural::{letters, messages};
 pub(crate) use self::progress::Progress;
-pub(crate) use self::redrawn::Redrawn;
 use self::stdio::print_as_it_is;
 pub(crate) use self::stdio::{Closed, ask, complain, nobody_reads, print};
 pub(crate) use self::table::{Cell, Table, Tone, instant};
+pub(crate) use self::truncate::{cut, error_line};
 use crate::args::{Color, Global};
 
 /// Where results go, and in which form.

@@ -1,7 +1,7 @@
 //! `vtq start`.
 
 mod command;
-mod finals;
+mod final_statuses;
 mod queues;
 
 use std::fmt;
@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use vtq::{ConnectOptions, WakeUp};
 
 use self::command::command;
-pub(crate) use self::finals::Final;
+pub(crate) use self::final_statuses::Final;
 pub(crate) use self::queues::Queues;
 use super::length::length;
 

@@ -1,6 +1,7 @@
 //! `vtq bench`: sends, handles and measures, against the user's own database, in a queue of its own.
 
 mod consumer;
+mod counters;
 mod listener;
 mod live;
 mod payload;
@@ -13,7 +14,6 @@ mod sampler;
 mod series;
 mod snapshot;
 mod table;
-mod tally;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

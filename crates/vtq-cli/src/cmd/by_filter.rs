@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use serde_json::json;
 use vtq::{BatchReport, MessageFilter, MessageId, Queue, QueueName, Undo};
 
-use super::conclude::conclude;
+use super::summary::conclude;
 use super::undo::hint;
 use crate::args::Global;
 use crate::args::message::ManyArgs;

@@ -3,13 +3,13 @@
 //! The demo itself sends and watches. The messages are handled in worker processes of their own, started from the
 //! same program, so that a crash is a crash.
 
-mod crew;
+mod database;
 mod facts;
 mod handler;
-mod place;
 mod progress;
+mod report;
 mod sample;
-mod story;
+mod supervisor;
 mod watch;
 
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use vtq::{Outgoing, SendOptions};
 
-use self::crew::Crew;
+use self::database::{Place, QUEUE};
 use self::facts::Facts;
-use self::place::{Place, QUEUE};
 use self::progress::Progress;
+use self::supervisor::Crew;
 use crate::args::Global;
 use crate::args::demo::DemoArgs;
 use crate::args::serve::{PageArgs, Right};
@@ -121,9 +121,9 @@ fn tell(facts: &Facts, sent: usize, output: Output) -> anyhow::Result<()> {
         output.json(facts)?;
         return facts.check(sent);
     }
-    story::tell(facts, output)?;
+    report::tell(facts, output)?;
     facts.check(sent)?;
-    story::conclude(facts, output)
+    report::conclude(facts, output)
 }
 
 fn what_next(place: &Place, facts: &Facts, page: Option<&str>) -> String {

@@ -10,10 +10,10 @@ use vtq::{Outgoing, Queue, QueueName, Vtq};
 
 use crate::args::Global;
 use crate::exit::Exit;
-use crate::input::ahead::{Ahead, Batch};
+use crate::input::file::{open_file, read, refusal};
+use crate::input::read_ahead::{Ahead, Batch};
 use crate::input::reader::{Entry, Wanted};
 use crate::input::source::Source;
-use crate::input::whole::{open_file, read, refusal};
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
 

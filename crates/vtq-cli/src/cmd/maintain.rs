@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::args::{Global, MaintainArgs};
-use crate::cmd::trouble::Troubles;
+use crate::cmd::per_queue::Troubles;
 use crate::exit::Exit;
 use crate::output::Output;
 

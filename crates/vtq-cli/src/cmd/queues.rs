@@ -10,7 +10,7 @@ use vtq::{ErrorKind, Exact, Metrics, Vtq};
 
 use self::table::Row;
 use crate::args::{Global, QueuesArgs};
-use crate::cmd::trouble::Troubles;
+use crate::cmd::per_queue::Troubles;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, complain, millis};

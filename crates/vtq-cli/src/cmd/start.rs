@@ -1,19 +1,19 @@
 //! `vtq start`: a worker whose handler is a command or an address.
 
+mod capture;
 mod child;
-mod crew;
 mod ending;
+mod events;
 mod exec;
 mod guard;
+mod handlers;
 mod init;
 mod log;
-mod narrate;
 mod otlp;
 mod pipe;
-mod printed;
+mod pipe_child;
 mod reply;
-mod talker;
-mod trace;
+mod stack_trace;
 mod url;
 
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use vtq::{Vtq, Worker, WorkerBuilder, WorkerEvent, WorkerHealth};
 
 use self::child::Groups;
-use self::crew::Crew;
+use self::handlers::Crew;
 use self::log::{Level, Line, Log};
 use self::otlp::Traces;
 use crate::args::Global;
@@ -93,7 +93,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     // Nothing is left of them by now; if something were, it must not outlive us.
     groups.kill_all();
     let stopped = ended.inspect_err(|_| log.flush())?;
-    log.tell(narrate::summary(&stopped));
+    log.tell(events::summary(&stopped));
     log.flush();
     let is_whole = stopped.interrupted + stopped.unrecorded == 0;
     Ok(if is_whole { Exit::Done } else { Exit::HandlersInterrupted })
@@ -161,7 +161,7 @@ fn builder(
             if let WorkerEvent::Started { worker_id } = event {
                 let _ = name.set(worker_id.clone());
             }
-            narrate::tell(&events, event, &served);
+            events::tell(&events, event, &served);
         });
     if let Some(length) = args.vt {
         builder = builder.visibility_timeout(length);

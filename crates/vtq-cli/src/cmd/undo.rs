@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
 
-use super::conclude::conclude;
-use super::trouble::{Troubles, queues};
+use super::per_queue::{Troubles, queues};
+use super::summary::conclude;
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
 use crate::exit::Exit;

@@ -6,11 +6,11 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use vtq::{MAX_MESSAGE_BYTES, Outgoing};
 
+use super::decode::{self, Opened};
 use super::envelope::{self, Envelope};
-use super::kind;
-use super::place::{Name, Position};
+use super::position::{Name, Position};
+use super::sniff;
 use super::source::Source;
-use super::text::{self, Opened};
 use super::values::{Array, Cut, Layout, Piece, Place, Values};
 use crate::args::send::Format;
 
@@ -108,7 +108,7 @@ impl Reader {
         mut source: Source,
         wait: impl FnMut(),
     ) -> Result<Self, Stop> {
-        let text = match text::open(input).map_err(Stop::Unreadable)? {
+        let text = match decode::open(input).map_err(Stop::Unreadable)? {
             Opened::Text { text, encoding, is_packed } => {
                 (source.encoding, source.is_packed) = (encoding, is_packed);
                 text
@@ -242,7 +242,7 @@ fn not_json(error: &serde_json::Error, text: &str, piece: &Piece<'_>, source: &S
     let ahead = String::from_utf8_lossy(&piece.ahead[..piece.ahead.len().min(4096)]);
     let mut lines = text.lines().chain(ahead.trim_start_matches('\n').lines());
     let (line, next) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
-    if let Some(foreign) = kind::of_text(line.trim_end(), next.trim_end()) {
+    if let Some(foreign) = sniff::of_text(line.trim_end(), next.trim_end()) {
         return format!("is not JSON but {}", source.told(foreign));
     }
     let sentence = error.to_string();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::kind::{Encoding, Foreign};
+use super::sniff::{Encoding, Foreign};
 use super::values::Place;
 
 /// An input, and where its messages go.

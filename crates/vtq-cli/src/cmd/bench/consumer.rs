@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use tokio::sync::{mpsc, watch};
 use vtq::{Capsule, Ending, Outcome, QueueName, Vtq, Worker, WorkerEvent, handler_fn};
 
+use super::counters::Tally;
 use super::payload::{self, Origin};
-use super::tally::Tally;
 
 /// A message of somebody else's that lands in the queue is put off for this long, and left alone.
 const FOREIGN_DELAY: Duration = Duration::from_secs(24 * 3600);
@@ -53,7 +53,7 @@ impl Consumer {
             let origin = payload::origin(&message, &run);
             match origin {
                 Origin::Sent(batch) if message.lease.read_ct == 1 => tally.handler_started(batch),
-                Origin::Foreign => super::tally::add(&tally.foreign),
+                Origin::Foreign => super::counters::add(&tally.foreign),
                 _ => {}
             }
             async move {
@@ -74,10 +74,12 @@ fn note(tally: &Tally, event: &WorkerEvent, started: &mpsc::UnboundedSender<()>)
     match event {
         // Nobody may be waiting for it any more.
         WorkerEvent::Started { .. } => drop(started.send(())),
-        WorkerEvent::RunStarted { lease, .. } if lease.read_ct > 1 => super::tally::add(&tally.redelivered),
+        WorkerEvent::RunStarted { lease, .. } if lease.read_ct > 1 => {
+            super::counters::add(&tally.redelivered)
+        }
         WorkerEvent::Settled { ending: Ending::Done, .. } => tally.handled_now(),
         WorkerEvent::Settled { ending: Ending::Unknown | Ending::LeaseLost, .. } => {
-            super::tally::add(&tally.unsure);
+            super::counters::add(&tally.unsure);
         }
         _ => {}
     }

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use tokio_postgres::Client;
 use vtq::{QueueName, Vtq};
 
-use super::tally;
+use super::counters;
 
 /// How long the first notification, which it sends itself, may take.
 const PROOF_LIMIT: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ impl Listener {
         let count = heard.clone();
         tokio::spawn(async move {
             while notifications.recv().await.is_some() {
-                tally::add(&count);
+                counters::add(&count);
             }
         });
         Ok(Some(Self { heard, _client: client }))
@@ -45,6 +45,6 @@ impl Listener {
 
     /// How many were heard so far.
     pub(super) fn heard(&self) -> u64 {
-        tally::read(&self.heard)
+        counters::read(&self.heard)
     }
 }

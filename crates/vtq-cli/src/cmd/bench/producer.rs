@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use vtq::{Queue, SendOptions};
 
+use super::counters::Tally;
 use super::payload::Writer;
-use super::tally::Tally;
 
 /// At a rate, what has become due is sent this often: a message need not wait until a batch is full.
 const TICK: Duration = Duration::from_millis(10);

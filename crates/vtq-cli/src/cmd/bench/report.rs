@@ -5,9 +5,9 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
+use super::counters::{Tally, read};
 use super::sampler::Seen;
 use super::series::{Second, round};
-use super::tally::{Tally, read};
 use crate::args::bench::BenchArgs;
 use crate::output::millis;
 

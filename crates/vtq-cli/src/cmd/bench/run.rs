@@ -10,13 +10,13 @@ use tokio::time::sleep;
 use vtq::{Exact, Metrics, Queue, Vtq};
 
 use super::consumer::Consumer;
+use super::counters::{Tally, read};
 use super::live::Live;
 use super::payload::Writer;
 use super::producer::{Producer, Rate};
 use super::report::{Ending, Report, ServerFacts};
 use super::sampler::Sampler;
 use super::snapshot::Snapshot;
-use super::tally::{Tally, read};
 use crate::args::Global;
 use crate::args::bench::BenchArgs;
 use crate::interrupt::Interrupt;

@@ -11,10 +11,10 @@ use tokio_postgres::{Client, Row};
 use vtq::{QueueName, Vtq};
 use vtq_dev::measure::{WAL_BYTES, cpu};
 
+use super::counters::Tally;
 use super::listener::Listener;
 use super::live::Live;
 use super::series::{Sample, Series};
-use super::tally::Tally;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// A server that takes longer than this to answer is looked at again the next time.

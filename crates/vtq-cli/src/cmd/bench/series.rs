@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::tally::{Tally, read};
+use super::counters::{Tally, read};
 
 /// A last second that is shorter than this is not shown: its rates would mean little.
 const SHORTEST: Duration = Duration::from_millis(500);

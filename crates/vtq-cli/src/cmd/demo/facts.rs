@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use vtq::{Exact, MessageId};
 
-use super::place::Place;
+use super::database::Place;
 
 /// The facts of one run; also the answer of `--json`.
 #[derive(Debug, Serialize)]

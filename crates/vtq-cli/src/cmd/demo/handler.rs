@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use vtq::{Capsule, Exact, Failure, Message, MessageId, Outcome, Worker, handler_fn};
 
-use super::place::QUEUE;
+use super::database::QUEUE;
 use crate::args::Global;
 use crate::exit::Exit;
 

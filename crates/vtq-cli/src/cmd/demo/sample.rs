@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Context;
 use vtq::Outgoing;
 
-use crate::input::whole;
+use crate::input::file;
 
 /// Webhooks as GitHub sends them; `README.md` beside the file says where they are from.
 const BUILT_IN: &str = include_str!("sample.ndjson");
@@ -14,7 +14,7 @@ const BUILT_IN: &str = include_str!("sample.ndjson");
 pub(super) fn load(file: Option<&Path>) -> anyhow::Result<Vec<Outgoing>> {
     let Some(file) = file else { return built_in() };
     let name = file.display();
-    let messages = whole::messages(file).with_context(|| format!("cannot send {name}"))?;
+    let messages = file::messages(file).with_context(|| format!("cannot send {name}"))?;
     anyhow::ensure!(!messages.is_empty(), "{name} holds no message");
     Ok(messages)
 }

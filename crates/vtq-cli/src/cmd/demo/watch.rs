@@ -6,9 +6,9 @@ use anyhow::ensure;
 use tokio::time::{MissedTickBehavior, interval};
 use vtq::Exact;
 
-use super::crew::Crew;
-use super::place::Place;
+use super::database::Place;
 use super::progress::{self, Progress};
+use super::supervisor::Crew;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

@@ -8,7 +8,7 @@ use vtq::{Cause, MessageId, Reason};
 
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
-use crate::cmd::trouble::{Troubles, queues};
+use crate::cmd::per_queue::{Troubles, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
 

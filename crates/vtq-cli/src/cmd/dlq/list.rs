@@ -11,7 +11,7 @@ use vtq::{DeadLetter, MessageId, Queue, QueueName, RedriveFilter};
 
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
-use crate::cmd::trouble::{Troubles, queues};
+use crate::cmd::per_queue::{Troubles, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, cut, instant, letters};
 

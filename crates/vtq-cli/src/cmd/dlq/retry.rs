@@ -13,12 +13,12 @@ use crate::args::dlq::{PatchArgs, RetryAllArgs, RetryArgs};
 use crate::args::{Global, name};
 use crate::cmd::by_filter::at_most;
 use crate::cmd::by_id::{Words, each_of};
-use crate::cmd::conclude::conclude;
 use crate::cmd::locate;
-use crate::cmd::trouble::{Troubles, queues};
+use crate::cmd::per_queue::{Troubles, queues};
+use crate::cmd::summary::conclude;
 use crate::cmd::undo::hint;
 use crate::exit::Exit;
-use crate::input::whole;
+use crate::input::file;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, letters};
 
@@ -31,7 +31,7 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
         instead: "a live message is made due now with `vtq retry {}`, and `vtq explain` tells what it waits for",
     };
     let names = name::messages(&args.names.words)?;
-    let body = args.body.as_deref().map(whole::value).transpose()?;
+    let body = args.body.as_deref().map(file::value).transpose()?;
     let vtq = global.connect().await?;
     if args.to.is_none() && args.patch.patch.is_none() && body.is_none() {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;

@@ -10,9 +10,9 @@ use tokio::process::ChildStdin;
 use tokio::task::JoinSet;
 use vtq::{Context, Failure, Message, MessageId};
 
+use super::capture::{Printed, Stream};
 use super::child::{Child, Program};
 use super::ending::{self, Account, Ended};
-use super::printed::{Printed, Stream};
 use super::reply::Reply;
 use crate::args::start::Output;
 use crate::traceparent;

@@ -12,8 +12,8 @@ use vtq::{Context, Message};
 use super::child::Program;
 use super::ending::Ended;
 use super::log::{Level, Line, Log};
+use super::pipe_child::{Fault, Mood, Talker};
 use super::reply;
-use super::talker::{Fault, Mood, Talker};
 use crate::args::start::Output;
 
 /// The wait before a new child when the last one died without a single good reply; it doubles, up to the second.

@@ -166,7 +166,7 @@ fn messages_are_the_same_however_they_are_laid_out_saved_and_read() {
         };
 
         let bytes = saved(&text, &mut rng);
-        let Ok(Opened::Text { text: input, .. }) = text::open(Crumbs { bytes, rng }) else {
+        let Ok(Opened::Text { text: input, .. }) = decode::open(Crumbs { bytes, rng }) else {
             panic!("seed {seed}: {text} is not taken for text");
         };
         let mut values = Values::new(input, 1, 1000);

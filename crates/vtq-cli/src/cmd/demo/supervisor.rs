@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
-use super::place::Place;
+use super::database::Place;
 
 /// How long a worker may take to stop before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(5);

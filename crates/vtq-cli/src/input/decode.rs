@@ -4,7 +4,7 @@ use std::io::{self, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::kind::{self, Encoding, Foreign, Kind};
+use super::sniff::{self, Encoding, Foreign, Kind};
 
 /// As much as is looked at to tell what a file is, where it has no line that ends before.
 const HEAD: usize = 4096;
@@ -24,7 +24,7 @@ pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
     let mut input: Box<dyn Read + Send> = Box::new(input);
     for layer in 0..MOST_LAYERS {
         let head = head(&mut input)?;
-        let kind = kind::of(&head);
+        let kind = sniff::of(&head);
         let whole = Cursor::new(head).chain(input);
         let encoding = match kind {
             Kind::Text(encoding) => encoding,

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use vtq::Outgoing;
 
-use super::place::{Name, Position};
+use super::position::{Name, Position};
 use super::reader::{Entry, Item, Reader, Wanted};
 use super::source::Source;
 

@@ -1,6 +1,6 @@
 //! What a command prints: passed on, and kept as far as it says how the run went.
 
-mod kept;
+mod buffer;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::kept::Kept;
+use self::buffer::Kept;
 use super::ending::Account;
 use crate::output::clean_lines;
 

@@ -8,9 +8,9 @@ use tokio::process::{ChildStdin, ChildStdout};
 use tokio::time::timeout;
 use vtq::Failure;
 
+use super::capture::{Printed, Stream};
 use super::child::Child;
 use super::ending::{self, Account, Ended};
-use super::printed::{Printed, Stream};
 use crate::args::start::Output;
 
 /// The longest reply, in bytes: a child that prints something else must not fill the memory.

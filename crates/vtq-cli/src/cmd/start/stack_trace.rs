@@ -3,10 +3,10 @@
 //! Each language reports an error in its own way: Python last, Java first and its cause further down, Go before a page of
 //! goroutines. So the lines are looked at one by one as they come, and what is found is kept, however much follows.
 
-mod shape;
+mod languages;
 
-pub(super) use self::shape::Cause;
-use self::shape::{
+pub(super) use self::languages::Cause;
+use self::languages::{
     Headline, above_frames, end_of_traceback, headline, indented_cause, is_complaint, is_frame,
 };
 use super::ending::MESSAGE;

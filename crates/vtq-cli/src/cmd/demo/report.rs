@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use super::database::QUEUE;
 use super::facts::{DeadLetter, Deliveries, Delivery, Facts, Outcome};
-use super::place::QUEUE;
 use crate::output::{Cell, Output, Table, Tone};
 
 /// The order in which the documentation explains the block's keys.

@@ -1,7 +1,7 @@
 //! What is kept of a stream, however long it is.
 
 use super::super::ending::char_start;
-use super::super::trace::{Cause, Finder};
+use super::super::stack_trace::{Cause, Finder};
 
 /// How much is kept of the beginning and of the end, in bytes. Together they fit into what an attempt keeps of a detail.
 const HEAD: usize = 4 * 1024;

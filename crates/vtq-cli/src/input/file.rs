@@ -8,10 +8,10 @@ use anyhow::{Context, anyhow, bail};
 use serde_json::Value;
 use vtq::Outgoing;
 
-use super::kind::Encoding;
+use super::decode::{self, Opened};
 use super::reader::{Entry, Reader, Stop, Wanted};
+use super::sniff::Encoding;
 use super::source::Source;
-use super::text::{self, Opened};
 
 /// A file that somebody named, or standard input for `-`.
 pub(crate) struct Named {
@@ -34,7 +34,7 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Named> {
             (name, Box::new(file))
         }
     };
-    match text::open(input).with_context(|| format!("cannot read {name}"))? {
+    match decode::open(input).with_context(|| format!("cannot read {name}"))? {
         Opened::Text { text, encoding, .. } => Ok(Named { name, text, encoding: Encoding::name(encoding) }),
         Opened::Foreign(foreign) => bail!("{name} is {}, and not JSON", foreign.what),
     }
