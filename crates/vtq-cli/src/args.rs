@@ -27,7 +27,7 @@ pub(crate) mod undo;
 mod usage;
 
 pub(crate) use self::global::{CHOOSE_ONE, Color, Global, ONE_SHARD, is_blank};
-pub(crate) use self::usage::Refusal;
+pub(crate) use self::usage::Usage;
 use clap::builder::Resettable;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches, Parser, Subcommand};
@@ -195,16 +195,16 @@ pub(crate) struct CompletionsArgs {
 }
 
 /// Reads the command line; what is wrong with it comes back as one sentence, or as a help text to print.
-pub(crate) fn parse() -> Result<Args, Refusal> {
+pub(crate) fn parse() -> Result<Args, Usage> {
     let words: Vec<_> = std::env::args_os().collect();
-    let refuse = |error: clap::Error| Refusal::of(&command(), &error, &words);
+    let refuse = |error: clap::Error| Usage::of(&command(), &error, &words);
     let matches = without_blank_variables(command()).try_get_matches_from(&words).map_err(|error| {
         // The help names every variable, whatever is in it.
         let help = || command().try_get_matches_from(&words).err();
         refuse(if error.kind() == ErrorKind::DisplayHelp { help().unwrap_or(error) } else { error })
     })?;
     let mut args = Args::from_arg_matches(&matches).map_err(refuse)?;
-    args.global.choose_databases(&matches).map_err(Refusal::Wrong)?;
+    args.global.choose_databases(&matches).map_err(Usage::Wrong)?;
     Ok(args)
 }
 

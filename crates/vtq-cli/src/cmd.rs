@@ -45,7 +45,7 @@ use crate::args::schedule::ScheduleCommand;
 use crate::args::{Command, Global};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Closed, Output, nobody_reads};
+use crate::output::{BrokenPipe, Output, stdout_closed};
 use crate::traceparent;
 
 /// Runs a command to its end, or until Ctrl-C and its like. What the server does for it then is cancelled.
@@ -55,18 +55,18 @@ pub(crate) async fn run(global: &Global, command: Command) -> anyhow::Result<Exi
         Command::Start(_) | Command::Demo(_) => Interrupt::never(),
         _ => Interrupt::listen(),
     };
-    let patience = if has_work_to_finish(&command) { 2 } else { 1 };
-    let only_tells = only_tells(&command);
+    let signals_to_abort = if stops_gracefully(&command) { 2 } else { 1 };
+    let is_read_only = is_read_only(&command);
     tokio::select! {
         answer = run_verb(global, command, &interrupt) => answer,
-        () = interrupt.requested(patience) => Ok(Exit::Interrupted),
-        () = nobody_reads(), if only_tells => Err(Closed.into()),
+        () = interrupt.requested(signals_to_abort) => Ok(Exit::Interrupted),
+        () = stdout_closed(), if is_read_only => Err(BrokenPipe.into()),
     }
 }
 
 /// Tells whether a command is worth nothing when nobody reads what it prints. The others do what they were asked all the
 /// same.
-fn only_tells(command: &Command) -> bool {
+fn is_read_only(command: &Command) -> bool {
     match command {
         Command::Peek(_)
         | Command::Queues(_)
@@ -92,7 +92,7 @@ fn only_tells(command: &Command) -> bool {
 }
 
 /// Tells whether a command stops by itself after the first Ctrl-C, and says how far it has come.
-fn has_work_to_finish(command: &Command) -> bool {
+fn stops_gracefully(command: &Command) -> bool {
     match command {
         Command::Send(_) | Command::Bench(_) => true,
         Command::Queues(args) => args.watch,

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use vtq::signals::Signals;
 
 /// How long the step that is under way may take after the first wish.
-const LAST_STEP: Duration = Duration::from_secs(1);
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// How often the user, or whoever started the program, has asked it to stop. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -52,10 +52,10 @@ impl Interrupt {
 
     /// Waits for a step of longer work. Once somebody has asked to stop, it has little time left to come to its end, and is
     /// then given up: `None`.
-    pub(crate) async fn let_end<T>(&self, step: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn with_grace<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         let too_late = async {
             self.requested(1).await;
-            tokio::time::sleep(LAST_STEP).await;
+            tokio::time::sleep(GRACE_PERIOD).await;
         };
         tokio::select! {
             ended = step => Some(ended),

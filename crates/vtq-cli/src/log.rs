@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
 
 use crate::args::Global;
-use crate::output::{clean, complain, is_coloured};
+use crate::output::{clean, is_coloured, print_error};
 
 /// Starts to log.
 ///
@@ -28,7 +28,7 @@ pub(crate) fn start(global: &Global) {
     let wanted = wanted.and_then(|wanted| match wanted.parse::<Targets>() {
         Ok(filter) => Some(filter),
         Err(error) => {
-            complain(&format!("RUST_LOG is ignored: {error}"));
+            print_error(&format!("RUST_LOG is ignored: {error}"));
             None
         }
     });

@@ -17,15 +17,15 @@ use std::process::ExitCode;
 
 use vtq::Vtq;
 
-use crate::args::{Args, Refusal};
+use crate::args::{Args, Usage};
 use crate::exit::Exit;
-use crate::output::{Closed, clean_lines, complain, print};
+use crate::output::{BrokenPipe, clean_lines, print, print_error};
 
 fn main() -> ExitCode {
     panic::set_hook(Box::new(|panic| {
         // Not the text of the panic: it may quote a message.
         let place = panic.location().map(|place| format!(" at {}:{}", place.file(), place.line()));
-        complain(&format!("internal error{}: this is a bug in vtq", place.unwrap_or_default()));
+        print_error(&format!("internal error{}: this is a bug in vtq", place.unwrap_or_default()));
     }));
     panic::catch_unwind(start).unwrap_or(Exit::Failed).into()
 }
@@ -33,13 +33,13 @@ fn main() -> ExitCode {
 fn start() -> Exit {
     let args = match args::parse() {
         Ok(args) => args,
-        Err(refusal) => return answer(&refusal),
+        Err(usage) => return print_usage(&usage),
     };
     log::start(&args.global);
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {
-            complain(&format!("cannot start: {error}"));
+            print_error(&format!("cannot start: {error}"));
             return Exit::Failed;
         }
     };
@@ -49,19 +49,19 @@ fn start() -> Exit {
     exit
 }
 
-fn answer(refusal: &Refusal) -> Exit {
-    match refusal {
-        Refusal::Text(text) => {
+fn print_usage(usage: &Usage) -> Exit {
+    match usage {
+        Usage::Text(text) => {
             // Help that nobody reads to its end has been read.
             let _ = print(text);
             Exit::Done
         }
-        Refusal::Help(text) => {
+        Usage::Help(text) => {
             eprint_all(text);
             Exit::Failed
         }
-        Refusal::Wrong(line) => {
-            complain(line);
+        Usage::Wrong(line) => {
+            print_error(line);
             Exit::Failed
         }
     }
@@ -74,14 +74,14 @@ fn eprint_all(text: &str) {
 
 async fn run(args: Args) -> Exit {
     let Args { global, command } = args;
-    let answer = cmd::run(&global, command).await;
+    let result = cmd::run(&global, command).await;
     // What was given up would go on in the server, and be done all the same.
     Vtq::all_cancelled().await;
-    match answer {
+    match result {
         Ok(exit) => exit,
-        Err(error) if error.is::<Closed>() => Exit::Done,
+        Err(error) if error.is::<BrokenPipe>() => Exit::Done,
         Err(error) => {
-            complain(&report::sentence(&global, &error).await);
+            print_error(&report::sentence(&global, &error).await);
             Exit::Failed
         }
     }

@@ -15,13 +15,13 @@ use serde::Serialize;
 
 pub(crate) use self::clean::{clean, clean_lines};
 pub(crate) use self::length::{ago, brief, millis};
-pub(crate) use self::live_table::Redrawn;
+pub(crate) use self::live_table::LiveTable;
 pub(crate) use self::plural::{letters, messages};
 pub(crate) use self::progress::Progress;
-use self::stdio::print_as_it_is;
-pub(crate) use self::stdio::{Closed, ask, complain, nobody_reads, print};
+use self::stdio::print_raw;
+pub(crate) use self::stdio::{BrokenPipe, ask, print, print_error, stdout_closed};
 pub(crate) use self::table::{Cell, Table, Tone, instant};
-pub(crate) use self::truncate::{cut, error_line};
+pub(crate) use self::truncate::{error_line, truncate};
 use crate::args::{Color, Global};
 
 /// Where results go, and in which form.
@@ -65,13 +65,13 @@ impl Output {
     pub(crate) fn data(self, text: &str) -> anyhow::Result<()> {
         match io::stdout().is_terminal() {
             true => self.line(text),
-            false => print_as_it_is(&format!("{text}\n")),
+            false => print_raw(&format!("{text}\n")),
         }
     }
 
     /// Prints a table. Its cells are clean; what is left is its own colours.
     pub(crate) fn table(self, table: Table) -> anyhow::Result<()> {
-        print_as_it_is(&format!("{}\n", table.render(self.is_coloured)))
+        print_raw(&format!("{}\n", table.render(self.is_coloured)))
     }
 
     /// Prints a JSON document on one line, also on a terminal: one of many.
@@ -80,8 +80,8 @@ impl Output {
     }
 
     /// Starts to show tables, each in the place of the one before.
-    pub(crate) fn redrawn(self) -> Redrawn {
-        Redrawn::start(io::stdout().is_terminal() && !self.is_json, self.is_coloured)
+    pub(crate) fn live_table(self) -> LiveTable {
+        LiveTable::start(io::stdout().is_terminal() && !self.is_json, self.is_coloured)
     }
 
     /// Says what was done, unless quiet; where JSON was asked for, the document says it.
@@ -113,7 +113,7 @@ impl Output {
     /// Makes a remark on standard error, unless quiet: why there is nothing, or what to do next.
     pub(crate) fn remark(self, text: &str) {
         if !self.is_quiet {
-            complain(text);
+            print_error(text);
         }
     }
 

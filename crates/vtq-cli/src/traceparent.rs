@@ -28,7 +28,7 @@ pub(crate) fn active() -> HashMap<String, String> {
 }
 
 /// Names the active span in the headers of a message, in place of the sender's. Without one they stay as they are.
-pub(crate) fn name_active(headers: &mut Option<Box<RawValue>>) {
+pub(crate) fn inject_active(headers: &mut Option<Box<RawValue>>) {
     let active = active();
     if active.is_empty() {
         return;

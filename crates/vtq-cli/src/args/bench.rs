@@ -10,12 +10,12 @@ use super::number::whole;
 use super::queue::OnAck;
 
 /// The fewest bytes of a message: what says whose it is and when it was sent.
-pub(crate) const LEAST_PAYLOAD: u32 = 80;
+pub(crate) const MIN_PAYLOAD: u32 = 80;
 /// The most bytes of a message, and of a batch.
-const MOST_PAYLOAD: u32 = 10 * 1024 * 1024;
+const MAX_PAYLOAD: u32 = 10 * 1024 * 1024;
 /// How long messages are sent if nothing is said.
 const DURATION: Duration = Duration::from_secs(10);
-const MOST_BATCH_BYTES: u64 = 32 * 1024 * 1024;
+const MAX_BATCH_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Measure what this database does: throughput, latency, CPU, WAL, bloat.
 ///
@@ -101,10 +101,10 @@ impl BenchArgs {
     /// Finds options that make no sense together.
     pub(crate) fn check(&self) -> Result<(), String> {
         let bytes = u64::from(self.batch) * u64::from(self.payload_size);
-        if bytes > MOST_BATCH_BYTES {
+        if bytes > MAX_BATCH_BYTES {
             return Err(format!(
                 "a batch of {} messages of {} bytes is {bytes} bytes, and must not be more than \
-                 {MOST_BATCH_BYTES}: lower --batch or --payload-size",
+                 {MAX_BATCH_BYTES}: lower --batch or --payload-size",
                 self.batch, self.payload_size
             ));
         }
@@ -121,9 +121,9 @@ impl BenchArgs {
 
 fn payload_size(text: &str) -> Result<u32, String> {
     let bytes: u32 = text.parse().map_err(|_| "give a number of bytes, with no unit, as in 2048")?;
-    (LEAST_PAYLOAD..=MOST_PAYLOAD).contains(&bytes).then_some(bytes).ok_or_else(|| {
+    (MIN_PAYLOAD..=MAX_PAYLOAD).contains(&bytes).then_some(bytes).ok_or_else(|| {
         format!(
-            "a message has {LEAST_PAYLOAD} to {MOST_PAYLOAD} bytes; fewer cannot hold the mark of the run and \
+            "a message has {MIN_PAYLOAD} to {MAX_PAYLOAD} bytes; fewer cannot hold the mark of the run and \
              the place of the instant it was sent"
         )
     })

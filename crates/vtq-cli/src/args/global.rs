@@ -135,7 +135,7 @@ impl Global {
     }
 
     /// Makes the handle for a command that runs on, and waits for a database that is away.
-    pub(crate) fn lasting(&self) -> vtq::Result<Vtq> {
+    pub(crate) fn lazy_for_service(&self) -> vtq::Result<Vtq> {
         if self.shard_urls().is_empty() {
             // A handle of its own, so that the connection does not stay.
             let vtq = self.lazy(identity)?;
@@ -172,7 +172,7 @@ impl Global {
     }
 
     /// Connects for statements that may take longer than most: an exact count, a change of a table.
-    pub(crate) async fn connect_patiently(&self) -> vtq::Result<Vtq> {
+    pub(crate) async fn connect_for_slow_statements(&self) -> vtq::Result<Vtq> {
         self.checked(self.lazy(|options| options.statement_limit(Duration::from_secs(600)))?).await
     }
 }

@@ -65,7 +65,7 @@ pub(crate) enum ReadRight {
 }
 
 /// An address that somebody may give as a link.
-fn asked(text: &str) -> Result<SocketAddr, AddrParseError> {
+fn address_or_url(text: &str) -> Result<SocketAddr, AddrParseError> {
     let host = text.trim_start_matches("http://").split('/').next().unwrap_or_default();
     host.replacen("localhost", "127.0.0.1", 1).parse()
 }
@@ -80,7 +80,7 @@ In a Dockerfile:
   HEALTHCHECK CMD [\"vtq\", \"health\"]")]
 pub(crate) struct HealthArgs {
     /// Where it answers
-    #[arg(value_name = "ADDRESS:PORT", env = "VTQ_HTTP", default_value = "127.0.0.1:7979", value_parser = asked)]
+    #[arg(value_name = "ADDRESS:PORT", env = "VTQ_HTTP", default_value = "127.0.0.1:7979", value_parser = address_or_url)]
     pub(crate) http: SocketAddr,
     /// Ask /livez: whether a restart would help
     #[arg(long)]

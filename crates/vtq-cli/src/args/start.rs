@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use vtq::{ConnectOptions, WakeUp};
 
 use self::command::command;
-pub(crate) use self::final_statuses::Final;
+pub(crate) use self::final_statuses::FinalStatuses;
 pub(crate) use self::queues::Queues;
 use super::length::length;
 
@@ -82,7 +82,7 @@ pub(crate) struct StartArgs {
     /// Numbers, ranges and classes: 404,410 or 400-499 or 4xx; `none` for none. Other statuses say something about the
     /// receiver, not about the message: while it is deployed, all messages may meet a 404 or a 401.
     #[arg(long = "final", requires = "url", value_name = "STATUSES")]
-    pub(crate) finals: Option<Final>,
+    pub(crate) finals: Option<FinalStatuses>,
 
     /// How long a message is put off when its handler says so and not for how long
     #[arg(long, value_name = "LENGTH", value_parser = length, default_value = "30s")]

@@ -8,7 +8,7 @@ use super::hint::{self, command_in};
 
 /// Why there is nothing to run.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum Usage {
     /// Help or version was asked for.
     Text(String),
     /// No command was given: help, as an error.
@@ -17,7 +17,7 @@ pub(crate) enum Refusal {
     Wrong(String),
 }
 
-impl Refusal {
+impl Usage {
     /// Words what clap says, without any of the given words that may hold a password.
     pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Self {
         let text = error.render().to_string();
@@ -74,12 +74,9 @@ mod tests {
 
     fn wrong(line: &[&str]) -> String {
         let error = crate::args::command().try_get_matches_from(line).expect_err("the line is wrong");
-        match Refusal::of(
-            &crate::args::command(),
-            &error,
-            &line.iter().map(OsString::from).collect::<Vec<_>>(),
-        ) {
-            Refusal::Wrong(text) => text,
+        match Usage::of(&crate::args::command(), &error, &line.iter().map(OsString::from).collect::<Vec<_>>())
+        {
+            Usage::Wrong(text) => text,
             other => panic!("{other:?}"),
         }
     }

@@ -18,7 +18,7 @@ pub(super) struct Document<'a> {
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &AttemptsArgs) -> anyhow::Result<Exit> {
-    let (name, id) = locate::to_look_at(global, &args.words, locate::ANYWHERE).await?;
+    let (name, id) = locate::resolve(global, &args.words, locate::ANYWHERE).await?;
     let attempts = global.connect().await?.queue(&name)?.attempts(id).await?;
     if output.is_json() {
         output.json(&documents(&attempts))?;

@@ -15,7 +15,7 @@ use crate::output::{Cell, Output, Table, millis};
 /// Failures in a row where no queue says how many there can be.
 const FAILURES: u16 = 6;
 /// The most that are shown of a queue that allows many: by then the backoff has long reached its cap.
-const MOST_FAILURES: u16 = 20;
+const MAX_FAILURES: u16 = 20;
 
 #[derive(Serialize)]
 struct Document<'a> {
@@ -42,7 +42,7 @@ struct DocumentFailure {
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &BackoffArgs) -> anyhow::Result<Exit> {
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     let (policy, retried) = policy(&vtq, args).await?;
     let messages = args.messages.unwrap_or(args.runs);
     let number = args.failures.unwrap_or(retried);
@@ -83,7 +83,7 @@ async fn policy(vtq: &Vtq, args: &BackoffArgs) -> anyhow::Result<(Map<String, Va
         _ => Map::new(),
     };
     // The last failure is followed by no run.
-    Ok((policy, runs.map_or(FAILURES, |runs| runs.saturating_sub(1).min(MOST_FAILURES))))
+    Ok((policy, runs.map_or(FAILURES, |runs| runs.saturating_sub(1).min(MAX_FAILURES))))
 }
 
 fn table(failures: &[SimulatedFailure]) -> Table {

@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, bail};
 use vtq::QueueName;
 
-use self::queue::{Fill, Place};
+use self::queue::{BenchQueue, Fill};
 use self::report::Report;
 use self::run::Run;
 use crate::args::Global;
@@ -30,7 +30,7 @@ use crate::interrupt::Interrupt;
 use crate::output::Output;
 
 /// Counting what is left of a large backlog takes its time.
-const LONGEST: Duration = Duration::from_secs(600);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(
     global: &Global,
@@ -53,11 +53,12 @@ pub(super) async fn run(
         Some(name) => name.clone(),
         None => QueueName::new(&format!("bench-{mark}"))?,
     };
-    let vtq = global.options()?.application_name("vtq bench").statement_limit(LONGEST).connect().await?;
-    let place = Place::make(&vtq, &name, args.on_ack).await?;
-    let measured = measure(global, output, &args, interrupt, &place, &mark).await;
+    let vtq =
+        global.options()?.application_name("vtq bench").statement_limit(STATEMENT_TIMEOUT).connect().await?;
+    let bench_queue = BenchQueue::make(&vtq, &name, args.on_ack).await?;
+    let measured = measure(global, output, &args, interrupt, &bench_queue, &mark).await;
     // Whatever has happened, the queue goes.
-    let removed = if args.keep { Ok(()) } else { place.remove().await };
+    let removed = if args.keep { Ok(()) } else { bench_queue.remove().await };
     if measured.is_err() && removed.is_err() {
         return measured.map(|_| Exit::Failed).context(format!("queue `{name}` is left behind"));
     }
@@ -85,17 +86,17 @@ async fn measure(
     output: Output,
     args: &BenchArgs,
     interrupt: &Interrupt,
-    place: &Place,
+    bench_queue: &BenchQueue,
     mark: &str,
 ) -> anyhow::Result<Option<Report>> {
     let writer = payload::Writer::new(mark, args.payload_size);
     for fill in [Fill::Delayed(args.delayed), Fill::Backlog(args.backlog)] {
-        place.fill(writer.clone(), fill, output, interrupt).await?;
+        bench_queue.fill(writer.clone(), fill, output, interrupt).await?;
     }
     if interrupt.is_requested() {
         return Ok(None);
     }
-    let (run, sampler) = Run::prepare(global, args, &place.queue, mark).await?;
+    let (run, sampler) = Run::prepare(global, args, &bench_queue.queue, mark).await?;
     run.measure(sampler, args, &writer, output, interrupt).await.map(Some)
 }
 

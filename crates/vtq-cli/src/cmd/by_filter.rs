@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use serde_json::json;
 use vtq::{BatchReport, MessageFilter, MessageId, Queue, QueueName, Undo};
 
-use super::summary::conclude;
+use super::summary::print_summary;
 use super::undo::hint;
 use crate::args::Global;
 use crate::args::message::ManyArgs;
@@ -69,12 +69,12 @@ impl Verb<'_> {
 
 /// What is to be done, and what somebody has agreed to beforehand.
 #[derive(Clone, Copy)]
-pub(super) struct Order<'a> {
+pub(super) struct Request<'a> {
     pub(super) verb: Verb<'a>,
     /// That it is done to all messages.
-    pub(super) is_agreed: bool,
+    pub(super) is_confirmed: bool,
     /// That it cannot be taken back.
-    pub(super) is_final: bool,
+    pub(super) no_undo: bool,
 }
 
 /// How far a command came.
@@ -91,7 +91,7 @@ pub(super) async fn run(
     output: Output,
     words: &[String],
     args: &ManyArgs,
-    order: Order<'_>,
+    request: Request<'_>,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     let [word] = words else {
@@ -100,7 +100,7 @@ pub(super) async fn run(
     let name = QueueName::new(word)?;
     let vtq = global.connect().await?;
     let queue = vtq.queue(&name)?;
-    let verb = order.verb;
+    let verb = request.verb;
     // A dry run, too, must refuse a queue that nothing can go into.
     if let Verb::Move(to) = verb {
         if *to == name {
@@ -117,10 +117,10 @@ pub(super) async fn run(
         let number = verb.count(&queue, &args.select, now).await?.min(limit);
         let text = format!("{} would be {}", messages(number), verb.done());
         let document = json!({"queue": name.as_str(), format!("would_be_{key}"): number});
-        return conclude(output, interrupt, number, true, &text, &document);
+        return print_summary(output, interrupt, number, true, &text, &document);
     }
-    let undo = if order.is_final { Undo::Never } else { Undo::Together(now) };
-    if args.all && !order.is_agreed && !agreed(&queue, &filter).await? {
+    let undo = if request.no_undo { Undo::Never } else { Undo::Together(now) };
+    if args.all && !request.is_confirmed && !confirm(&queue, &filter).await? {
         output.remark(&format!("nothing was {}", verb.done()));
         return Ok(Exit::Nothing);
     }
@@ -137,12 +137,12 @@ pub(super) async fn run(
             document[key] = json!(number);
         }
     }
-    let exit = conclude(output, interrupt, sum.done, false, &text, &document)?;
+    let exit = print_summary(output, interrupt, sum.done, false, &text, &document)?;
     hint(output, &name, undo, sum.done);
     Ok(exit)
 }
 
-async fn agreed(queue: &Queue, filter: &MessageFilter) -> anyhow::Result<bool> {
+async fn confirm(queue: &Queue, filter: &MessageFilter) -> anyhow::Result<bool> {
     let number = queue.count(filter).await?;
     let all = format!("all live messages of queue `{}`, {number},", queue.name());
     match ask(&format!("cancel {all} whoever holds them?"))? {
@@ -166,7 +166,9 @@ async fn work(
     let mut after = None;
     while !interrupt.is_requested() && sum.done < limit {
         let qty = at_most(BATCH, limit - sum.done);
-        let Some(batch) = interrupt.let_end(verb.batch(queue, filter, qty, after, undo)).await else { break };
+        let Some(batch) = interrupt.with_grace(verb.batch(queue, filter, qty, after, undo)).await else {
+            break;
+        };
         let batch = batch
             .map_err(anyhow::Error::new)
             .with_context(|| format!("{} {} before this happened", messages(sum.done), verb.done()))?;

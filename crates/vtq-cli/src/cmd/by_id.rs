@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 use vtq::{MessageId, Queue, Vtq};
 
-use super::locate::lies_at;
+use super::locate::is_at;
 use crate::args::Global;
 use crate::args::name::{self, OfQueue};
 use crate::exit::Exit;
@@ -11,7 +11,7 @@ use crate::output::Output;
 
 /// How a command says what it did, and what it did not do.
 #[derive(Clone, Copy)]
-pub(super) struct Words {
+pub(super) struct Wording {
     pub(super) done: &'static str,
     pub(super) not: &'static str,
     /// Where somebody may have thought that the message is, as `vtq explain` names it.
@@ -25,7 +25,7 @@ pub(super) async fn each(
     global: &Global,
     output: Output,
     names: &[String],
-    words: Words,
+    words: Wording,
     verb: impl AsyncFn(&Queue, MessageId) -> vtq::Result<bool>,
 ) -> anyhow::Result<Exit> {
     let names = name::messages(names)?;
@@ -37,7 +37,7 @@ pub(super) async fn each_of(
     vtq: &Vtq,
     output: Output,
     names: Vec<OfQueue<MessageId>>,
-    words: Words,
+    words: Wording,
     verb: impl AsyncFn(&Queue, MessageId) -> vtq::Result<bool>,
 ) -> anyhow::Result<Exit> {
     let (mut done, mut not, mut elsewhere) = (Vec::new(), Vec::new(), Vec::new());
@@ -45,7 +45,7 @@ pub(super) async fn each_of(
         let queue = vtq.queue(&name)?;
         for id in ids {
             let is_done = verb(&queue, id).await?;
-            if !is_done && lies_at(&queue, id, words.place).await {
+            if !is_done && is_at(&queue, id, words.place).await {
                 elsewhere.push(format!("{name}/{id}"));
             }
             (if is_done { &mut done } else { &mut not }).push(format!("{name}/{id}"));

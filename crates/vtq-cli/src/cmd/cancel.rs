@@ -3,10 +3,10 @@
 use anyhow::bail;
 use vtq::{MessageFilter, MessageId, Queue, Undo};
 
-use super::by_filter::{self, Order, Verb};
-use super::by_id::{Words, each};
+use super::by_filter::{self, Request, Verb};
+use super::by_id::{Wording, each};
 use super::locate;
-use super::undo::has_no_store;
+use super::undo::is_undo_unavailable;
 use crate::args::Global;
 use crate::args::message::{CancelArgs, ManyArgs, MoveArgs, NameArgs, RetryArgs};
 use crate::args::messages::SelectArgs;
@@ -22,12 +22,12 @@ pub(super) async fn cancel(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     if args.many.is_given() {
-        let order = Order { verb: Verb::Cancel, is_agreed: args.yes, is_final: args.no_undo };
-        return by_filter::run(global, output, &args.names.words, &args.many, order, interrupt).await;
+        let request = Request { verb: Verb::Cancel, is_confirmed: args.yes, no_undo: args.no_undo };
+        return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::to_change(global, &args.names.words, locate::LIVE).await?;
+    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
     check_single(&args.names, &args.many)?;
-    let words = Words {
+    let words = Wording {
         done: "cancelled",
         not: "not there, so not cancelled",
         place: "dead_letter",
@@ -47,15 +47,15 @@ pub(super) async fn empty(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     let many = ManyArgs { all: true, limit: None, dry_run: args.dry_run, select: SelectArgs::default() };
-    let order = Order { verb: Verb::Cancel, is_agreed: args.yes, is_final: args.no_undo };
-    by_filter::run(global, output, &[args.name.to_string()], &many, order, interrupt).await
+    let request = Request { verb: Verb::Cancel, is_confirmed: args.yes, no_undo: args.no_undo };
+    by_filter::run(global, output, &[args.name.to_string()], &many, request, interrupt).await
 }
 
 /// Cancels a message so that it can be taken back. Where that cannot be, it is cancelled all the same.
 async fn cancel_one(queue: &Queue, id: MessageId) -> vtq::Result<bool> {
     match queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Alone).await {
         Ok(batch) if batch.locked == 0 => Ok(batch.done > 0),
-        Err(error) if !has_no_store(&error) => Err(error),
+        Err(error) if !is_undo_unavailable(&error) => Err(error),
         _ => queue.cancel(id).await,
     }
 }
@@ -67,12 +67,12 @@ pub(super) async fn retry(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     if args.many.is_given() {
-        let order = Order { verb: Verb::RunNow, is_agreed: true, is_final: true };
-        return by_filter::run(global, output, &args.names.words, &args.many, order, interrupt).await;
+        let request = Request { verb: Verb::RunNow, is_confirmed: true, no_undo: true };
+        return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::to_change(global, &args.names.words, locate::LIVE).await?;
+    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
     check_single(&args.names, &args.many)?;
-    let words = Words {
+    let words = Wording {
         done: "due now",
         not: "neither delayed nor retrying, so left as is",
         place: "dead_letter",
@@ -88,12 +88,12 @@ pub(super) async fn move_to(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     if args.many.is_given() {
-        let order = Order { verb: Verb::Move(&args.to), is_agreed: true, is_final: args.no_undo };
-        return by_filter::run(global, output, &args.names.words, &args.many, order, interrupt).await;
+        let request = Request { verb: Verb::Move(&args.to), is_confirmed: true, no_undo: args.no_undo };
+        return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::to_change(global, &args.names.words, locate::LIVE).await?;
+    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
     check_single(&args.names, &args.many)?;
-    let words = Words {
+    let words = Wording {
         done: "moved",
         not: "not there, in flight, or with a unique key that is taken, so not moved",
         place: "dead_letter",

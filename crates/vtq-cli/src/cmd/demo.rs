@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use vtq::{Outgoing, SendOptions};
 
-use self::database::{Place, QUEUE};
+use self::database::{Database, QUEUE};
 use self::facts::Facts;
 use self::progress::Progress;
-use self::supervisor::Crew;
+use self::supervisor::Supervisor;
 use crate::args::Global;
 use crate::args::demo::DemoArgs;
 use crate::args::serve::{PageArgs, Right};
-use crate::cmd::serve::Served;
+use crate::cmd::serve::PageServer;
 use crate::exit::Exit;
 use crate::output::Output;
 use vtq::signals::Signals;
@@ -44,70 +44,70 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
     let mut signals = Signals::catch()?;
     let progress = Progress::new(global);
     let messages = sample::load(args.file.as_deref())?;
-    let Some(mut place) = Place::open(global, &progress, &mut signals).await? else {
+    let Some(mut database) = Database::open(global, &progress, &mut signals).await? else {
         progress.clear();
         return Ok(Exit::Interrupted);
     };
-    let mut crew = Crew::new(&place, pace(messages.len()));
-    let played = tokio::select! {
-        played = play(&mut place, &mut crew, &messages, args.yes, &progress) => Some(played),
+    let mut supervisor = Supervisor::new(&database, pace(messages.len()));
+    let result = tokio::select! {
+        result = run_scenario(&mut database, &mut supervisor, &messages, args.yes, &progress) => Some(result),
         _ = signals.next() => None,
     };
     progress.clear();
-    crew.stop().await;
-    let Some(played) = played else {
-        place.abandon().await?;
-        progress.say("Interrupted; nothing of the demo is left.");
+    supervisor.stop().await;
+    let Some(result) = result else {
+        database.abandon().await?;
+        progress.info("Interrupted; nothing of the demo is left.");
         return Ok(Exit::Interrupted);
     };
-    played?;
-    let facts = Facts::gather(&place).await?;
-    tell(&facts, messages.len(), Output::of(global))?;
-    let is_kept = args.keep && place.is_throwaway();
+    result?;
+    let facts = Facts::gather(&database).await?;
+    print(&facts, messages.len(), Output::of(global))?;
+    let is_kept = args.keep && database.is_throwaway();
     if is_kept {
-        let page = serve(&place).await?;
-        progress.insist(&what_next(&place, &facts, Some(&page.link)));
+        let page = serve(&database).await?;
+        progress.print_always(&what_next(&database, &facts, Some(&page.link)));
         let ended = tokio::select! {
             _ = signals.next() => Ok(()),
             ended = page.run() => ended,
             // Whatever is sent back runs.
-            error = crew.go_on() => Err(error),
+            error = supervisor.keep_running() => Err(error),
         };
-        crew.stop().await;
-        drop(place);
+        supervisor.stop().await;
+        drop(database);
         return ended.map(|()| Exit::Done);
     }
-    let next = what_next(&place, &facts, None);
-    drop(place);
-    progress.say(&next);
+    let next = what_next(&database, &facts, None);
+    drop(database);
+    progress.info(&next);
     Ok(Exit::Done)
 }
 
 /// The page, with all rights: the messages are the sample's.
-async fn serve(place: &Place) -> anyhow::Result<Served> {
+async fn serve(database: &Database) -> anyhow::Result<PageServer> {
     let page = PageArgs { allow: vec![Right::Read, Right::Act], ..PageArgs::default() };
     let usual = SocketAddr::from(([127, 0, 0, 1], 7979));
-    match Served::bind(&place.vtq, usual, &page).await {
+    match PageServer::bind(&database.vtq, usual, &page).await {
         Ok(served) => Ok(served),
         // Somebody else has that port.
-        Err(_) => Served::bind(&place.vtq, SocketAddr::from(([127, 0, 0, 1], 0)), &page).await,
+        Err(_) => PageServer::bind(&database.vtq, SocketAddr::from(([127, 0, 0, 1], 0)), &page).await,
     }
 }
 
-async fn play(
-    place: &mut Place,
-    crew: &mut Crew,
+async fn run_scenario(
+    database: &mut Database,
+    supervisor: &mut Supervisor,
     messages: &[Outgoing],
     may_drop: bool,
     progress: &Progress,
 ) -> anyhow::Result<()> {
-    place.prepare(may_drop, progress).await?;
+    database.prepare(may_drop, progress).await?;
     progress.begin("sending");
     for batch in messages.chunks(BATCH) {
-        place.queue.send_batch(batch, &SendOptions::default()).await?;
+        database.queue.send_batch(batch, &SendOptions::default()).await?;
     }
     progress.done(&format!("{} messages sent", messages.len()));
-    watch::until_settled(place, crew, progress).await
+    watch::until_settled(database, supervisor, progress).await
 }
 
 fn pace(messages: usize) -> Duration {
@@ -116,20 +116,20 @@ fn pace(messages: usize) -> Duration {
 }
 
 /// Tells the story, and fails if it does not add up.
-fn tell(facts: &Facts, sent: usize, output: Output) -> anyhow::Result<()> {
+fn print(facts: &Facts, sent: usize, output: Output) -> anyhow::Result<()> {
     if output.is_json() {
         output.json(facts)?;
         return facts.check(sent);
     }
-    report::tell(facts, output)?;
+    report::print(facts, output)?;
     facts.check(sent)?;
-    report::conclude(facts, output)
+    report::print_summary(facts, output)
 }
 
-fn what_next(place: &Place, facts: &Facts, page: Option<&str>) -> String {
+fn what_next(database: &Database, facts: &Facts, page: Option<&str>) -> String {
     let dead = facts.dead_letter.as_ref().map_or(1, |letter| letter.msg_id);
     let commands = format!("  vtq dlq list {QUEUE}\n  vtq dlq retry {QUEUE}/{dead}");
-    match (place.throwaway_url(), place.psql_line(), page) {
+    match (database.throwaway_url(), database.psql_line(), page) {
         (Some(url), Some(psql), Some(page)) => format!(
             "\nThe database stays up until Ctrl-C; then it is removed. In a browser:\n  {page}\nIn another \
              terminal:\n  {psql}\n  export DATABASE_URL='{url}'\n{commands}"
@@ -139,7 +139,7 @@ fn what_next(place: &Place, facts: &Facts, page: Option<&str>) -> String {
         ),
         (None, ..) => format!(
             "\nQueue {QUEUE} stays in {}. To try next:\n{commands}\n  vtq queue drop {QUEUE} --yes",
-            place.vtq.redacted()
+            database.vtq.redacted()
         ),
     }
 }

@@ -30,8 +30,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
     } else {
         output.table(table(&found))?;
     }
-    let needs_a_hand = found.iter().any(|diagnosis| diagnosis.severity > Severity::Note);
-    Ok(if needs_a_hand { Exit::Nothing } else { Exit::Done })
+    let needs_attention = found.iter().any(|diagnosis| diagnosis.severity > Severity::Note);
+    Ok(if needs_attention { Exit::Nothing } else { Exit::Done })
 }
 
 /// Two lines for each: what is wrong, and below it what mends it, alone on its line to be copied.

@@ -28,7 +28,7 @@ const FACTS: [&str; 12] = [
 const HOLDER: [&str; 7] = ["kind", "worker_id", "host", "pid", "heartbeat_age_s", "since", "until"];
 
 pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> anyhow::Result<Exit> {
-    let (name, id) = locate::to_look_at(global, &args.words, locate::ANYWHERE).await?;
+    let (name, id) = locate::resolve(global, &args.words, locate::ANYWHERE).await?;
     let queue = global.connect().await?.queue(&name)?;
     let told = queue.explain(id).await?;
     let facts: Map<String, Value> =

@@ -12,9 +12,9 @@ const KEPT: &str = "PGMQ itself is kept in schema pgmq_before_vtq: `vtq import p
                     pgmq_before_vtq CASCADE removes it";
 
 pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> anyhow::Result<Exit> {
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     if args.dry_run {
-        return tell(output, "would_be_imported", &vtq.importable_from_pgmq().await?, &[]);
+        return print(output, "would_be_imported", &vtq.importable_from_pgmq().await?, &[]);
     }
     if !args.undo {
         vtq.migrate().await?;
@@ -27,7 +27,7 @@ pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> an
     };
     bar.finish();
     let exit =
-        tell(output, if args.undo { "given_back" } else { "imported" }, &report.queues, &report.remarks)?;
+        print(output, if args.undo { "given_back" } else { "imported" }, &report.queues, &report.remarks)?;
     if exit == Exit::Done && !args.undo {
         output.remark(KEPT);
     }
@@ -35,7 +35,7 @@ pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> an
 }
 
 /// Lists the queues under the word that says what became of them.
-fn tell(output: Output, became: &str, queues: &[ImportedQueue], remarks: &[String]) -> anyhow::Result<Exit> {
+fn print(output: Output, became: &str, queues: &[ImportedQueue], remarks: &[String]) -> anyhow::Result<Exit> {
     if output.is_json() {
         let documents: Vec<_> =
             queues.iter().map(|queue| json!({"queue": queue.name, "messages": queue.messages})).collect();

@@ -10,9 +10,9 @@ use vtq::{Outgoing, Queue, QueueName, Vtq};
 
 use crate::args::Global;
 use crate::exit::Exit;
-use crate::input::file::{open_file, read, refusal};
-use crate::input::read_ahead::{Ahead, Batch};
-use crate::input::reader::{Entry, Wanted};
+use crate::input::file::{open_file, read, stop_error};
+use crate::input::read_ahead::{Batch, ReadAhead};
+use crate::input::reader::{Entry, ReaderOptions};
 use crate::input::source::Source;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
@@ -21,11 +21,11 @@ use crate::output::{Output, Progress};
 const NO_LIMITS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
 
 /// What a command does with what a file holds, and how it says so.
-pub(super) trait Intake {
+pub(super) trait Loader {
     /// `sent`
     const DONE: &'static str;
     /// `message`
-    const ONE: &'static str;
+    const NOUN: &'static str;
 
     /// Takes from the database what it needs first, and returns the one that the file goes into.
     async fn prepare(&mut self, vtq: Vtq) -> anyhow::Result<Vtq> {
@@ -39,27 +39,27 @@ pub(super) trait Intake {
     fn refused(name: &str, error: &vtq::Error) -> String;
 
     /// Says what was done.
-    fn conclude(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()>;
+    fn print_summary(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()>;
 }
 
 /// Where a file is, where it goes, and how many of it at once.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct Load<'a> {
     pub(super) queue: &'a QueueName,
     pub(super) path: &'a Path,
     pub(super) batch: u32,
 }
 
 /// Checks a whole file, and then puts all of it into a queue in one transaction.
-pub(super) async fn take_in<I: Intake>(
+pub(super) async fn load_file<I: Loader>(
     global: &Global,
     output: Output,
-    place: Place<'_>,
-    wanted: Wanted,
-    mut intake: I,
+    load: Load<'_>,
+    reader_options: ReaderOptions,
+    mut loader: I,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    let path = place.path;
+    let path = load.path;
     let is_committing = Cell::new(false);
     let stopped = async {
         interrupt.requested(1).await;
@@ -71,16 +71,16 @@ pub(super) async fn take_in<I: Intake>(
     let connection = RefCell::new(None);
     let sent = async {
         // A pipe cannot be read again: a command that names it would find nothing.
-        let source = Source::new(Some(path).filter(|path| !is_pipe(path)), place.queue.as_str());
+        let source = Source::new(Some(path).filter(|path| !is_pipe(path)), load.queue.as_str());
         let nothing_sent = || format!("nothing of {} was {}", path.display(), I::DONE);
         let total = match is_pipe(path) {
             true => None,
-            false => {
-                Some(check(output, open_file(path)?, &wanted, &source).await.with_context(nothing_sent)?)
-            }
+            false => Some(
+                check(output, open_file(path)?, &reader_options, &source).await.with_context(nothing_sent)?,
+            ),
         };
-        let vtq = intake.prepare(global.connect().await?).await?;
-        let queue = vtq.queue(place.queue)?;
+        let vtq = loader.prepare(global.connect().await?).await?;
+        let queue = vtq.queue(load.queue)?;
         // A connection of its own, without a limit: a large file takes its time, and must not be cut off half-way.
         let (mut client, _notifications) = vtq.dedicated().await?.spawn();
         connection.replace(Some((vtq.clone(), client.cancel_token())));
@@ -99,16 +99,16 @@ pub(super) async fn take_in<I: Intake>(
         // A named pipe opens when somebody writes to it. Signals are to be heard meanwhile.
         let named = path.to_owned();
         let file = tokio::task::spawn_blocking(move || open_file(&named)).await??;
-        let ahead = Ahead::spawn(file, wanted, source);
+        let ahead = ReadAhead::spawn(file, reader_options, source);
         let bar = output.progress(I::DONE, total);
-        let sent = put_all(place.batch, ahead, remarks, bar, &mut intake, &queue, &tx)
+        let sent = put_all(load.batch, ahead, remarks, bar, &mut loader, &queue, &tx)
             .await
             .with_context(nothing_sent)?;
         is_committing.set(true);
         tx.commit().await.map_err(|error| cannot("commit", error.as_db_error().map(|e| e.message())))?;
-        intake.conclude(output, &queue, sent)?;
+        loader.print_summary(output, &queue, sent)?;
         if sent == 0 {
-            output.remark(&format!("{} holds no {}", path.display(), I::ONE));
+            output.remark(&format!("{} holds no {}", path.display(), I::NOUN));
             return Ok(Exit::Nothing);
         }
         Ok(Exit::Done)
@@ -131,12 +131,17 @@ fn is_pipe(path: &Path) -> bool {
 }
 
 /// Looks at every message before anything is sent, and counts them.
-async fn check(output: Output, file: File, wanted: &Wanted, source: &Source) -> anyhow::Result<u64> {
+async fn check(
+    output: Output,
+    file: File,
+    reader_options: &ReaderOptions,
+    source: &Source,
+) -> anyhow::Result<u64> {
     let bar = output.progress("checked", None);
-    let (wanted, source) = (wanted.clone(), source.clone());
+    let (reader_options, source) = (reader_options.clone(), source.clone());
     let checked = tokio::task::spawn_blocking(move || {
         let mut number = 0;
-        read(file, wanted, source, |entry| match entry {
+        read(file, reader_options, source, |entry| match entry {
             Entry::Message(_) => {
                 number += 1;
                 bar.add(1);
@@ -150,12 +155,12 @@ async fn check(output: Output, file: File, wanted: &Wanted, source: &Source) -> 
 }
 
 /// Puts all that there is into the queue, and returns how many there were.
-async fn put_all<I: Intake>(
+async fn put_all<I: Loader>(
     most: u32,
-    mut ahead: Ahead,
+    mut ahead: ReadAhead,
     remarks: Option<Output>,
     bar: Progress,
-    intake: &mut I,
+    loader: &mut I,
     queue: &Queue,
     tx: &Transaction<'_>,
 ) -> anyhow::Result<u64> {
@@ -174,14 +179,14 @@ async fn put_all<I: Intake>(
                 }
                 // Whoever writes into a pipe is waited for.
                 Some(Entry::Waiting) => {}
-                Some(Entry::Stop(stop)) => return Err(refusal(stop)),
+                Some(Entry::Stop(stop)) => return Err(stop_error(stop)),
             }
         }
         if batch.is_empty() {
             break;
         }
-        if let Err(error) = intake.put(queue, tx, &batch.messages).await {
-            return Err(match batch.blamed(&error) {
+        if let Err(error) = loader.put(queue, tx, &batch.messages).await {
+            return Err(match batch.rejected_name(&error) {
                 Some(name) => anyhow!("{}", I::refused(&name, &error)),
                 None => error.into(),
             });

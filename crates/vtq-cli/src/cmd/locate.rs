@@ -13,7 +13,7 @@ pub(crate) const DEAD: &str = "dead_letter";
 pub(crate) const ANYWHERE: &str = "";
 
 /// Reads the name of a message to look at. A number alone will do where one queue has it.
-pub(crate) async fn to_look_at(
+pub(crate) async fn resolve(
     global: &Global,
     words: &[String],
     place: &str,
@@ -28,7 +28,7 @@ pub(crate) async fn to_look_at(
 
 /// Refuses a number alone where something is to be changed, and names what may have been meant. Without a database the
 /// command's own refusal follows.
-pub(crate) async fn to_change(global: &Global, words: &[String], place: &str) -> anyhow::Result<()> {
+pub(crate) async fn reject_bare_id(global: &Global, words: &[String], place: &str) -> anyhow::Result<()> {
     let Some(id) = number(words) else { return Ok(()) };
     let Ok(vtq) = global.connect().await else { return Ok(()) };
     match queues_with(&vtq, id, place).await.unwrap_or_default().as_slice() {
@@ -63,7 +63,7 @@ async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Ve
 }
 
 /// Tells whether a message is at a place, as `vtq explain` names it. Where that cannot be told, nobody is sent there.
-pub(super) async fn lies_at(queue: &Queue, id: MessageId, place: &str) -> bool {
+pub(super) async fn is_at(queue: &Queue, id: MessageId, place: &str) -> bool {
     let Ok(told) = queue.explain(id).await else { return false };
     let facts: Map<String, Value> = serde_json::from_str(told.get()).unwrap_or_default();
     facts.get("where").is_some_and(|at| at == place)

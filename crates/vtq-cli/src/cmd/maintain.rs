@@ -3,24 +3,24 @@
 use serde_json::{Map, Value};
 
 use crate::args::{Global, MaintainArgs};
-use crate::cmd::per_queue::Troubles;
+use crate::cmd::per_queue::QueueErrors;
 use crate::exit::Exit;
 use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) -> anyhow::Result<Exit> {
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     let mut names: Vec<String> = args.queues.iter().map(|name| name.as_str().to_owned()).collect();
     if names.is_empty() {
         names = vtq.metrics_all(vtq::Exact::No).await?.into_iter().map(|metrics| metrics.queue).collect();
     }
     let mut documents = Vec::new();
     let mut printed = Ok(());
-    let mut troubles = Troubles::among(names.len());
+    let mut errors = QueueErrors::new(names.len());
     for name in &names {
         let mut done = match vtq.queue(name)?.maintain().await {
             Ok(done) => done,
             Err(error) => {
-                troubles.keep(error)?;
+                errors.keep(error)?;
                 continue;
             }
         };
@@ -36,7 +36,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
     } else if names.is_empty() {
         output.remark("there are no queues: create one with: vtq queue create NAME");
     }
-    let trouble = troubles.tell(global).await;
+    let trouble = errors.report(global).await;
     printed?;
     Ok(trouble.unwrap_or(Exit::Done))
 }

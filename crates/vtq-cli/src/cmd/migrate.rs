@@ -15,7 +15,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
         }
         return Ok(Exit::Done);
     }
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     let database = vtq.redacted();
     if args.dry_run {
         let is_current = vtq.schema_state().await? == SchemaState::Current;

@@ -30,7 +30,7 @@ pub(super) async fn pause(global: &Global, output: Output, args: PauseArgs) -> a
         let before = if was_running { "" } else { "; it was paused before" };
         told.push((format!("queue `{}` is paused{end}{before}", queue.name()), document));
     }
-    tell(output, args.all, &told, "no queue is running")
+    print(output, args.all, &told, "no queue is running")
 }
 
 pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) -> anyhow::Result<Exit> {
@@ -50,7 +50,7 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
         }
         told.push((format!("queue `{name}` is running again"), document));
     }
-    tell(output, args.all, &told, "no such queue is paused")
+    print(output, args.all, &told, "no such queue is paused")
 }
 
 /// The queue that was named, or all that are meant.
@@ -69,7 +69,7 @@ async fn queues(
 }
 
 /// Says what was done to each queue: in JSON an object, or an array of them where `--all` was asked for.
-fn tell(output: Output, is_all: bool, told: &[(String, Value)], nothing: &str) -> anyhow::Result<Exit> {
+fn print(output: Output, is_all: bool, told: &[(String, Value)], nothing: &str) -> anyhow::Result<Exit> {
     let (texts, mut documents): (Vec<&str>, Vec<&Value>) =
         told.iter().map(|(text, document)| (text.as_str(), document)).unzip();
     match documents.pop_if(|_| !is_all) {

@@ -4,19 +4,19 @@ use vtq::{Error, ErrorKind, Exact, Queue, QueueName, Vtq};
 
 use crate::args::Global;
 use crate::exit::Exit;
-use crate::output::complain;
+use crate::output::print_error;
 use crate::report;
 
 /// What kept a command from some of its queues.
 #[derive(Debug)]
-pub(super) struct Troubles {
+pub(super) struct QueueErrors {
     has_others: bool,
     errors: Vec<Error>,
 }
 
-impl Troubles {
+impl QueueErrors {
     /// Of a command for this many queues.
-    pub(super) fn among(queues: usize) -> Self {
+    pub(super) fn new(queues: usize) -> Self {
         Self { has_others: queues > 1, errors: Vec::new() }
     }
 
@@ -34,10 +34,10 @@ impl Troubles {
     /// Says what went wrong, a line for each queue, and returns what to exit with; `None` if nothing did.
     ///
     /// Not while progress is shown: the lines would run into it.
-    pub(super) async fn tell(self, global: &Global) -> Option<Exit> {
+    pub(super) async fn report(self, global: &Global) -> Option<Exit> {
         let exit = (!self.errors.is_empty()).then_some(Exit::Failed);
         for sentence in self.sentences(global).await {
-            complain(&sentence);
+            print_error(&sentence);
         }
         exit
     }

@@ -10,7 +10,7 @@ use vtq::{Created, ErrorKind, Exact, Queue, QueueOptions, WorkerInfo, WorkerStat
 use crate::args::Global;
 use crate::args::queue::{ChangeArgs, DropArgs, QueueCommand, RenameArgs, SetArgs, ShowArgs};
 use crate::cmd::cancel;
-use crate::cmd::undo::has_no_store;
+use crate::cmd::undo::is_undo_unavailable;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, Tone, ask, instant};
@@ -47,7 +47,7 @@ async fn create(global: &Global, output: Output, args: SetArgs) -> anyhow::Resul
 
 async fn set(global: &Global, output: Output, args: ChangeArgs) -> anyhow::Result<Exit> {
     let mut given = options::given(&args.options)?;
-    options::give_back(&mut given, &args.unset)?;
+    options::unset(&mut given, &args.unset)?;
     if given.is_empty() {
         bail!("no option is given: say what to change, such as --max-attempts 8");
     }
@@ -75,7 +75,7 @@ async fn set(global: &Global, output: Output, args: ChangeArgs) -> anyhow::Resul
 
 async fn rename(global: &Global, output: Output, args: &RenameArgs) -> anyhow::Result<Exit> {
     let RenameArgs { old, new } = args;
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     let serves = |worker: &WorkerInfo| worker.state() == WorkerState::Running && worker.serves(old.as_str());
     let workers: Vec<String> =
         vtq.workers().await?.into_iter().filter(serves).map(|worker| worker.id).collect();
@@ -96,7 +96,7 @@ async fn rename(global: &Global, output: Output, args: &RenameArgs) -> anyhow::R
 
 async fn drop_queue(global: &Global, output: Output, args: DropArgs) -> anyhow::Result<Exit> {
     let name = &args.name;
-    let queue = global.connect_patiently().await?.queue(name)?;
+    let queue = global.connect_for_slow_statements().await?.queue(name)?;
     if !args.yes
         && let Some(held) = held(&queue).await?
     {
@@ -143,7 +143,7 @@ async fn held(queue: &Queue) -> anyhow::Result<Option<String>> {
     let dead = metrics.dead.unwrap_or(0);
     let about = if metrics.is_estimated { "about " } else { "" };
     let acts = match queue.acts().await {
-        Err(error) if has_no_store(&error) => Vec::new(),
+        Err(error) if is_undo_unavailable(&error) => Vec::new(),
         acts => acts?,
     };
     let removed: u64 = acts.iter().map(|act| act.messages).sum();
@@ -205,7 +205,7 @@ async fn show(global: &Global, output: Output, args: ShowArgs) -> anyhow::Result
         return Ok(Exit::Done);
     };
     let queue = vtq.queue(&name)?;
-    let figures = figures::look(&queue).await;
+    let figures = figures::fetch(&queue).await;
     let metrics =
         vtq.metrics_all(Exact::No).await?.into_iter().find(|metrics| metrics.queue == name.as_str());
     let is_paused = metrics.as_ref().is_some_and(|metrics| metrics.is_paused);

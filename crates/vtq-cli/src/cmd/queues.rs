@@ -10,16 +10,16 @@ use vtq::{ErrorKind, Exact, Metrics, Vtq};
 
 use self::table::Row;
 use crate::args::{Global, QueuesArgs};
-use crate::cmd::per_queue::Troubles;
+use crate::cmd::per_queue::QueueErrors;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, complain, millis};
+use crate::output::{Output, millis, print_error};
 use crate::report;
 
 const NONE: &str = "there are no queues: create one with: vtq queue create NAME";
 
 /// How often `--watch` looks.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A queue, in JSON. Counts are null for a queue that cannot be read.
 #[derive(Serialize)]
@@ -57,15 +57,15 @@ pub(super) async fn run(
     args: &QueuesArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    let vtq = if args.exact { global.connect_patiently().await? } else { global.connect().await? };
+    let vtq = if args.exact { global.connect_for_slow_statements().await? } else { global.connect().await? };
     if args.watch {
         return tokio::select! {
             watched = watch(global, output, args, &vtq) => watched,
             () = interrupt.requested(1) => Ok(Exit::Done),
         };
     }
-    let mut troubles = Troubles::among(args.queues.len());
-    let queues = look(&vtq, args, &mut troubles).await?;
+    let mut errors = QueueErrors::new(args.queues.len());
+    let queues = fetch(&vtq, args, &mut errors).await?;
     if output.is_json() {
         output.json(&queues.iter().map(document).collect::<Vec<_>>())?;
     } else if !queues.is_empty() {
@@ -73,7 +73,7 @@ pub(super) async fn run(
     } else if args.queues.is_empty() {
         output.remark(NONE);
     }
-    if let Some(exit) = troubles.tell(global).await {
+    if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
     Ok(if queues.is_empty() { Exit::Nothing } else { Exit::Done })
@@ -81,16 +81,16 @@ pub(super) async fn run(
 
 /// Looks again and again. What fails at the first look fails for good; later the database may be away for a while.
 async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) -> anyhow::Result<Exit> {
-    let place = output.redrawn();
+    let place = output.live_table();
     let mut seen: Option<Vec<Row>> = None;
     let mut said = String::new();
     loop {
-        let mut troubles = Troubles::among(args.queues.len());
-        let (is_new, remark) = match look(vtq, args, &mut troubles).await {
+        let mut errors = QueueErrors::new(args.queues.len());
+        let (is_new, remark) = match fetch(vtq, args, &mut errors).await {
             Ok(queues) => {
                 let is_empty = queues.is_empty() && args.queues.is_empty();
                 seen = Some(queues);
-                (true, if is_empty { NONE.into() } else { troubles.sentences(global).await.join("\n") })
+                (true, if is_empty { NONE.into() } else { errors.sentences(global).await.join("\n") })
             }
             Err(error) if error.is_retryable() && seen.is_some() => {
                 (false, format!("as it was: {}", report::sentence(global, &error.into()).await))
@@ -105,15 +105,15 @@ async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) ->
         }
         // A terminal has it below the table.
         if remark != said && !place.is_in_place() {
-            remark.lines().for_each(complain);
+            remark.lines().for_each(print_error);
         }
         said = remark;
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Looks at the queues that are asked for.
-async fn look(vtq: &Vtq, args: &QueuesArgs, troubles: &mut Troubles) -> vtq::Result<Vec<Row>> {
+async fn fetch(vtq: &Vtq, args: &QueuesArgs, errors: &mut QueueErrors) -> vtq::Result<Vec<Row>> {
     let exact = if args.exact { Exact::Yes } else { Exact::No };
     let mut all = Vec::new();
     for name in &args.queues {
@@ -121,7 +121,7 @@ async fn look(vtq: &Vtq, args: &QueuesArgs, troubles: &mut Troubles) -> vtq::Res
             Ok(metrics) => all.push(metrics),
             // A slip of the pen, to be mended before anything is shown.
             Err(error) if error.kind() == ErrorKind::QueueNotFound => return Err(error),
-            Err(error) => troubles.keep(error)?,
+            Err(error) => errors.keep(error)?,
         }
     }
     if args.queues.is_empty() {

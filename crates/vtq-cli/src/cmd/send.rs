@@ -15,7 +15,7 @@ use self::options::{expiring, headers, keys, options};
 use crate::args::Global;
 use crate::args::send::SendArgs;
 use crate::exit::Exit;
-use crate::input::reader::Wanted;
+use crate::input::reader::ReaderOptions;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 
@@ -27,7 +27,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let options = keys(options(&args.options)?, &args.keys);
     let is_dash = args.message.as_deref() == Some("-") || args.file.as_deref() == Some(Path::new("-"));
-    let wanted = Wanted {
+    let reader_options = ReaderOptions {
         format: args.format,
         is_whole: false,
         from_line: args.from_line,
@@ -38,21 +38,21 @@ pub(super) async fn run(
             .collect(),
     };
     match (&args.message, &args.file) {
-        (Some(_), _) if !is_dash && !wanted.start().is_start() => {
+        (Some(_), _) if !is_dash && !reader_options.start().is_start() => {
             bail!(
                 "--from-line and --from-message are for a --file or standard input, and one message was given"
             )
         }
         (Some(text), _) if !is_dash => one(global, output, &args, text, options).await,
         (_, Some(path)) if !is_dash => {
-            file::run(global, output, &args, path, wanted, options, interrupt).await
+            file::run(global, output, &args, path, reader_options, options, interrupt).await
         }
         _ if !is_dash && io::stdin().is_terminal() => {
             bail!(
                 "nothing to send: give a message as JSON, a --file, or lines on standard input (`-` to type them)"
             )
         }
-        _ => stream::run(global, output, &args, wanted, options, interrupt).await,
+        _ => stream::run(global, output, &args, reader_options, options, interrupt).await,
     }
 }
 

@@ -14,8 +14,8 @@ use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> anyhow::Result<Exit> {
     // Not `connect`: the page says so when the database is away.
-    let vtq = global.lasting()?;
-    let served = Served::bind(&vtq, args.listen, &args.page).await?;
+    let vtq = global.lazy_for_service()?;
+    let served = PageServer::bind(&vtq, args.listen, &args.page).await?;
     output.remark(&format!("{}: open {}   (Ctrl-C ends it)", vtq.redacted(), served.link));
     served.run().await?;
     Ok(Exit::Done)
@@ -24,12 +24,14 @@ pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> any
 /// `vtq mcp`: the same questions for an assistant, until it leaves.
 pub(super) async fn mcp(global: &Global, args: &McpArgs) -> anyhow::Result<Exit> {
     let rights = Rights { may_read: args.allow.is_some(), may_act: false };
-    vtq_web::serve_assistant(&global.lasting()?, rights).await.context("cannot answer the assistant")?;
+    vtq_web::serve_assistant(&global.lazy_for_service()?, rights)
+        .await
+        .context("cannot answer the assistant")?;
     Ok(Exit::Done)
 }
 
 /// The page, ready to answer.
-pub(crate) struct Served {
+pub(crate) struct PageServer {
     listener: TcpListener,
     page: Page,
     pub(crate) address: SocketAddr,
@@ -37,7 +39,7 @@ pub(crate) struct Served {
     pub(crate) link: String,
 }
 
-impl Served {
+impl PageServer {
     /// Takes the address. Anywhere but on this machine alone, nothing is shown without the token.
     pub(crate) async fn bind(vtq: &Vtq, listen: SocketAddr, args: &PageArgs) -> anyhow::Result<Self> {
         let listener =

@@ -12,36 +12,36 @@ use crate::exit::Exit;
 use crate::output::{Output, instant};
 
 pub(super) async fn ack(global: &Global, output: Output, args: AckArgs) -> anyhow::Result<Exit> {
-    let mut account = Account::new("acked");
+    let mut report = Report::new("acked");
     let leases = name::leases(&args.leases.words)?;
     let vtq = global.connect().await?;
     for (queue, leases) in leases {
         let settled = vtq.queue(&queue)?.ack_batch(&leases).await?;
-        account.enter_all(&queue, &leases, &settled);
+        report.add_all(&queue, &leases, &settled);
     }
-    account.close(output)
+    report.print(output)
 }
 
 pub(super) async fn extend(global: &Global, output: Output, args: ExtendArgs) -> anyhow::Result<Exit> {
-    let mut account = Account::new("extended");
+    let mut report = Report::new("extended");
     let leases = name::leases(&args.leases.words)?;
     let vtq = global.connect().await?;
     for (queue, leases) in leases {
         let held = vtq.queue(&queue)?.extend(&leases, args.vt).await?;
-        account.enter_all(&queue, &leases, &held);
+        report.add_all(&queue, &leases, &held);
     }
-    account.close(output)
+    report.print(output)
 }
 
 pub(super) async fn release(global: &Global, output: Output, args: ReleaseArgs) -> anyhow::Result<Exit> {
-    let mut account = Account::new("released");
+    let mut report = Report::new("released");
     let leases = name::leases(&args.leases.words)?;
     let vtq = global.connect().await?;
     for (queue, leases) in leases {
         let released = vtq.queue(&queue)?.release(&leases, args.reason.as_deref()).await?;
-        account.enter_all(&queue, &leases, &released);
+        report.add_all(&queue, &leases, &released);
     }
-    account.close(output)
+    report.print(output)
 }
 
 pub(super) async fn fail(global: &Global, output: Output, args: FailArgs) -> anyhow::Result<Exit> {
@@ -83,22 +83,22 @@ async fn each(
     again: &'static str,
     settle: impl AsyncFn(&vtq::Queue, &[Lease]) -> vtq::Result<Vec<Fate>>,
 ) -> anyhow::Result<Exit> {
-    let mut account = Account::new(again);
+    let mut report = Report::new(again);
     let leases = name::leases(&args.words)?;
     let vtq = global.connect().await?;
     for (name, leases) in leases {
         let queue = vtq.queue(&name)?;
         for part in leases.chunks(BATCH) {
             for (lease, fate) in part.iter().zip(settle(&queue, part).await?) {
-                account.enter(&name, *lease, fate);
+                report.add(&name, *lease, fate);
             }
         }
     }
-    account.close(output)
+    report.print(output)
 }
 
 /// What became of the leases of a command.
-struct Account {
+struct Report {
     /// What a message is called that went the usual way.
     usual: &'static str,
     lines: Vec<String>,
@@ -106,12 +106,12 @@ struct Account {
     lost: Vec<String>,
 }
 
-impl Account {
+impl Report {
     fn new(usual: &'static str) -> Self {
         Self { usual, lines: Vec::new(), documents: Vec::new(), lost: Vec::new() }
     }
 
-    fn enter_all(&mut self, queue: &QueueName, leases: &[Lease], settled: &[MessageId]) {
+    fn add_all(&mut self, queue: &QueueName, leases: &[Lease], settled: &[MessageId]) {
         let settled: HashSet<MessageId> = settled.iter().copied().collect();
         let mut latest: HashMap<MessageId, i32> = HashMap::new();
         for lease in leases {
@@ -126,7 +126,7 @@ impl Account {
         }
     }
 
-    fn enter(&mut self, queue: &QueueName, lease: Lease, fate: Fate) {
+    fn add(&mut self, queue: &QueueName, lease: Lease, fate: Fate) {
         match fate {
             Fate::Again { visible_at } => {
                 self.note(queue, lease, self.usual, true, json!({"visible_at": visible_at}));
@@ -154,7 +154,7 @@ impl Account {
         self.documents.push(more);
     }
 
-    fn close(self, output: Output) -> anyhow::Result<Exit> {
+    fn print(self, output: Output) -> anyhow::Result<Exit> {
         if output.is_json() || !self.lines.is_empty() {
             output.done(&self.lines.join("\n"), &self.documents)?;
         }

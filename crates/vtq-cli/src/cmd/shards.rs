@@ -15,7 +15,7 @@ pub(super) async fn run(global: &Global, output: Output, command: ShardsCommand)
         global.has_shards(),
         "this needs all shards: name them in VTQ_SHARD_URLS or --shard-urls, and give no --shard"
     );
-    let vtq = global.connect_patiently().await?;
+    let vtq = global.connect_for_slow_statements().await?;
     let count = vtq.shards().len();
     match command {
         ShardsCommand::List => return list(output, &vtq).await,

@@ -26,21 +26,21 @@ use tokio::time::timeout;
 use vtq::{Vtq, Worker, WorkerBuilder, WorkerEvent, WorkerHealth};
 
 use self::child::Groups;
-use self::handlers::Crew;
+use self::handlers::Handlers;
 use self::log::{Level, Line, Log};
 use self::otlp::Traces;
 use crate::args::Global;
 use crate::args::serve::PageArgs;
 use crate::args::start::{Format, StartArgs};
-use crate::cmd::serve::Served;
+use crate::cmd::serve::PageServer;
 use crate::exit::Exit;
 use vtq::signals::Signals;
 
 /// How long a worker that leaves at once may take to say so to the database.
-const SIGNING_OFF: Duration = Duration::from_millis(500);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A command has this much longer than its grace before the engine gives it up, so that its end can still be seen.
-const REAPING: Duration = Duration::from_secs(1);
+const REAP_MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit> {
     if init::is_needed() {
@@ -51,12 +51,12 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     let log = start_log(global, &args)?;
     let traces = Traces::start(&log).inspect_err(|_| log.flush())?;
     // Not `connect`: the worker waits for a database that is away.
-    let vtq = global.lasting()?;
+    let vtq = global.lazy_for_service()?;
     let groups = Groups::default();
-    let crew = Crew::new(&args, &log, &groups)?;
+    let handlers = Handlers::new(&args, &log, &groups)?;
 
     let name = Arc::new(OnceLock::new());
-    let worker = builder(&vtq, &args, &log, &crew, &name)?.build()?;
+    let worker = builder(&vtq, &args, &log, &handlers, &name)?.build()?;
     let page = match args.http {
         Some(address) => Some(serve(global, address, worker.health(), &log).await?),
         None => None,
@@ -68,7 +68,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     };
     let life = async {
         let ended = worker.run(shutdown).await;
-        crew.close().await;
+        handlers.close().await;
         traces.end().await;
         ended
     };
@@ -76,16 +76,16 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
         ended = life => Some(ended),
         // It answers until the worker has ended, which may take as long as its last messages.
         Err(error) = answer(page) => return Err(error),
-        () = obey(signals, stop, &log) => {
+        () = handle_signals(signals, stop, &log) => {
             groups.kill_all();
-            log.tell(Line::new(Level::Warn, "left", "left at once; messages in hand come back by their timeout"));
+            log.emit(Line::new(Level::Warn, "left", "left at once; messages in hand come back by their timeout"));
             None
         }
     };
     // The engine has ended by now, and signs on no more.
     let Some(ended) = ended else {
         if let Some(name) = name.get() {
-            let _ = timeout(SIGNING_OFF, vtq.worker_left(name)).await;
+            let _ = timeout(DEREGISTER_TIMEOUT, vtq.worker_left(name)).await;
         }
         log.flush();
         return Ok(Exit::Interrupted);
@@ -93,7 +93,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     // Nothing is left of them by now; if something were, it must not outlive us.
     groups.kill_all();
     let stopped = ended.inspect_err(|_| log.flush())?;
-    log.tell(events::summary(&stopped));
+    log.emit(events::summary(&stopped));
     log.flush();
     let is_whole = stopped.interrupted + stopped.unrecorded == 0;
     Ok(if is_whole { Exit::Done } else { Exit::HandlersInterrupted })
@@ -101,19 +101,19 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
 
 fn start_log(global: &Global, args: &StartArgs) -> anyhow::Result<Log> {
     let format = args.log.unwrap_or(if global.json { Format::Json } else { Format::Text });
-    let least = match (global.quiet, global.verbose) {
+    let min_level = match (global.quiet, global.verbose) {
         (true, _) => Level::Warn,
         (false, 0) => Level::Info,
         (false, _) => Level::Debug,
     };
-    Log::start(format, least).context("cannot start the thread that writes the log")
+    Log::start(format, min_level).context("cannot start the thread that writes the log")
 }
 
 /// Returns at the second signal; the first asks the worker to stop.
-async fn obey(mut signals: Signals, stop: oneshot::Sender<()>, log: &Log) {
+async fn handle_signals(mut signals: Signals, stop: oneshot::Sender<()>, log: &Log) {
     let name = signals.next().await;
     let text = format!("{name}: stopping; a second signal leaves at once");
-    log.tell(Line::new(Level::Info, "signal", text).with("signal", name));
+    log.emit(Line::new(Level::Info, "signal", text).with("signal", name));
     let _ = stop.send(());
     signals.next().await;
 }
@@ -124,18 +124,19 @@ async fn serve(
     address: SocketAddr,
     worker: WorkerHealth,
     log: &Log,
-) -> anyhow::Result<Served> {
+) -> anyhow::Result<PageServer> {
     let vtq = global.lazy(|options| options.pool_size(2))?;
     let token = std::env::var("VTQ_TOKEN").ok().filter(|token| !token.trim().is_empty());
     let needs_token = token.is_none() && !address.ip().is_loopback();
-    let served =
-        Served::bind(&vtq, address, &PageArgs { token, ..PageArgs::default() }).await.context("--http")?;
+    let served = PageServer::bind(&vtq, address, &PageArgs { token, ..PageArgs::default() })
+        .await
+        .context("--http")?;
     let closed = if needs_token { "; the page itself needs a token: set VTQ_TOKEN" } else { "" };
-    log.tell(Line::new(Level::Info, "http", format!("answers at http://{}/{closed}", served.address)));
+    log.emit(Line::new(Level::Info, "http", format!("answers at http://{}/{closed}", served.address)));
     Ok(served.of_worker(worker))
 }
 
-async fn answer(page: Option<Served>) -> anyhow::Result<()> {
+async fn answer(page: Option<PageServer>) -> anyhow::Result<()> {
     match page {
         Some(page) => page.run().await,
         None => std::future::pending().await,
@@ -147,21 +148,21 @@ fn builder(
     vtq: &Vtq,
     args: &StartArgs,
     log: &Log,
-    crew: &Crew,
+    handlers: &Handlers,
     name: &Arc<OnceLock<Arc<str>>>,
 ) -> anyhow::Result<WorkerBuilder> {
-    let served = format!("{} by {}", crew.served, crew.name);
+    let served = format!("{} by {}", handlers.served, handlers.name);
     let (events, name) = (log.clone(), name.clone());
     let mut builder = Worker::builder(vtq)
         .drain_timeout(args.drain_timeout)
-        .grace(args.grace.saturating_add(REAPING))
+        .grace(args.grace.saturating_add(REAP_MARGIN))
         .wake_up(args.wake_up(vtq.shards().len())?)
         .circuit_breaker(!args.no_circuit_breaker)
         .on_event(move |event| {
             if let WorkerEvent::Started { worker_id } = event {
                 let _ = name.set(worker_id.clone());
             }
-            events::tell(&events, event, &served);
+            events::emit(&events, event, &served);
         });
     if let Some(length) = args.vt {
         builder = builder.visibility_timeout(length);
@@ -175,5 +176,5 @@ fn builder(
     if args.once {
         builder = builder.once();
     }
-    Ok(crew.capsules.iter().cloned().fold(builder, WorkerBuilder::capsule))
+    Ok(handlers.capsules.iter().cloned().fold(builder, WorkerBuilder::capsule))
 }

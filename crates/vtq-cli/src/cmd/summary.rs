@@ -9,7 +9,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{Output, messages};
 
 /// Prints what a command did with all that fit, and tells whether it came to its end.
-pub(super) fn conclude(
+pub(super) fn print_summary(
     output: Output,
     interrupt: &Interrupt,
     number: u64,

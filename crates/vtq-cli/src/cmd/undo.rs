@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
 
-use super::per_queue::{Troubles, queues};
-use super::summary::conclude;
+use super::per_queue::{QueueErrors, queues};
+use super::summary::print_summary;
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
 use crate::exit::Exit;
@@ -99,7 +99,7 @@ async fn take_back(output: Output, queue: &Queue, act: i64, interrupt: &Interrup
     let bar = output.progress("taken back", None);
     let (mut number, mut taken) = (0, 0);
     while !interrupt.is_requested() {
-        let Some(batch) = interrupt.let_end(queue.undo(act, BATCH)).await else { break };
+        let Some(batch) = interrupt.with_grace(queue.undo(act, BATCH)).await else { break };
         let batch = batch
             .map_err(anyhow::Error::new)
             .with_context(|| format!("{} taken back before this happened", messages(number)))?;
@@ -123,18 +123,18 @@ async fn take_back(output: Output, queue: &Queue, act: i64, interrupt: &Interrup
         text = format!("{text}; {taken} not: {why}");
         document["key_taken"] = json!(taken);
     }
-    conclude(output, interrupt, number, false, &text, &document)
+    print_summary(output, interrupt, number, false, &text, &document)
 }
 
 async fn list(global: &Global, output: Output, name: Option<&QueueName>) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let queues = queues(&vtq, name).await?;
-    let mut troubles = Troubles::among(queues.len());
+    let mut errors = QueueErrors::new(queues.len());
     let mut acts: Vec<(QueueName, Act)> = Vec::new();
     for queue in &queues {
         match queue.acts().await {
             Ok(found) => acts.extend(found.into_iter().map(|act| (queue.name().clone(), act))),
-            Err(error) => troubles.keep(error)?,
+            Err(error) => errors.keep(error)?,
         }
     }
     acts.sort_by_key(|(_, act)| Reverse(act.id));
@@ -145,7 +145,7 @@ async fn list(global: &Global, output: Output, name: Option<&QueueName>) -> anyh
         let (queue, act) = &acts[0];
         output.remark(&format!("take one back with: vtq undo {queue}/{}", act.id));
     }
-    if let Some(exit) = troubles.tell(global).await {
+    if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
     if acts.is_empty() {
@@ -195,6 +195,6 @@ fn document((queue, act): &(QueueName, Act)) -> Document<'_> {
 }
 
 /// Tells whether nothing can be kept: the table for it is missing, or the role may not write there.
-pub(super) fn has_no_store(error: &vtq::Error) -> bool {
+pub(super) fn is_undo_unavailable(error: &vtq::Error) -> bool {
     matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::TableMissing)
 }

@@ -4,31 +4,31 @@ use std::io::{self, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::sniff::{self, Encoding, Foreign, Kind};
+use super::sniff::{self, Encoding, Kind, Unsupported};
 
 /// As much as is looked at to tell what a file is, where it has no line that ends before.
 const HEAD: usize = 4096;
 /// A file that was compressed again and again is somebody's trap, not an export.
-const MOST_LAYERS: usize = 3;
+const MAX_LAYERS: usize = 3;
 /// A byte that UTF-8 never holds: it stands for what could not be read, so that its line is told.
 const UNREADABLE: u8 = 0xFF;
 
 /// The text of a file, or what it is instead.
 pub(super) enum Opened {
-    Text { text: Box<dyn Read + Send>, encoding: Encoding, is_packed: bool },
-    Foreign(&'static Foreign),
+    Text { text: Box<dyn Read + Send>, encoding: Encoding, is_gzipped: bool },
+    Unsupported(&'static Unsupported),
 }
 
 /// Finds out what the bytes are, and reads them as text.
 pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
     let mut input: Box<dyn Read + Send> = Box::new(input);
-    for layer in 0..MOST_LAYERS {
+    for layer in 0..MAX_LAYERS {
         let head = head(&mut input)?;
         let kind = sniff::of(&head);
         let whole = Cursor::new(head).chain(input);
         let encoding = match kind {
             Kind::Text(encoding) => encoding,
-            Kind::Foreign(foreign) => return Ok(Opened::Foreign(foreign)),
+            Kind::Unsupported(unsupported) => return Ok(Opened::Unsupported(unsupported)),
             Kind::Gzip => {
                 input = Box::new(MultiGzDecoder::new(BufReader::new(whole)));
                 continue;
@@ -38,9 +38,9 @@ pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
             Encoding::Utf8 => Box::new(whole),
             _ => Box::new(Transcoder::new(whole, encoding)),
         };
-        return Ok(Opened::Text { text, encoding, is_packed: layer > 0 });
+        return Ok(Opened::Text { text, encoding, is_gzipped: layer > 0 });
     }
-    Err(io::Error::other(format!("it is compressed more than {MOST_LAYERS} times")))
+    Err(io::Error::other(format!("it is compressed more than {MAX_LAYERS} times")))
 }
 
 /// Reads as far as the first line that is not blank, and no further: whoever types it waits for an answer.

@@ -30,7 +30,7 @@ pub(super) enum Envelope<'a> {
     /// A row with a message in it, and the headers that it was sent with.
     Row { message: &'a str, headers: Map<String, Value> },
     /// A row without its message, or one whose message is to be taken out by hand, and how.
-    Closed(&'static str),
+    Unsupported(&'static str),
 }
 
 /// Looks whether a message is the row of a queue.
@@ -45,11 +45,13 @@ pub(super) fn of(text: &str) -> Envelope<'_> {
     }
     let Ok(document) = serde_json::from_str::<Map<String, Value>>(text) else { return Envelope::None };
     if document.contains_key("ReceiptHandle") && document.contains_key("Body") {
-        Envelope::Closed("is a message of SQS in its envelope: `jq -c '.[].Body | fromjson'` takes it out")
+        Envelope::Unsupported(
+            "is a message of SQS in its envelope: `jq -c '.[].Body | fromjson'` takes it out",
+        )
     } else if document.get("Messages").is_some_and(Value::is_array) {
-        Envelope::Closed("holds messages of SQS: `jq -c '.Messages[].Body | fromjson'` takes them out")
+        Envelope::Unsupported("holds messages of SQS: `jq -c '.Messages[].Body | fromjson'` takes them out")
     } else if document.get("Records").is_some_and(Value::is_array) {
-        Envelope::Closed("holds messages of SQS: `jq -c '.Records[].body | fromjson'` takes them out")
+        Envelope::Unsupported("holds messages of SQS: `jq -c '.Records[].body | fromjson'` takes them out")
     } else {
         Envelope::None
     }
@@ -59,7 +61,7 @@ fn row(text: &str) -> Option<Envelope<'_>> {
     let row: Row<'_> = serde_json::from_str(text).ok()?;
     let Some(message) = row.message else {
         return row.dead_lettered_at.map(|_| {
-            Envelope::Closed(
+            Envelope::Unsupported(
                 "is a dead letter without its message: `vtq dlq retry` sends it back to its queue, and \
                  `vtq dlq show QUEUE/ID --payload --json` prints it whole",
             )
@@ -119,7 +121,7 @@ mod tests {
             (r#"{"Records": [{"receiptHandle": "a", "body": "{}"}]}"#, ".Records[].body"),
             (r#"{"msg_id": 7, "read_ct": 1, "dead_lettered_at": "x"}"#, "vtq dlq retry"),
         ] {
-            let Envelope::Closed(sentence) = of(text) else { panic!("{text} is taken for a message") };
+            let Envelope::Unsupported(sentence) = of(text) else { panic!("{text} is taken for a message") };
             assert!(sentence.contains(way), "{sentence}");
         }
     }

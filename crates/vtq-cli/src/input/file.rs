@@ -9,7 +9,7 @@ use serde_json::Value;
 use vtq::Outgoing;
 
 use super::decode::{self, Opened};
-use super::reader::{Entry, Reader, Stop, Wanted};
+use super::reader::{Entry, Reader, ReaderOptions, Stop};
 use super::sniff::Encoding;
 use super::source::Source;
 
@@ -36,7 +36,7 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Named> {
     };
     match decode::open(input).with_context(|| format!("cannot read {name}"))? {
         Opened::Text { text, encoding, .. } => Ok(Named { name, text, encoding: Encoding::name(encoding) }),
-        Opened::Foreign(foreign) => bail!("{name} is {}, and not JSON", foreign.what),
+        Opened::Unsupported(unsupported) => bail!("{name} is {}, and not JSON", unsupported.what),
     }
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
 /// Reads a whole file into memory, for a command that needs its messages more than once.
 pub(crate) fn messages(path: &Path) -> anyhow::Result<Vec<Outgoing>> {
     let mut messages = Vec::new();
-    read(open_file(path)?, Wanted::default(), Source::new(Some(path), "QUEUE"), |entry| {
+    read(open_file(path)?, ReaderOptions::default(), Source::new(Some(path), "QUEUE"), |entry| {
         if let Entry::Message(item) = entry {
             messages.push(item.message);
         }
@@ -67,14 +67,14 @@ pub(crate) fn messages(path: &Path) -> anyhow::Result<Vec<Outgoing>> {
 /// Reads to the end, or to the first thing that is no message.
 pub(crate) fn read(
     file: File,
-    wanted: Wanted,
+    options: ReaderOptions,
     source: Source,
     mut take: impl FnMut(Entry),
 ) -> anyhow::Result<()> {
-    let mut reader = Reader::open(file, wanted, source, || ()).map_err(refusal)?;
+    let mut reader = Reader::open(file, options, source, || ()).map_err(stop_error)?;
     while let Some(entry) = reader.next() {
         match entry {
-            Entry::Stop(stop) => return Err(refusal(stop)),
+            Entry::Stop(stop) => return Err(stop_error(stop)),
             entry => take(entry),
         }
     }
@@ -90,7 +90,7 @@ pub(crate) fn open_file(path: &Path) -> anyhow::Result<File> {
 }
 
 /// Why reading ended.
-pub(crate) fn refusal(stop: Stop) -> anyhow::Error {
+pub(crate) fn stop_error(stop: Stop) -> anyhow::Error {
     match stop {
         Stop::Bad(why) => anyhow!("{why}"),
         Stop::Unreadable(error) => anyhow::Error::new(error).context("cannot read on"),

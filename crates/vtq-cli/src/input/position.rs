@@ -20,10 +20,10 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    pub(super) fn of(layout: Layout, is_packed: bool, number: u64, line: u64) -> Self {
+    pub(super) fn of(layout: Layout, shares_line: bool, number: u64, line: u64) -> Self {
         match layout {
             Layout::Elements => Self::Element { number, line },
-            _ if is_packed => Self::Message { number, line },
+            _ if shares_line => Self::Message { number, line },
             _ => Self::Line(line),
         }
     }

@@ -9,27 +9,27 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use vtq::Outgoing;
 
 use super::position::{Name, Position};
-use super::reader::{Entry, Item, Reader, Wanted};
+use super::reader::{Entry, Item, Reader, ReaderOptions};
 use super::source::Source;
 
 /// Messages read ahead, and the bytes that they may have together.
-const MOST_AHEAD: usize = 1000;
-const MOST_BYTES_AHEAD: usize = 4 * 1024 * 1024;
+const MAX_AHEAD: usize = 1000;
+const MAX_BYTES_AHEAD: usize = 4 * 1024 * 1024;
 /// A batch is held several times on its way: as messages, as a statement, and as what waits for the socket.
-const MOST_BYTES: usize = 8 * 1024 * 1024;
+const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads on a thread of its own: nothing else can wait for standard input and for the clock at once.
-pub(crate) struct Ahead(mpsc::Receiver<(Entry, Option<OwnedSemaphorePermit>)>);
+pub(crate) struct ReadAhead(mpsc::Receiver<(Entry, Option<OwnedSemaphorePermit>)>);
 
-impl Ahead {
+impl ReadAhead {
     /// Starts to read.
-    pub(crate) fn spawn(input: impl Read + Send + 'static, wanted: Wanted, source: Source) -> Self {
-        let (sender, receiver) = mpsc::channel(MOST_AHEAD);
+    pub(crate) fn spawn(input: impl Read + Send + 'static, options: ReaderOptions, source: Source) -> Self {
+        let (sender, receiver) = mpsc::channel(MAX_AHEAD);
         let runtime = Handle::current();
         thread::spawn(move || {
-            let space = Arc::new(Semaphore::new(MOST_BYTES_AHEAD));
+            let space = Arc::new(Semaphore::new(MAX_BYTES_AHEAD));
             let wait = || drop(sender.blocking_send((Entry::Waiting, None)));
-            let mut reader = match Reader::open(input, wanted, source, wait) {
+            let mut reader = match Reader::open(input, options, source, wait) {
                 Ok(reader) => reader,
                 Err(stop) => return drop(sender.blocking_send((Entry::Stop(stop), None))),
             };
@@ -37,7 +37,7 @@ impl Ahead {
                 let permit = match &entry {
                     Entry::Message(item) => {
                         // A message that is longer than all the space has it to itself.
-                        let bytes = item.bytes.min(MOST_BYTES_AHEAD) as u32;
+                        let bytes = item.bytes.min(MAX_BYTES_AHEAD) as u32;
                         runtime.block_on(Arc::clone(&space).acquire_many_owned(bytes)).ok()
                     }
                     _ => None,
@@ -78,7 +78,7 @@ impl Batch {
     }
 
     pub(crate) fn is_full(&self, most: u32) -> bool {
-        self.messages.len() >= most as usize || self.bytes >= MOST_BYTES
+        self.messages.len() >= most as usize || self.bytes >= MAX_BYTES
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -90,7 +90,7 @@ impl Batch {
     }
 
     /// Names the message that the database refused, if that is what the error says.
-    pub(crate) fn blamed(&self, error: &vtq::Error) -> Option<String> {
+    pub(crate) fn rejected_name(&self, error: &vtq::Error) -> Option<String> {
         self.names.get(error.index()?).map(ToString::to_string)
     }
 }

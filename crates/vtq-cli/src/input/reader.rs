@@ -11,12 +11,12 @@ use super::envelope::{self, Envelope};
 use super::position::{Name, Position};
 use super::sniff;
 use super::source::Source;
-use super::values::{Array, Cut, Layout, Piece, Place, Values};
+use super::values::{Array, Layout, Location, Piece, Token, Values};
 use crate::args::send::Format;
 
 /// Which messages of an input are wanted, and how they are to be read.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct ReaderOptions {
     pub(crate) format: Format,
     /// Whether each value is taken as it is, also the row of a queue.
     pub(crate) is_whole: bool,
@@ -26,13 +26,13 @@ pub(crate) struct Wanted {
     pub(crate) headers: Map<String, Value>,
 }
 
-impl Default for Wanted {
+impl Default for ReaderOptions {
     fn default() -> Self {
         Self { format: Format::Auto, is_whole: false, from_line: 1, from_message: 1, headers: Map::new() }
     }
 }
 
-impl Wanted {
+impl ReaderOptions {
     /// All values of an input as they are, one after the other or in one array.
     pub(crate) fn whole() -> Self {
         Self { is_whole: true, ..Self::default() }
@@ -78,7 +78,7 @@ pub(crate) struct Item {
 
 /// Reads messages.
 pub(crate) struct Reader {
-    wanted: Wanted,
+    options: ReaderOptions,
     source: Source,
     values: Values<Box<dyn Read + Send>>,
     layout: Layout,
@@ -88,7 +88,7 @@ pub(crate) struct Reader {
     has_neighbour_before: bool,
     has_rows: bool,
     /// What was held up by a remark, or is one.
-    kept: Option<Entry>,
+    pending: Option<Entry>,
 }
 
 const ARRAY: &str =
@@ -104,27 +104,29 @@ impl Reader {
     /// Calls `wait` when it has one array, and reads on to learn whether something follows.
     pub(crate) fn open(
         input: impl Read + Send + 'static,
-        wanted: Wanted,
+        options: ReaderOptions,
         mut source: Source,
         wait: impl FnMut(),
     ) -> Result<Self, Stop> {
         let text = match decode::open(input).map_err(Stop::Unreadable)? {
-            Opened::Text { text, encoding, is_packed } => {
-                (source.encoding, source.is_packed) = (encoding, is_packed);
+            Opened::Text { text, encoding, is_gzipped } => {
+                (source.encoding, source.is_gzipped) = (encoding, is_gzipped);
                 text
             }
-            Opened::Foreign(foreign) => return Err(Stop::Bad(format!("it is {}", source.told(foreign)))),
+            Opened::Unsupported(unsupported) => {
+                return Err(Stop::Bad(format!("it is {}", source.describe(unsupported))));
+            }
         };
-        let mut values = Values::new(text, wanted.from_line, MAX_MESSAGE_BYTES);
-        let mut kept = None;
-        let layout = match wanted.format {
+        let mut values = Values::new(text, options.from_line, MAX_MESSAGE_BYTES);
+        let mut pending = None;
+        let layout = match options.format {
             Format::Lines => Layout::Lines,
             Format::Array => Layout::Elements,
             Format::Auto => match values.array(wait).map_err(Stop::Unreadable)? {
                 Array::No => Layout::Values,
-                Array::Mixed if !wanted.is_whole => return Err(Stop::Bad(MIXED.into())),
+                Array::Mixed if !options.is_whole => return Err(Stop::Bad(MIXED.into())),
                 Array::Mixed | Array::Alone => {
-                    kept = (!wanted.is_whole).then_some(Entry::Remark(ARRAY));
+                    pending = (!options.is_whole).then_some(Entry::Remark(ARRAY));
                     Layout::Elements
                 }
             },
@@ -133,27 +135,27 @@ impl Reader {
             return Err(Stop::Bad("it does not begin with an array, as --format array wants it".into()));
         }
         Ok(Self {
-            wanted,
+            options,
             source,
             values,
             layout,
             number: 0,
             has_neighbour_before: false,
             has_rows: false,
-            kept,
+            pending,
         })
     }
 
     /// Returns the next message, or why there is none; `None` at the end of the input.
     pub(crate) fn next(&mut self) -> Option<Entry> {
-        if self.kept.is_some() {
-            return self.kept.take();
+        if self.pending.is_some() {
+            return self.pending.take();
         }
         loop {
             let piece = match self.values.next() {
-                Ok(Cut::Value(piece)) => piece,
-                Ok(Cut::End) => return None,
-                Ok(Cut::TooLong { place, bytes }) => {
+                Ok(Token::Value(piece)) => piece,
+                Ok(Token::End) => return None,
+                Ok(Token::TooLong { place, bytes }) => {
                     let length = match bytes {
                         Some(bytes) => format!("{bytes} bytes long"),
                         None => "too long".into(),
@@ -163,7 +165,7 @@ impl Reader {
                         Name::of(self.layout, false, self.number + 1, place.line)
                     )));
                 }
-                Ok(Cut::Broken { place: Place { line, column }, why }) => {
+                Ok(Token::Broken { place: Location { line, column }, why }) => {
                     return Some(bad(format!("line {line} is not JSON: {why} at column {}", column + 1)));
                 }
                 Err(error) => return Some(Entry::Stop(Stop::Unreadable(error))),
@@ -173,30 +175,30 @@ impl Reader {
                 continue;
             }
             self.number += 1;
-            let is_packed =
+            let shares_line =
                 std::mem::replace(&mut self.has_neighbour_before, piece.has_neighbour) || piece.has_neighbour;
-            if self.number < self.wanted.from_message || piece.place.line < self.wanted.from_line {
+            if self.number < self.options.from_message || piece.place.line < self.options.from_line {
                 continue;
             }
-            let name = Name::of(self.layout, is_packed, self.number, piece.place.line);
+            let name = Name::of(self.layout, shares_line, self.number, piece.place.line);
             let next = match (self.layout, piece.has_neighbour) {
                 (Layout::Elements, _) => Position::Message { number: self.number + 1, from_line: 1 },
-                (_, true) => Position::Message { number: self.number + 1, from_line: self.wanted.from_line },
+                (_, true) => Position::Message { number: self.number + 1, from_line: self.options.from_line },
                 (_, false) => Position::Line(piece.next_line),
             };
             let Ok(text) = text else {
                 return Some(bad(format!("{name} {}", self.source.undecodable(piece.text, piece.place))));
             };
-            let (body, headers) = match self.wanted.format {
-                Format::Auto if !self.wanted.is_whole => match envelope::of(text) {
+            let (body, headers) = match self.options.format {
+                Format::Auto if !self.options.is_whole => match envelope::of(text) {
                     Envelope::None => (text, None),
                     Envelope::Row { message, headers } => (message, Some(headers)),
-                    Envelope::Closed(why) => return Some(bad(format!("{name} {why}"))),
+                    Envelope::Unsupported(why) => return Some(bad(format!("{name} {why}"))),
                 },
                 _ => (text, None),
             };
             let is_row = headers.is_some();
-            let message = match outgoing(body, headers, &self.wanted.headers) {
+            let message = match outgoing(body, headers, &self.options.headers) {
                 Ok(message) => message,
                 Err(error) => {
                     let why = match serde_json::from_str::<IgnoredAny>(text) {
@@ -209,7 +211,7 @@ impl Reader {
             };
             let entry = Entry::Message(Item { message, bytes: body.len(), name, next });
             if is_row && !std::mem::replace(&mut self.has_rows, true) {
-                self.kept = Some(entry);
+                self.pending = Some(entry);
                 return Some(Entry::Remark(ROWS));
             }
             return Some(entry);
@@ -242,8 +244,8 @@ fn not_json(error: &serde_json::Error, text: &str, piece: &Piece<'_>, source: &S
     let ahead = String::from_utf8_lossy(&piece.ahead[..piece.ahead.len().min(4096)]);
     let mut lines = text.lines().chain(ahead.trim_start_matches('\n').lines());
     let (line, next) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
-    if let Some(foreign) = sniff::of_text(line.trim_end(), next.trim_end()) {
-        return format!("is not JSON but {}", source.told(foreign));
+    if let Some(unsupported) = sniff::of_text(line.trim_end(), next.trim_end()) {
+        return format!("is not JSON but {}", source.describe(unsupported));
     }
     let sentence = error.to_string();
     let column = error.column();

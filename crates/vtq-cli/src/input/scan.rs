@@ -9,11 +9,11 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 }
 
 /// Finds the first of some bytes. Blocks that hold none of them are passed by, at many bytes a step.
-pub(super) fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
+pub(super) fn find(text: &[u8], needles: &[u8]) -> Option<usize> {
     const BLOCK: usize = 1024;
     let (number, block) =
-        text.chunks(BLOCK).enumerate().find(|(_, block)| wanted.iter().any(|byte| block.contains(byte)))?;
-    block.iter().position(|byte| wanted.contains(byte)).map(|at| number * BLOCK + at)
+        text.chunks(BLOCK).enumerate().find(|(_, block)| needles.iter().any(|byte| block.contains(byte)))?;
+    block.iter().position(|byte| needles.contains(byte)).map(|at| number * BLOCK + at)
 }
 
 pub(super) fn is_blank(byte: u8) -> bool {

@@ -6,7 +6,7 @@ pub(super) enum Kind {
     Text(Encoding),
     Gzip,
     /// Something that holds no messages, or not as text.
-    Foreign(&'static Foreign),
+    Unsupported(&'static Unsupported),
 }
 
 /// How text is written as bytes.
@@ -23,7 +23,7 @@ pub(super) enum Encoding {
 ///
 /// `FILE` stands for the file; a command without it reads UTF-8 from standard input.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Foreign {
+pub(super) struct Unsupported {
     pub(super) what: &'static str,
     pub(super) command: Option<&'static str>,
 }
@@ -39,25 +39,25 @@ const fn text(bytes: &'static [u8], encoding: Encoding) -> Signature {
     Signature { at: 0, bytes, kind: Kind::Text(encoding) }
 }
 
-const fn packed(bytes: &'static [u8], foreign: &'static Foreign) -> Signature {
-    Signature { at: 0, bytes, kind: Kind::Foreign(foreign) }
+const fn magic(bytes: &'static [u8], unsupported: &'static Unsupported) -> Signature {
+    Signature { at: 0, bytes, kind: Kind::Unsupported(unsupported) }
 }
 
 /// An archive of zip, whose first file has a name that begins so.
-const fn named(bytes: &'static [u8], foreign: &'static Foreign) -> Signature {
-    Signature { at: 30, bytes, kind: Kind::Foreign(foreign) }
+const fn zip_entry(bytes: &'static [u8], unsupported: &'static Unsupported) -> Signature {
+    Signature { at: 30, bytes, kind: Kind::Unsupported(unsupported) }
 }
 
-macro_rules! foreign {
+macro_rules! unsupported {
     ($what:literal) => {
-        &Foreign { what: $what, command: None }
+        &Unsupported { what: $what, command: None }
     };
     ($what:literal, $command:expr) => {
-        &Foreign { what: $what, command: Some($command) }
+        &Unsupported { what: $what, command: Some($command) }
     };
 }
 
-const WORKBOOK: &Foreign = foreign!("a document of Excel or LibreOffice: save it as CSV first");
+const WORKBOOK: &Unsupported = unsupported!("a document of Excel or LibreOffice: save it as CSV first");
 
 /// The first that fits counts. None of them can begin a text that holds JSON.
 ///
@@ -69,34 +69,38 @@ const SIGNATURES: &[Signature] = &[
     text(b"\xFF\xFE", Encoding::Utf16Le),
     text(b"\xFE\xFF", Encoding::Utf16Be),
     Signature { at: 0, bytes: b"\x1F\x8B", kind: Kind::Gzip },
-    packed(b"\x28\xB5\x2F\xFD", foreign!("compressed with zstd", "zstd -dc FILE")),
-    packed(b"BZh", foreign!("compressed with bzip2", "bzip2 -dc FILE")),
-    packed(b"\xFD7zXZ\0", foreign!("compressed with xz", "xz -dc FILE")),
-    packed(b"\x04\x22\x4D\x18", foreign!("compressed with lz4", "lz4 -dc FILE")),
-    packed(b"\x1F\x9D", foreign!("compressed with compress", "gzip -dc FILE")),
-    packed(b"\xFF\x06\0\0sNaPpY", foreign!("compressed with snappy", "snzip -dc FILE")),
-    packed(b"7z\xBC\xAF\x27\x1C", foreign!("a 7z archive", "7z x -so FILE")),
-    named(b"[Content_Types].xml", WORKBOOK),
-    named(b"_rels/", WORKBOOK),
-    named(b"docProps/", WORKBOOK),
-    named(b"xl/", WORKBOOK),
-    named(b"mimetypeapplication/vnd.oasis.opendocument", WORKBOOK),
-    packed(b"PK\x03\x04", foreign!("a zip archive", "unzip -p FILE")),
-    Signature { at: 257, bytes: b"ustar", kind: Kind::Foreign(foreign!("a tar archive", "tar -xOf FILE")) },
-    packed(b"\xD0\xCF\x11\xE0", foreign!("a document of an old Microsoft Office: save it as CSV first")),
-    packed(b"PGDMP", foreign!("a dump of pg_dump: `pg_restore` reads it")),
-    packed(
+    magic(b"\x28\xB5\x2F\xFD", unsupported!("compressed with zstd", "zstd -dc FILE")),
+    magic(b"BZh", unsupported!("compressed with bzip2", "bzip2 -dc FILE")),
+    magic(b"\xFD7zXZ\0", unsupported!("compressed with xz", "xz -dc FILE")),
+    magic(b"\x04\x22\x4D\x18", unsupported!("compressed with lz4", "lz4 -dc FILE")),
+    magic(b"\x1F\x9D", unsupported!("compressed with compress", "gzip -dc FILE")),
+    magic(b"\xFF\x06\0\0sNaPpY", unsupported!("compressed with snappy", "snzip -dc FILE")),
+    magic(b"7z\xBC\xAF\x27\x1C", unsupported!("a 7z archive", "7z x -so FILE")),
+    zip_entry(b"[Content_Types].xml", WORKBOOK),
+    zip_entry(b"_rels/", WORKBOOK),
+    zip_entry(b"docProps/", WORKBOOK),
+    zip_entry(b"xl/", WORKBOOK),
+    zip_entry(b"mimetypeapplication/vnd.oasis.opendocument", WORKBOOK),
+    magic(b"PK\x03\x04", unsupported!("a zip archive", "unzip -p FILE")),
+    Signature {
+        at: 257,
+        bytes: b"ustar",
+        kind: Kind::Unsupported(unsupported!("a tar archive", "tar -xOf FILE")),
+    },
+    magic(b"\xD0\xCF\x11\xE0", unsupported!("a document of an old Microsoft Office: save it as CSV first")),
+    magic(b"PGDMP", unsupported!("a dump of pg_dump: `pg_restore` reads it")),
+    magic(
         b"PGCOPY\n\xFF\r\n\0",
-        foreign!("a binary COPY: export it as text, `psql -At -c 'SELECT message FROM ...'`"),
+        unsupported!("a binary COPY: export it as text, `psql -At -c 'SELECT message FROM ...'`"),
     ),
-    packed(b"SQLite format 3\0", foreign!("an SQLite database")),
-    packed(b"PAR1", foreign!("a Parquet file")),
-    packed(b"Obj\x01", foreign!("an Avro file")),
-    packed(b"%PDF-", foreign!("a PDF")),
-    packed(b"\x89PNG", foreign!("a picture")),
-    packed(b"\xFF\xD8\xFF", foreign!("a picture")),
-    packed(b"GIF8", foreign!("a picture")),
-    packed(b"\x7FELF", foreign!("a program")),
+    magic(b"SQLite format 3\0", unsupported!("an SQLite database")),
+    magic(b"PAR1", unsupported!("a Parquet file")),
+    magic(b"Obj\x01", unsupported!("an Avro file")),
+    magic(b"%PDF-", unsupported!("a PDF")),
+    magic(b"\x89PNG", unsupported!("a picture")),
+    magic(b"\xFF\xD8\xFF", unsupported!("a picture")),
+    magic(b"GIF8", unsupported!("a picture")),
+    magic(b"\x7FELF", unsupported!("a program")),
 ];
 
 /// Tells what a file is that begins so.
@@ -136,54 +140,54 @@ impl Encoding {
 }
 
 /// Tells what a line is that is no JSON, with the help of the line after it, which may be empty.
-pub(super) fn of_text(line: &str, next: &str) -> Option<&'static Foreign> {
+pub(super) fn of_text(line: &str, next: &str) -> Option<&'static Unsupported> {
     let start: String = line.chars().take(20).collect::<String>().to_ascii_lowercase();
     let begins = |words: &[&str]| words.iter().any(|word| start.starts_with(word));
     Some(if line.contains('\0') {
-        foreign!("binary data, or UTF-16 that was appended to UTF-8")
+        unsupported!("binary data, or UTF-16 that was appended to UTF-8")
     } else if begins(&["<!doctype html", "<html", "<head", "<body"]) {
-        foreign!("an HTML page, such as a login page that was saved in place of the export")
+        unsupported!("an HTML page, such as a login page that was saved in place of the export")
     } else if begins(&["```"]) {
-        foreign!("Markdown: leave out the lines of the fence")
+        unsupported!("Markdown: leave out the lines of the fence")
     } else if begins(&["//", "/*", "#"]) {
-        foreign!("a comment, which JSON does not have")
+        unsupported!("a comment, which JSON does not have")
     } else if begins(&["<"]) {
-        foreign!("XML: convert it to JSON first")
+        unsupported!("XML: convert it to JSON first")
     } else if line == "--" || begins(&["-- ", "insert into ", "create ", "copy ", "begin;", "set "]) {
-        foreign!("SQL: `psql` runs it")
+        unsupported!("SQL: `psql` runs it")
     } else if line == "---" || begins(&["%yaml", "- "]) || (is_yaml(line) && is_yaml(next)) {
-        foreign!("YAML: convert it to JSON first")
+        unsupported!("YAML: convert it to JSON first")
     } else if next.len() > 2 && next.bytes().all(|byte| matches!(byte, b'-' | b'+')) {
-        foreign!("a table as psql prints it: `psql -At` prints the values alone")
+        unsupported!("a table as psql prints it: `psql -At` prints the values alone")
     } else if is_printed_by_vtq(line) {
-        foreign!("what vtq prints for people: with --json it can be sent again", "cut -f2-")
+        unsupported!("what vtq prints for people: with --json it can be sent again", "cut -f2-")
     } else if line == r"\N" || (line.contains(r"\\") && is_json(&line.replace(r"\\", r"\"))) {
         // What COPY writes for a null, and for each backslash.
-        foreign!("text as COPY writes it, with each backslash twice", r"sed '/^\\N$/d; s/\\\\/\\/g'")
+        unsupported!("text as COPY writes it, with each backslash twice", r"sed '/^\\N$/d; s/\\\\/\\/g'")
     } else if line.starts_with("\"{\"\"") || line.starts_with("\"[{\"\"") {
-        foreign!(
+        unsupported!(
             "CSV with JSON in it",
             "python3 -c 'import csv; [print(row[0]) for row in csv.reader(open(0, encoding=\"utf-8-sig\", newline=\"\"))]'"
         )
     } else if begins(&["{'", "[{'", "['"]) {
-        foreign!(
+        unsupported!(
             "a literal of Python",
             "python3 -c 'import ast, json; [print(json.dumps(ast.literal_eval(line))) for line in open(0)]'"
         )
     } else if line.strip_suffix(',').is_some_and(is_json) {
-        foreign!("the inside of an array, with a comma behind each message", "sed 's/,[[:space:]]*$//'")
+        unsupported!("the inside of an array, with a comma behind each message", "sed 's/,[[:space:]]*$//'")
     } else if line.split('\t').skip(1).any(|cell| cell.starts_with('{') && is_json(cell)) {
-        foreign!("a row of columns: `cut -f` takes out the one that holds the message")
+        unsupported!("a row of columns: `cut -f` takes out the one that holds the message")
     } else {
         return separated(line, next);
     })
 }
 
 /// Tells by which character the columns of a table are parted, if the line after has as many of them.
-fn separated(line: &str, next: &str) -> Option<&'static Foreign> {
+fn separated(line: &str, next: &str) -> Option<&'static Unsupported> {
     macro_rules! csv {
         ($what:literal, $delimiter:literal) => {
-            foreign!(
+            unsupported!(
                 $what,
                 concat!(
                     "python3 -c 'import csv, json; [print(json.dumps(row)) for row in csv.DictReader(",
@@ -315,7 +319,7 @@ mod tests {
             ("id\tname", "7\tAda", "TSV"),
             ("1,2", "", "CSV"),
         ] {
-            let known = of_text(line, next).map(|foreign| foreign.what).unwrap_or_default();
+            let known = of_text(line, next).map(|unsupported| unsupported.what).unwrap_or_default();
             assert!(known.starts_with(what), "{line}: {known}");
         }
         for (line, next) in [

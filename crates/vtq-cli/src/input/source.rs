@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::sniff::{Encoding, Foreign};
-use super::values::Place;
+use super::sniff::{Encoding, Unsupported};
+use super::values::Location;
 
 /// An input, and where its messages go.
 #[derive(Debug, Clone)]
@@ -12,7 +12,7 @@ pub(crate) struct Source {
     file: Option<String>,
     queue: String,
     pub(super) encoding: Encoding,
-    pub(super) is_packed: bool,
+    pub(super) is_gzipped: bool,
 }
 
 impl Source {
@@ -21,20 +21,20 @@ impl Source {
             file: file.map(|path| word(&path.to_string_lossy())),
             queue: queue.to_owned(),
             encoding: Encoding::Utf8,
-            is_packed: false,
+            is_gzipped: false,
         }
     }
 
     /// Names a kind of file, with the command that sends it.
-    pub(super) fn told(&self, foreign: &Foreign) -> String {
-        match foreign.command {
-            Some(command) => format!("{}: {}", foreign.what, self.command(command)),
-            None => foreign.what.to_owned(),
+    pub(super) fn describe(&self, unsupported: &Unsupported) -> String {
+        match unsupported.command {
+            Some(command) => format!("{}: {}", unsupported.what, self.command(command)),
+            None => unsupported.what.to_owned(),
         }
     }
 
     /// Says what keeps a piece from being text.
-    pub(super) fn undecodable(&self, text: &[u8], place: Place) -> String {
+    pub(super) fn undecodable(&self, text: &[u8], place: Location) -> String {
         let start = std::str::from_utf8(text).map_or_else(|error| error.valid_up_to(), str::len);
         let column = place.column as usize + String::from_utf8_lossy(&text[..start]).chars().count() + 1;
         let encoding = self.encoding.name();
@@ -55,7 +55,7 @@ impl Source {
     fn command(&self, command: &str) -> String {
         let mut steps = Vec::new();
         if !command.contains("FILE") {
-            if self.is_packed {
+            if self.is_gzipped {
                 steps.push("gzip -dc FILE".to_owned());
             }
             if self.encoding != Encoding::Utf8 {
@@ -90,8 +90,8 @@ mod tests {
 
     #[test]
     fn a_command_leads_from_the_file_to_the_queue() {
-        let of = |path: Option<&str>, encoding, is_packed, command| {
-            let source = Source { encoding, is_packed, ..Source::new(path.map(Path::new), "orders") };
+        let of = |path: Option<&str>, encoding, is_gzipped, command| {
+            let source = Source { encoding, is_gzipped, ..Source::new(path.map(Path::new), "orders") };
             source.command(command)
         };
         let utf8 = Encoding::Utf8;

@@ -9,7 +9,7 @@ use super::scan::{Found, LINE_ENDS, RECORD_SEPARATOR, Scan, find, is_blank, is_l
 /// As much as is read at once.
 const CHUNK: usize = 64 * 1024;
 /// A line that is too long is measured up to here, for the sentence that says so.
-const MOST_MEASURED: u64 = 1 << 30;
+const MAX_MEASURED: u64 = 1 << 30;
 /// What Windows writes in front of a text; it stands in the middle where files were joined.
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
@@ -26,7 +26,7 @@ pub(super) enum Layout {
 
 /// Where a value begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// Line of the text, 1 for the first.
     pub(super) line: u64,
     /// Bytes of that line in front of it.
@@ -35,16 +35,16 @@ pub(super) struct Place {
 
 /// What comes next in a text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Cut<'a> {
+pub(super) enum Token<'a> {
     Value(Piece<'a>),
     /// A piece that is longer than a value may be, and its length where it is a line that could be measured.
     TooLong {
-        place: Place,
+        place: Location,
         bytes: Option<u64>,
     },
     /// An array that is broken between its elements.
     Broken {
-        place: Place,
+        place: Location,
         why: &'static str,
     },
     End,
@@ -53,7 +53,7 @@ pub(super) enum Cut<'a> {
 /// A piece of text that ought to be one value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Piece<'a> {
-    pub(super) place: Place,
+    pub(super) place: Location,
     pub(super) text: &'a [u8],
     /// What has been read of the text behind it.
     pub(super) ahead: &'a [u8],
@@ -78,7 +78,7 @@ pub(super) struct Values<R> {
     text: Text<R>,
     layout: Layout,
     /// Where the rest of the text begins.
-    place: Place,
+    place: Location,
     /// The last line ended with a carriage return: a line feed that follows belongs to it.
     is_after_return: bool,
     /// Lines before this one are not looked at.
@@ -94,7 +94,7 @@ impl<R: Read> Values<R> {
         Self {
             text: Text { input, bytes: Vec::new(), start: 0, chunk: vec![0; CHUNK] },
             layout: Layout::Lines,
-            place: Place { line: 1, column: 0 },
+            place: Location { line: 1, column: 0 },
             is_after_return: false,
             from_line,
             limit,
@@ -125,7 +125,7 @@ impl<R: Read> Values<R> {
             match next {
                 Some(byte) if is_blank(byte) => at += 1,
                 Some(_) => return Ok(Array::No),
-                None if self.text.more()? => {}
+                None if self.text.fill()? => {}
                 None if scan.has_simple && scan.has_nested => return Ok(Array::Mixed),
                 None => return Ok(Array::Alone),
             }
@@ -137,7 +137,7 @@ impl<R: Read> Values<R> {
         self.layout = layout;
         if layout == Layout::Elements {
             match self.skip_blank()? {
-                Some(b'[') => self.use_up(1),
+                Some(b'[') => self.consume(1),
                 Some(_) => return Ok(false),
                 // Nothing has no elements either.
                 None => self.layout = Layout::Values,
@@ -147,16 +147,16 @@ impl<R: Read> Values<R> {
     }
 
     /// Cuts off the next piece.
-    pub(super) fn next(&mut self) -> io::Result<Cut<'_>> {
+    pub(super) fn next(&mut self) -> io::Result<Token<'_>> {
         if self.layout == Layout::Elements {
             return self.element();
         }
         while self.place.line < self.from_line {
             if !self.skip_line()?.1 {
-                return Ok(Cut::End);
+                return Ok(Token::End);
             }
         }
-        let Some(first) = self.skip_blank()? else { return Ok(Cut::End) };
+        let Some(first) = self.skip_blank()? else { return Ok(Token::End) };
         if self.layout == Layout::Values && matches!(first, b'{' | b'[') {
             let Some(found) = self.bracketed(&mut Scan::default())? else { return self.too_long() };
             match found {
@@ -171,7 +171,7 @@ impl<R: Read> Values<R> {
     }
 
     /// Cuts off all up to the end of a line, which lies behind `from`.
-    fn line(&mut self, from: usize) -> io::Result<Cut<'_>> {
+    fn line(&mut self, from: usize) -> io::Result<Token<'_>> {
         let mut at = from;
         loop {
             let rest = self.text.rest();
@@ -183,31 +183,33 @@ impl<R: Read> Values<R> {
             if end.is_some() {
                 return Ok(self.cut(at, false));
             }
-            if !self.text.more()? {
+            if !self.text.fill()? {
                 return Ok(self.cut(at, false));
             }
         }
     }
 
-    fn element(&mut self) -> io::Result<Cut<'_>> {
+    fn element(&mut self) -> io::Result<Token<'_>> {
         let mut next = self.skip_blank()?;
         if next == Some(b',') && self.has_element {
-            self.use_up(1);
+            self.consume(1);
             next = self.skip_blank()?;
         } else if next == Some(b']') {
-            self.use_up(1);
+            self.consume(1);
             return Ok(match self.skip_blank()? {
-                None => Cut::End,
-                Some(_) => Cut::Broken { place: self.place, why: "more follows after the end of the array" },
+                None => Token::End,
+                Some(_) => {
+                    Token::Broken { place: self.place, why: "more follows after the end of the array" }
+                }
             });
         } else if next.is_some() && self.has_element {
-            return Ok(Cut::Broken { place: self.place, why: "a comma is missing between two elements" });
+            return Ok(Token::Broken { place: self.place, why: "a comma is missing between two elements" });
         }
         let place = self.place;
         self.has_element = true;
         match next {
-            None => Ok(Cut::Broken { place, why: "the array is cut off: it has no end" }),
-            Some(b',' | b']') => Ok(Cut::Broken { place, why: "an element is missing at a comma" }),
+            None => Ok(Token::Broken { place, why: "the array is cut off: it has no end" }),
+            Some(b',' | b']') => Ok(Token::Broken { place, why: "an element is missing at a comma" }),
             Some(b'{' | b'[' | b'"') => match self.bracketed(&mut Scan::default())? {
                 None => self.too_long(),
                 Some(Found::End(end) | Found::Broken(end)) => Ok(self.cut(end, true)),
@@ -226,7 +228,7 @@ impl<R: Read> Values<R> {
                     if end.is_some() {
                         return Ok(self.cut(at, true));
                     }
-                    if !self.text.more()? {
+                    if !self.text.fill()? {
                         return Ok(self.cut(at, true));
                     }
                 }
@@ -242,7 +244,7 @@ impl<R: Read> Values<R> {
             let seen = rest.len().min(self.limit);
             match scan.on(&rest[..seen]) {
                 Found::Nothing if rest.len() > self.limit => return Ok(None),
-                Found::Nothing if self.text.more()? => {}
+                Found::Nothing if self.text.fill()? => {}
                 found => return Ok(Some(found)),
             }
         }
@@ -255,21 +257,21 @@ impl<R: Read> Values<R> {
             match self.text.rest().get(at).copied() {
                 Some(b' ') => at += 1,
                 Some(byte) => return Ok(byte == first || byte == RECORD_SEPARATOR),
-                None if self.text.more()? => {}
+                None if self.text.fill()? => {}
                 None => return Ok(false),
             }
         }
     }
 
     /// Measures what is too long, if it is a line, and keeps none of it.
-    fn too_long(&mut self) -> io::Result<Cut<'_>> {
+    fn too_long(&mut self) -> io::Result<Token<'_>> {
         let place = self.place;
         let seen = self.text.rest().len().min(self.limit);
         if self.layout == Layout::Elements || find(&self.text.rest()[..seen], LINE_ENDS).is_some() {
-            return Ok(Cut::TooLong { place, bytes: None });
+            return Ok(Token::TooLong { place, bytes: None });
         }
         let (bytes, _) = self.skip_line()?;
-        Ok(Cut::TooLong { place, bytes: (bytes < MOST_MEASURED).then_some(bytes) })
+        Ok(Token::TooLong { place, bytes: (bytes < MAX_MEASURED).then_some(bytes) })
     }
 
     /// Leaves out the rest of a line. Returns its length, as far as it is measured, and whether it has an end.
@@ -277,20 +279,20 @@ impl<R: Read> Values<R> {
         let is_wanted = self.place.line >= self.from_line;
         let mut length = 0;
         loop {
-            if self.text.rest().is_empty() && !self.text.more()? {
+            if self.text.rest().is_empty() && !self.text.fill()? {
                 return Ok((length, false));
             }
             let rest = self.text.rest();
             let end = find(rest, LINE_ENDS);
             // A line feed that belongs to the line before ends nothing.
             if end == Some(0) && rest[0] == b'\n' && self.is_after_return {
-                self.use_up(1);
+                self.consume(1);
                 continue;
             }
             let part = end.unwrap_or(rest.len());
             length += part as u64;
-            self.use_up(part + usize::from(end.is_some()));
-            if end.is_some() || (is_wanted && length >= MOST_MEASURED) {
+            self.consume(part + usize::from(end.is_some()));
+            if end.is_some() || (is_wanted && length >= MAX_MEASURED) {
                 return Ok((length, end.is_some()));
             }
         }
@@ -303,28 +305,28 @@ impl<R: Read> Values<R> {
             let length = rest.len().min(BYTE_ORDER_MARK.len());
             let is_mark = rest[..length] == BYTE_ORDER_MARK[..length];
             match rest.first().copied() {
-                Some(byte) if is_blank(byte) => self.use_up(1),
+                Some(byte) if is_blank(byte) => self.consume(1),
                 Some(_) if is_mark && length == BYTE_ORDER_MARK.len() => {
-                    self.use_up(length);
+                    self.consume(length);
                     self.place.column = 0;
                 }
                 // The others of its bytes may be in the next read.
-                Some(_) if is_mark && self.text.more()? => {}
+                Some(_) if is_mark && self.text.fill()? => {}
                 Some(byte) => return Ok(Some(byte)),
-                None if self.text.more()? => {}
+                None if self.text.fill()? => {}
                 None => return Ok(None),
             }
         }
     }
 
     /// Cuts a piece off, and the end of its line with it.
-    fn cut(&mut self, length: usize, has_neighbour: bool) -> Cut<'_> {
+    fn cut(&mut self, length: usize, has_neighbour: bool) -> Token<'_> {
         let place = self.place;
         let start = self.text.start;
         let has_line_end =
             !has_neighbour && self.text.rest().get(length).is_some_and(|byte| is_line_end(*byte));
-        self.use_up(length + usize::from(has_line_end));
-        Cut::Value(Piece {
+        self.consume(length + usize::from(has_line_end));
+        Token::Value(Piece {
             place,
             text: &self.text.bytes[start..start + length],
             ahead: self.text.rest(),
@@ -334,7 +336,7 @@ impl<R: Read> Values<R> {
     }
 
     /// Goes on by some bytes, and counts the lines that end in them.
-    fn use_up(&mut self, length: usize) {
+    fn consume(&mut self, length: usize) {
         let mut rest = &self.text.rest()[..length];
         while let Some(at) = find(rest, LINE_ENDS) {
             let belongs_to_return = at == 0 && rest[0] == b'\n' && self.is_after_return;
@@ -365,7 +367,7 @@ impl<R: Read> Text<R> {
     }
 
     /// Reads on; false at the end of the input.
-    fn more(&mut self) -> io::Result<bool> {
+    fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..self.start);
         self.start = 0;
         // What one long value needed is not kept for all that follow.

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 /// Where text goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Mode {
     /// A cell of a table, a line of a log: line breaks and tabs are blanks.
     Line,
     /// Several lines, or a record whose fields have tabs between them.
@@ -22,15 +22,15 @@ enum Place {
 
 /// Makes text safe to show on one line.
 pub(crate) fn clean(text: &str) -> String {
-    show(text.trim_end(), Place::Line)
+    show(text.trim_end(), Mode::Line)
 }
 
 /// Makes text safe to show, and keeps its line breaks and tabs.
 pub(crate) fn clean_lines(text: &str) -> String {
-    show(text, Place::Lines)
+    show(text, Mode::Lines)
 }
 
-fn show(text: &str, place: Place) -> String {
+fn show(text: &str, place: Mode) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut before = None;
     let mut rest = text.chars();
@@ -38,9 +38,9 @@ fn show(text: &str, place: Place) -> String {
         match (character, place) {
             // Half of a line break of Windows.
             ('\r', _) if rest.as_str().starts_with('\n') => continue,
-            ('\n' | '\t', Place::Line) => shown.push(' '),
-            ('\n' | '\t', Place::Lines) => shown.push(character),
-            _ if !is_unseen(character) || is_at_work(character, before, rest.as_str()) => {
+            ('\n' | '\t', Mode::Line) => shown.push(' '),
+            ('\n' | '\t', Mode::Lines) => shown.push(character),
+            _ if !is_invisible(character) || modifies_previous(character, before, rest.as_str()) => {
                 shown.push(character)
             }
             _ => {
@@ -61,7 +61,7 @@ fn escape(character: char, shown: &mut String) {
 }
 
 /// Whether a terminal would obey this character, or show nothing for it.
-fn is_unseen(character: char) -> bool {
+fn is_invisible(character: char) -> bool {
     // Most text.
     if matches!(character, ' '..='~') {
         return false;
@@ -79,21 +79,21 @@ fn is_unseen(character: char) -> bool {
 }
 
 /// Whether an unseen character changes how the one before it looks, which is what it is for.
-fn is_at_work(character: char, before: Option<char>, rest: &str) -> bool {
+fn modifies_previous(character: char, before: Option<char>, rest: &str) -> bool {
     /// The letters of a region behind a black flag, and what ends them.
     const TAGS: RangeInclusive<char> = '\u{e0020}'..='\u{e007e}';
     const LAST_TAG: char = '\u{e007f}';
-    const MOST_TAGS: usize = 6;
+    const MAX_TAGS: usize = 6;
     let Some(before) = before else { return false };
     match character {
         // One joiner or selector after a letter or picture: a row of them would be a text of its own that nobody sees.
         '\u{200c}' | '\u{200d}' => is_joined(before),
         '\u{fe00}'..='\u{fe0f}' | '\u{180b}'..='\u{180d}' | '\u{180f}' | '\u{e0100}'..='\u{e01ef}' => {
-            !before.is_whitespace() && !is_unseen(before)
+            !before.is_whitespace() && !is_invisible(before)
         }
         _ if TAGS.contains(&character) => {
             (before == '\u{1f3f4}' || TAGS.contains(&before))
-                && rest.chars().take(MOST_TAGS).find(|next| !TAGS.contains(next)) == Some(LAST_TAG)
+                && rest.chars().take(MAX_TAGS).find(|next| !TAGS.contains(next)) == Some(LAST_TAG)
         }
         LAST_TAG => TAGS.contains(&before),
         _ => false,
@@ -109,7 +109,7 @@ fn is_joined(character: char) -> bool {
         | '\u{a800}'..='\u{abff}' | '\u{fb50}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' | '\u{11000}'..='\u{11fff}'
         // Pictures, their colours of skin, and the selector that makes one of a sign.
         | '\u{2190}'..='\u{2bff}' | '\u{fe0f}' | '\u{1f000}'..='\u{1faff}')
-        && (character == '\u{fe0f}' || !is_unseen(character))
+        && (character == '\u{fe0f}' || !is_invisible(character))
 }
 
 #[cfg(test)]
@@ -220,13 +220,13 @@ mod tests {
             matches!(character, '\u{200c}' | '\u{200d}' | '\u{fe0f}' | '\u{e0041}' | '\u{e007f}')
         };
         let seed = 20_260_131;
-        let mut dice = StdRng::seed_from_u64(seed);
+        let mut rng = StdRng::seed_from_u64(seed);
         for round in 0..2_000 {
-            let text: String = (0..dice.random_range(0..40))
-                .map(|_| match dice.random_range(0..4) {
-                    0 => dice.random::<char>(),
-                    1 => *UNSEEN.choose(&mut dice).unwrap(),
-                    _ => READABLE.choose(&mut dice).unwrap().chars().next().unwrap(),
+            let text: String = (0..rng.random_range(0..40))
+                .map(|_| match rng.random_range(0..4) {
+                    0 => rng.random::<char>(),
+                    1 => *UNSEEN.choose(&mut rng).unwrap(),
+                    _ => READABLE.choose(&mut rng).unwrap().chars().next().unwrap(),
                 })
                 .collect();
 

@@ -3,18 +3,18 @@
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::clean::clean_lines;
-use super::stdio::print_as_it_is;
+use super::stdio::print_raw;
 use super::table::Table;
 
 /// Tables in one place on a terminal, and one after the other elsewhere.
 #[derive(Debug)]
-pub(crate) struct Redrawn {
+pub(crate) struct LiveTable {
     is_coloured: bool,
     /// Nothing where standard output is no terminal.
     place: Option<ProgressBar>,
 }
 
-impl Redrawn {
+impl LiveTable {
     pub(super) fn start(is_in_place: bool, is_coloured: bool) -> Self {
         let place = is_in_place.then(|| {
             let place = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
@@ -37,13 +37,13 @@ impl Redrawn {
                 place.set_message(format!("{text}\n{}", clean_lines(remark)));
                 Ok(())
             }
-            None => print_as_it_is(&format!("{text}\n\n")),
+            None => print_raw(&format!("{text}\n\n")),
         }
     }
 }
 
 /// The last one stays.
-impl Drop for Redrawn {
+impl Drop for LiveTable {
     fn drop(&mut self) {
         if let Some(place) = &self.place {
             place.abandon();

@@ -12,33 +12,33 @@ use super::clean::{clean, clean_lines};
 
 /// Whoever reads our output has had enough, as `head` has. That is a success.
 #[derive(Debug)]
-pub(crate) struct Closed;
+pub(crate) struct BrokenPipe;
 
-impl fmt::Display for Closed {
+impl fmt::Display for BrokenPipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("nobody reads the output")
     }
 }
 
-impl std::error::Error for Closed {}
+impl std::error::Error for BrokenPipe {}
 
 /// Prints to standard output, with its line breaks and tabs.
 pub(crate) fn print(text: &str) -> anyhow::Result<()> {
-    print_as_it_is(&clean_lines(text))
+    print_raw(&clean_lines(text))
 }
 
 /// Prints what holds nothing from elsewhere.
-pub(super) fn print_as_it_is(text: &str) -> anyhow::Result<()> {
+pub(super) fn print_raw(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Closed.into()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(BrokenPipe.into()),
         Err(error) => Err(anyhow::Error::new(error).context("cannot write to standard output")),
     }
 }
 
 /// Waits until whoever reads standard output has gone, as `head` does. A file and a terminal have no such reader.
-pub(crate) async fn nobody_reads() {
+pub(crate) async fn stdout_closed() {
     let (gone, is_gone) = oneshot::channel();
     // Nothing is asked for: errors are told all the same, and the end of the reader is one.
     thread::spawn(move || {
@@ -54,7 +54,7 @@ pub(crate) async fn nobody_reads() {
 }
 
 /// Prints one line to standard error, as this program.
-pub(crate) fn complain(text: &str) {
+pub(crate) fn print_error(text: &str) {
     // There is nobody left to tell that it cannot be told.
     let _ = writeln!(io::stderr().lock(), "vtq: {}", clean(text));
 }

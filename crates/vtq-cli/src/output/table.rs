@@ -184,7 +184,7 @@ impl Table {
             column.set_padding((0, GAP));
         }
         if width.is_some() {
-            give_way_in_one_place(&mut table);
+            wrap_widest_column(&mut table);
         }
         let lines = table.lines().map(|line| match line.split_once(WHOLE) {
             Some((before, _)) => format!("{before}{}", whole.next().unwrap_or_default()),
@@ -238,7 +238,7 @@ impl Cell {
 
 /// Where a table is too wide, its widest column is folded, as long as that leaves something to read; numbers, names
 /// and instants stay whole.
-fn give_way_in_one_place(table: &mut comfy_table::Table) {
+fn wrap_widest_column(table: &mut comfy_table::Table) {
     let widths = table.column_max_content_widths();
     let Some((widest, _)) = widths.iter().enumerate().max_by_key(|(_, width)| **width) else { return };
     let others = widths.iter().enumerate().filter(|(column, _)| *column != widest);

@@ -12,22 +12,22 @@ const CHOOSABLE: RangeInclusive<u16> = 300..=999;
 /// The others say something about the address, the credentials, the moment or the server, which concerns every message
 /// alike: while a receiver is deployed, its proxy answers 404, 401, 405 or 413 to all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Final(Vec<RangeInclusive<u16>>);
+pub(crate) struct FinalStatuses(Vec<RangeInclusive<u16>>);
 
-impl Default for Final {
+impl Default for FinalStatuses {
     /// 400 and 422: the message is wrong. 410: the receiver says that it wants no more of them.
     fn default() -> Self {
         Self([400, 410, 422].map(|status| status..=status).to_vec())
     }
 }
 
-impl Final {
+impl FinalStatuses {
     pub(crate) fn has(&self, status: u16) -> bool {
         self.0.iter().any(|range| range.contains(&status))
     }
 }
 
-impl FromStr for Final {
+impl FromStr for FinalStatuses {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -65,7 +65,7 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     Ok(first..=last)
 }
 
-impl fmt::Display for Final {
+impl fmt::Display for FinalStatuses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return f.write_str("none");
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn only_what_is_wrong_with_the_message_itself_is_final() {
-        let statuses: Vec<u16> = (100..=999).filter(|status| Final::default().has(*status)).collect();
+        let statuses: Vec<u16> = (100..=999).filter(|status| FinalStatuses::default().has(*status)).collect();
 
         assert_eq!(statuses, [400, 410, 422]);
     }
@@ -102,9 +102,9 @@ mod tests {
             ("302", "302"),
             ("none", "none"),
         ] {
-            assert_eq!(text.parse::<Final>().expect(text).to_string(), shown, "{text}");
+            assert_eq!(text.parse::<FinalStatuses>().expect(text).to_string(), shown, "{text}");
         }
-        let chosen: Final = "404,500-502".parse().unwrap();
+        let chosen: FinalStatuses = "404,500-502".parse().unwrap();
         assert!([404, 500, 502].iter().all(|status| chosen.has(*status)));
         assert!([400, 403, 405, 410, 499, 503].iter().all(|status| !chosen.has(*status)));
     }
@@ -126,7 +126,7 @@ mod tests {
             ("200-499", "\"200-499\" cannot be final"),
             ("1xx", "\"1xx\" cannot be final"),
         ] {
-            let error = text.parse::<Final>().expect_err(text);
+            let error = text.parse::<FinalStatuses>().expect_err(text);
             assert!(error.contains(words), "{text}: {error}");
         }
     }

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use tokio::sync::{mpsc, watch};
 use vtq::{Capsule, Ending, Outcome, QueueName, Vtq, Worker, WorkerEvent, handler_fn};
 
-use super::counters::Tally;
+use super::counters::Counters;
 use super::payload::{self, Origin};
 
 /// A message of somebody else's that lands in the queue is put off for this long, and left alone.
@@ -19,7 +19,7 @@ pub(super) struct Consumer {
     pub(super) vtq: Vtq,
     pub(super) queue: QueueName,
     pub(super) run: Arc<str>,
-    pub(super) tally: Arc<Tally>,
+    pub(super) counters: Arc<Counters>,
     pub(super) concurrency: usize,
     pub(super) handler_time: Duration,
 }
@@ -31,12 +31,12 @@ impl Consumer {
         mut stop: watch::Receiver<bool>,
         started: mpsc::UnboundedSender<()>,
     ) -> anyhow::Result<()> {
-        let tally = self.tally.clone();
+        let counters = self.counters.clone();
         let worker = Worker::builder(&self.vtq)
             // Whatever runs has had its time by now, which is --drain-timeout, and has nothing to clean up.
             .drain_timeout(Duration::ZERO)
             .grace(Duration::ZERO)
-            .on_event(move |event| note(&tally, event, &started))
+            .on_event(move |event| note(&counters, event, &started))
             .capsule(self.capsule())
             .build()?;
         let shutdown = async move {
@@ -48,12 +48,12 @@ impl Consumer {
     }
 
     fn capsule(self) -> Capsule {
-        let Self { queue, run, tally, concurrency, handler_time, .. } = self;
+        let Self { queue, run, counters, concurrency, handler_time, .. } = self;
         let handler = handler_fn(move |message: vtq::Message, _| {
             let origin = payload::origin(&message, &run);
             match origin {
-                Origin::Sent(batch) if message.lease.read_ct == 1 => tally.handler_started(batch),
-                Origin::Foreign => super::counters::add(&tally.foreign),
+                Origin::Sent(batch) if message.lease.read_ct == 1 => counters.handler_started(batch),
+                Origin::Foreign => super::counters::add(&counters.foreign),
                 _ => {}
             }
             async move {
@@ -70,16 +70,16 @@ impl Consumer {
     }
 }
 
-fn note(tally: &Tally, event: &WorkerEvent, started: &mpsc::UnboundedSender<()>) {
+fn note(counters: &Counters, event: &WorkerEvent, started: &mpsc::UnboundedSender<()>) {
     match event {
         // Nobody may be waiting for it any more.
         WorkerEvent::Started { .. } => drop(started.send(())),
         WorkerEvent::RunStarted { lease, .. } if lease.read_ct > 1 => {
-            super::counters::add(&tally.redelivered)
+            super::counters::add(&counters.redelivered)
         }
-        WorkerEvent::Settled { ending: Ending::Done, .. } => tally.handled_now(),
+        WorkerEvent::Settled { ending: Ending::Done, .. } => counters.handled_now(),
         WorkerEvent::Settled { ending: Ending::Unknown | Ending::LeaseLost, .. } => {
-            super::counters::add(&tally.unsure);
+            super::counters::add(&counters.unsure);
         }
         _ => {}
     }

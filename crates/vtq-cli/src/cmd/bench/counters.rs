@@ -8,7 +8,7 @@ use vtq_dev::measure::Lengths;
 
 /// The counts of a run.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct Counters {
     /// All instants are counted from here.
     zero: Instant,
     pub(super) sent: AtomicU64,
@@ -27,7 +27,7 @@ pub(super) struct Tally {
     pub(super) sends: Lengths,
 }
 
-impl Tally {
+impl Counters {
     pub(super) fn new() -> Self {
         let count = AtomicU64::default;
         Self {
@@ -104,18 +104,18 @@ mod tests {
 
     #[test]
     fn a_wait_counts_from_the_commit_of_its_batch() {
-        let tally = Tally::new();
-        let (early, late) = (tally.open_batch(), tally.open_batch());
-        tally.batch_committed(early, 2, Duration::from_millis(3));
+        let counters = Counters::new();
+        let (early, late) = (counters.open_batch(), counters.open_batch());
+        counters.batch_committed(early, 2, Duration::from_millis(3));
 
         std::thread::sleep(Duration::from_millis(5));
-        tally.handler_started(early);
-        tally.handler_started(late);
+        counters.handler_started(early);
+        counters.handler_started(late);
 
-        let waits = tally.waits.all();
+        let waits = counters.waits.all();
         assert_eq!((waits.len(), waits.min()), (2, 0));
         assert!(waits.max() >= 5_000, "{}", waits.max());
-        assert_eq!(read(&tally.sent), 2);
-        assert_eq!(tally.sends.all().max() / 100, 30);
+        assert_eq!(read(&counters.sent), 2);
+        assert_eq!(counters.sends.all().max() / 100, 30);
     }
 }

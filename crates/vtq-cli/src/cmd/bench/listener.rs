@@ -12,12 +12,12 @@ use vtq::{QueueName, Vtq};
 use super::counters;
 
 /// How long the first notification, which it sends itself, may take.
-const PROOF_LIMIT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection that listens.
 #[derive(Debug)]
 pub(super) struct Listener {
-    heard: Arc<AtomicU64>,
+    received: Arc<AtomicU64>,
     _client: Client,
 }
 
@@ -30,21 +30,21 @@ impl Listener {
         let what = "listen to the queue of the bench";
         client.batch_execute(&format!("LISTEN \"vtq_{queue}\"")).await.context(what)?;
         other.batch_execute(&format!("NOTIFY \"vtq_{queue}\"")).await.context(what)?;
-        if !matches!(timeout(PROOF_LIMIT, notifications.recv()).await, Ok(Some(_))) {
+        if !matches!(timeout(PROBE_TIMEOUT, notifications.recv()).await, Ok(Some(_))) {
             return Ok(None);
         }
-        let heard = Arc::new(AtomicU64::new(0));
-        let count = heard.clone();
+        let received = Arc::new(AtomicU64::new(0));
+        let count = received.clone();
         tokio::spawn(async move {
             while notifications.recv().await.is_some() {
                 counters::add(&count);
             }
         });
-        Ok(Some(Self { heard, _client: client }))
+        Ok(Some(Self { received, _client: client }))
     }
 
     /// How many were heard so far.
-    pub(super) fn heard(&self) -> u64 {
-        counters::read(&self.heard)
+    pub(super) fn received(&self) -> u64 {
+        counters::read(&self.received)
     }
 }

@@ -98,13 +98,13 @@ fn noise(bytes: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::bench::LEAST_PAYLOAD;
+    use crate::args::bench::MIN_PAYLOAD;
 
     const RUN: &str = "18c2f0a1b2c-4194304";
 
     #[test]
     fn a_message_has_the_length_asked_for_and_its_batch() {
-        for bytes in [LEAST_PAYLOAD, 200, 5000] {
+        for bytes in [MIN_PAYLOAD, 200, 5000] {
             let mut writer = Writer::new(RUN, bytes);
             for batch in [Some(0), Some(4_000_000_000), None] {
                 let text = writer.text(batch);

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use vtq::{Queue, SendOptions};
 
-use super::counters::Tally;
+use super::counters::Counters;
 use super::payload::Writer;
 
 /// At a rate, what has become due is sent this often: a message need not wait until a batch is full.
@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_millis(10);
 pub(super) struct Producer {
     pub(super) queue: Queue,
     pub(super) writer: Writer,
-    pub(super) tally: Arc<Tally>,
+    pub(super) counters: Arc<Counters>,
     pub(super) batch: usize,
     pub(super) rate: Option<Rate>,
 }
@@ -72,11 +72,11 @@ impl Producer {
     }
 
     async fn send(&mut self, number: usize) -> anyhow::Result<()> {
-        let batch = self.tally.open_batch();
+        let batch = self.counters.open_batch();
         let messages = self.writer.batch(number, Some(batch))?;
         let sending = Instant::now();
         self.queue.send_batch(&messages, &SendOptions::default()).await?;
-        self.tally.batch_committed(batch, number as u64, sending.elapsed());
+        self.counters.batch_committed(batch, number as u64, sending.elapsed());
         Ok(())
     }
 }

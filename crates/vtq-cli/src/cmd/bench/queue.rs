@@ -22,7 +22,7 @@ const A_DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A queue that was made for a run.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct BenchQueue {
     pub(super) queue: Queue,
     control: Client,
     /// Its transaction holds the lock that keeps other benches away; it has no snapshot, so it is in nobody's way.
@@ -38,7 +38,7 @@ pub(super) enum Fill {
     Delayed(u64),
 }
 
-impl Place {
+impl BenchQueue {
     /// Makes the queue. One that is there is refused, unless a bench has made it and all in it is a bench's.
     pub(super) async fn make(
         vtq: &Vtq,
@@ -52,22 +52,22 @@ impl Place {
             answer => answer.map(|_| true)?,
         };
         let guard = lock(vtq, name).await?;
-        let place = Self { queue, control: vtq.dedicated().await?.spawn().0, _guard: guard };
+        let bench_queue = Self { queue, control: vtq.dedicated().await?.spawn().0, _guard: guard };
         if is_there {
-            if !place.is_of_a_bench().await? {
+            if !bench_queue.is_of_a_bench().await? {
                 bail!(
                     "queue \"{name}\" exists and no bench has made it: a bench uses none of yours; give another \
                      name, or leave --queue out"
                 );
             }
-            place.remove().await?;
+            bench_queue.remove().await?;
         }
-        if place.queue.create(&options(on_ack)).await? == Created::Existing {
+        if bench_queue.queue.create(&options(on_ack)).await? == Created::Existing {
             bail!("queue \"{name}\" was made by somebody else at this very moment: give another name");
         }
         let mark = format!("COMMENT ON TABLE vtq.\"{name}\" IS '{COMMENT}'");
-        place.control.batch_execute(&mark).await.with_context(|| format!("mark queue \"{name}\""))?;
-        Ok(place)
+        bench_queue.control.batch_execute(&mark).await.with_context(|| format!("mark queue \"{name}\""))?;
+        Ok(bench_queue)
     }
 
     /// Puts in messages before the clock starts, or as many as there is time for until the user has had enough.
@@ -103,14 +103,14 @@ impl Place {
     pub(super) async fn remove(&self) -> anyhow::Result<()> {
         let name = self.queue.name();
         // Under a lock, so that nobody sends between the look and the drop.
-        let look = format!(
+        let count = format!(
             "BEGIN; LOCK TABLE vtq.\"{name}\", vtq.\"{name}_dlq\" IN ACCESS EXCLUSIVE MODE; \
              SELECT count(*) FROM (
                  SELECT m.message FROM vtq.\"{name}\" AS m UNION ALL SELECT d.message FROM vtq.\"{name}_dlq\" AS d
              ) AS a WHERE (a.message ? '{MARK}') IS NOT TRUE"
         );
         let what = || format!("drop queue \"{name}\"");
-        let answer = self.control.simple_query(&look).await.with_context(what)?;
+        let answer = self.control.simple_query(&count).await.with_context(what)?;
         let foreign = answer.iter().find_map(|message| match message {
             SimpleQueryMessage::Row(row) => row.get(0),
             _ => None,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::counters::{Tally, read};
-use super::sampler::Seen;
+use super::counters::{Counters, read};
+use super::sampler::Measurements;
 use super::series::{Second, round};
 use crate::args::bench::BenchArgs;
 use crate::output::millis;
@@ -115,8 +115,14 @@ pub(super) struct Ending {
 }
 
 impl Report {
-    pub(super) fn new(queue: &str, args: &BenchArgs, tally: &Tally, seen: Seen, ending: Ending) -> Self {
-        let (sent, handled) = (read(&tally.sent), read(&tally.handled));
+    pub(super) fn new(
+        queue: &str,
+        args: &BenchArgs,
+        counters: &Counters,
+        measurements: Measurements,
+        ending: Ending,
+    ) -> Self {
+        let (sent, handled) = (read(&counters.sent), read(&counters.handled));
         let messages = sent.max(handled);
         let each = |number: f64| (messages > 0).then(|| round(number / messages as f64));
         let cpu = |used: Option<Duration>| each(used?.as_secs_f64() * 1e6);
@@ -134,25 +140,25 @@ impl Report {
             left: ending.left,
             delayed: ending.delayed,
             dead: ending.dead,
-            redelivered: read(&tally.redelivered),
-            foreign: read(&tally.foreign),
+            redelivered: read(&counters.redelivered),
+            foreign: read(&counters.foreign),
             sent_per_second: rate(sent, ending.sending),
             handled_per_second: rate(handled, ending.elapsed),
-            latency: Quantiles::of(&tally.waits.all()),
-            send: Quantiles::of(&tally.sends.all()),
+            latency: Quantiles::of(&counters.waits.all()),
+            send: Quantiles::of(&counters.sends.all()),
             messages,
-            backend_cpu_us_per_message: cpu(seen.own_cpu),
-            server_cpu_us_per_message: cpu(seen.server_cpu),
-            client_cpu_us_per_message: cpu(seen.client_cpu),
-            wal_bytes: seen.wal_bytes,
-            wal_bytes_per_message: seen.wal_bytes.and_then(|bytes| each(bytes as f64)),
-            dead_rows_max: seen.dead_rows_max,
-            table_bytes_max: seen.table_bytes_max,
-            total_bytes_max: seen.total_bytes_max,
-            notifications: seen.notifications,
-            compactions: seen.compactions,
+            backend_cpu_us_per_message: cpu(measurements.own_cpu),
+            server_cpu_us_per_message: cpu(measurements.server_cpu),
+            client_cpu_us_per_message: cpu(measurements.client_cpu),
+            wal_bytes: measurements.wal_bytes,
+            wal_bytes_per_message: measurements.wal_bytes.and_then(|bytes| each(bytes as f64)),
+            dead_rows_max: measurements.dead_rows_max,
+            table_bytes_max: measurements.table_bytes_max,
+            total_bytes_max: measurements.total_bytes_max,
+            notifications: measurements.notifications,
+            compactions: measurements.compactions,
             snapshot_held: ending.snapshot_held,
-            series: seen.series.seconds().to_vec(),
+            series: measurements.series.seconds().to_vec(),
         }
     }
 

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use vtq::{Exact, Metrics, Queue, Vtq};
 
 use super::consumer::Consumer;
-use super::counters::{Tally, read};
+use super::counters::{Counters, read};
 use super::live::Live;
 use super::payload::Writer;
 use super::producer::{Producer, Rate};
@@ -23,7 +23,7 @@ use crate::interrupt::Interrupt;
 use crate::output::Output;
 
 /// How often it is looked whether all is handled.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const FACTS: &str = "\
 SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit')";
@@ -36,13 +36,13 @@ pub(super) struct Run {
     /// For everything else.
     queue: Queue,
     mark: Arc<str>,
-    tally: Arc<Tally>,
+    counters: Arc<Counters>,
     snapshot: Option<Snapshot>,
     server: ServerFacts,
 }
 
 /// Senders or workers: tasks that end when they are told to, and before that only by an error.
-struct Crew {
+struct TaskGroup {
     tasks: JoinSet<anyhow::Result<()>>,
     stop: watch::Sender<bool>,
 }
@@ -59,14 +59,14 @@ impl Run {
         let pool_size = usize::from(args.producers).max(1);
         let vtq = global.options()?.application_name(&application).pool_size(pool_size).lazy()?;
         let observer = global.options()?.application_name("vtq bench").lazy()?;
-        let tally = Arc::new(Tally::new());
-        let sampler = Sampler::open(&observer, queue.name(), &application, tally.clone()).await?;
+        let counters = Arc::new(Counters::new());
+        let sampler = Sampler::open(&observer, queue.name(), &application, counters.clone()).await?;
         let snapshot = match args.hold_snapshot {
             true => Some(Snapshot::hold(&observer).await?),
             false => None,
         };
         let server = server(&observer).await?;
-        Ok((Self { vtq, queue: queue.clone(), mark: mark.into(), tally, snapshot, server }, sampler))
+        Ok((Self { vtq, queue: queue.clone(), mark: mark.into(), counters, snapshot, server }, sampler))
     }
 
     /// Runs it to its end, or until the user has had enough.
@@ -78,7 +78,7 @@ impl Run {
         output: Output,
         interrupt: &Interrupt,
     ) -> anyhow::Result<Report> {
-        let mut workers = Crew::new();
+        let mut workers = TaskGroup::new();
         // Workers that have connected would empty a backlog before the clock starts.
         if args.backlog == 0 {
             self.start_workers(args, &mut workers, interrupt).await?;
@@ -91,23 +91,23 @@ impl Run {
         if args.backlog > 0 {
             self.start_workers(args, &mut workers, interrupt).await?;
         }
-        let (sending, whole) = self.play(args, began, producers, &mut workers, interrupt).await?;
+        let (sending, whole) = self.run_load(args, began, producers, &mut workers, interrupt).await?;
         // While the connections of senders and workers are there to be looked at.
         let _ = stop_sampling.send(true);
-        let seen = sampler.await.context("the sampler came to an end")?;
+        let measurements = sampler.await.context("the sampler came to an end")?;
         workers.stop().await?;
 
         let ending = self.ending(args, began, (sending, whole), interrupt).await?;
-        Ok(Report::new(self.queue.name().as_str(), args, &self.tally, seen, ending))
+        Ok(Report::new(self.queue.name().as_str(), args, &self.counters, measurements, ending))
     }
 
     /// Lets them work. Answers how long was sent, and how long it took with what had to be handled afterwards.
-    async fn play(
+    async fn run_load(
         &self,
         args: &BenchArgs,
         began: Instant,
-        mut producers: Crew,
-        workers: &mut Crew,
+        mut producers: TaskGroup,
+        workers: &mut TaskGroup,
         interrupt: &Interrupt,
     ) -> anyhow::Result<(Duration, Duration)> {
         let limit = args.limit().map(|limit| limit.saturating_sub(began.elapsed()));
@@ -133,9 +133,9 @@ impl Run {
 
     /// Waits until as many messages have ended as were sent and put in before.
     async fn all_handled(&self, backlog: u64) {
-        let tally = &self.tally;
-        while read(&tally.handled) + read(&tally.unsure) < read(&tally.sent) + backlog {
-            sleep(LOOK_EVERY).await;
+        let counters = &self.counters;
+        while read(&counters.handled) + read(&counters.unsure) < read(&counters.sent) + backlog {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -147,7 +147,8 @@ impl Run {
         (sending, whole): (Duration, Duration),
         interrupt: &Interrupt,
     ) -> anyhow::Result<Ending> {
-        let last = self.tally.last_handled().map_or(Duration::ZERO, |at| at.saturating_duration_since(began));
+        let last =
+            self.counters.last_handled().map_or(Duration::ZERO, |at| at.saturating_duration_since(began));
         let metrics = self.queue.metrics(Exact::Yes).await?;
         let options = self.queue.options().await?;
         let left = left(&metrics);
@@ -172,7 +173,7 @@ impl Run {
     async fn start_workers(
         &self,
         args: &BenchArgs,
-        workers: &mut Crew,
+        workers: &mut TaskGroup,
         interrupt: &Interrupt,
     ) -> anyhow::Result<()> {
         let (started, mut starts) = mpsc::unbounded_channel();
@@ -180,7 +181,7 @@ impl Run {
             vtq: self.vtq.clone(),
             queue: self.queue.name().clone(),
             run: self.mark.clone(),
-            tally: self.tally.clone(),
+            counters: self.counters.clone(),
             concurrency: args.concurrency.into(),
             handler_time: args.handler_time,
         };
@@ -197,8 +198,8 @@ impl Run {
         Ok(())
     }
 
-    fn start_producers(&self, args: &BenchArgs, writer: &Writer) -> anyhow::Result<Crew> {
-        let mut producers = Crew::new();
+    fn start_producers(&self, args: &BenchArgs, writer: &Writer) -> anyhow::Result<TaskGroup> {
+        let mut producers = TaskGroup::new();
         let number = f64::from(args.producers);
         for place in 0..args.producers {
             let rate =
@@ -206,7 +207,7 @@ impl Run {
             let producer = Producer {
                 queue: self.vtq.queue(self.queue.name())?,
                 writer: writer.clone(),
-                tally: self.tally.clone(),
+                counters: self.counters.clone(),
                 batch: args.batch as usize,
                 rate,
             };
@@ -216,7 +217,7 @@ impl Run {
     }
 }
 
-impl Crew {
+impl TaskGroup {
     fn new() -> Self {
         Self { tasks: JoinSet::new(), stop: watch::channel(false).0 }
     }

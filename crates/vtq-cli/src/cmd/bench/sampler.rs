@@ -11,14 +11,14 @@ use tokio_postgres::{Client, Row};
 use vtq::{QueueName, Vtq};
 use vtq_dev::measure::{WAL_BYTES, cpu};
 
-use super::counters::Tally;
+use super::counters::Counters;
 use super::listener::Listener;
 use super::live::Live;
 use super::series::{Sample, Series};
 
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// A server that takes longer than this to answer is looked at again the next time.
-const LIMIT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The server's sessions tell of their dead rows once a second at the most.
 const STATISTICS_LAG: Duration = Duration::from_secs(2);
@@ -41,15 +41,15 @@ pub(super) struct Sampler {
     queue: QueueName,
     /// The name of the connections that do the work.
     application: String,
-    tally: Arc<Tally>,
+    counters: Arc<Counters>,
     processes: Option<cpu::Server>,
-    first: Option<First>,
-    seen: Seen,
+    first: Option<Baseline>,
+    measurements: Measurements,
 }
 
 /// What the figures were when the clock started.
 #[derive(Debug, Clone, Copy)]
-struct First {
+struct Baseline {
     wal: Option<i64>,
     compactions: i64,
     server: Option<Duration>,
@@ -61,7 +61,7 @@ struct First {
 
 /// What was seen in a run; `None`: not visible from here.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct Measurements {
     pub(super) series: Series,
     pub(super) wal_bytes: Option<u64>,
     pub(super) own_cpu: Option<Duration>,
@@ -89,7 +89,7 @@ impl Sampler {
         vtq: &Vtq,
         queue: &QueueName,
         application: &str,
-        tally: Arc<Tally>,
+        counters: Arc<Counters>,
     ) -> anyhow::Result<Self> {
         let client = vtq.dedicated().await?.spawn().0;
         let listener = Listener::open(vtq, queue, &client).await?;
@@ -102,10 +102,10 @@ impl Sampler {
             listener,
             queue: queue.clone(),
             application: application.to_owned(),
-            tally,
+            counters,
             processes,
             first: None,
-            seen: Seen::default(),
+            measurements: Measurements::default(),
         })
     }
 
@@ -116,21 +116,21 @@ impl Sampler {
         if let (Some(processes), Some(figures)) = (&mut self.processes, &figures) {
             processes.look(&figures.backends, true);
         }
-        let first = First {
+        let first = Baseline {
             wal,
             compactions: figures.map_or(0, |figures| figures.compactions),
             server: self.processes.as_ref().and_then(cpu::Server::all),
             client: cpu::this_process(),
-            notifications: self.listener.as_ref().map(Listener::heard),
+            notifications: self.listener.as_ref().map(Listener::received),
             at: Instant::now(),
         };
         self.first.insert(first).at
     }
 
     /// Looks once a second, and a last time when it is told to stop.
-    pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>, live: Live) -> Seen {
-        let Some(first) = self.first else { return self.seen };
-        let mut ticks = interval(EVERY);
+    pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>, live: Live) -> Measurements {
+        let Some(first) = self.first else { return self.measurements };
+        let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
         loop {
@@ -138,62 +138,62 @@ impl Sampler {
                 _ = ticks.tick() => false,
                 _ = stop.wait_for(|stops| *stops) => true,
             };
-            self.look(first, &live).await;
+            self.sample(first, &live).await;
             if is_last {
                 break;
             }
         }
         self.finish(first).await;
         live.clear();
-        self.seen
+        self.measurements
     }
 
-    async fn look(&mut self, first: First, live: &Live) {
+    async fn sample(&mut self, first: Baseline, live: &Live) {
         // What this process counts is read first: it must not wait for the server.
-        let waits = self.tally.waits.take();
-        let mut sample = Sample::new(first.at.elapsed(), &self.tally, &waits);
+        let waits = self.counters.waits.take();
+        let mut sample = Sample::new(first.at.elapsed(), &self.counters, &waits);
         if let Some(figures) = self.figures().await {
             sample.table_bytes = Some(figures.table_bytes);
             sample.dead_rows = Some(figures.dead_rows);
             if let Some(processes) = &mut self.processes {
                 processes.look(&figures.backends, false);
             }
-            let seen = &mut self.seen;
-            seen.table_bytes_max = seen.table_bytes_max.max(Some(figures.table_bytes));
-            seen.total_bytes_max = seen.total_bytes_max.max(Some(figures.total_bytes));
+            let measurements = &mut self.measurements;
+            measurements.table_bytes_max = measurements.table_bytes_max.max(Some(figures.table_bytes));
+            measurements.total_bytes_max = measurements.total_bytes_max.max(Some(figures.total_bytes));
             if first.at.elapsed() >= STATISTICS_LAG {
-                seen.dead_rows_max = seen.dead_rows_max.max(Some(figures.dead_rows));
+                measurements.dead_rows_max = measurements.dead_rows_max.max(Some(figures.dead_rows));
             }
-            seen.compactions = u64::try_from(figures.compactions - first.compactions).ok();
+            measurements.compactions = u64::try_from(figures.compactions - first.compactions).ok();
         }
-        live.show(self.seen.series.push(sample));
+        live.show(self.measurements.series.push(sample));
     }
 
-    async fn finish(&mut self, first: First) {
+    async fn finish(&mut self, first: Baseline) {
         let wal = self.wal().await;
-        let seen = &mut self.seen;
+        let measurements = &mut self.measurements;
         let since = |now: Option<Duration>, then: Option<Duration>| Some(now?.saturating_sub(then?));
-        seen.wal_bytes = wal.zip(first.wal).and_then(|(now, then)| u64::try_from(now - then).ok());
-        seen.own_cpu = self.processes.as_ref().map(cpu::Server::own);
-        seen.server_cpu = since(self.processes.as_ref().and_then(cpu::Server::all), first.server);
-        seen.client_cpu = since(cpu::this_process(), first.client);
-        seen.notifications = self
+        measurements.wal_bytes = wal.zip(first.wal).and_then(|(now, then)| u64::try_from(now - then).ok());
+        measurements.own_cpu = self.processes.as_ref().map(cpu::Server::own);
+        measurements.server_cpu = since(self.processes.as_ref().and_then(cpu::Server::all), first.server);
+        measurements.client_cpu = since(cpu::this_process(), first.client);
+        measurements.notifications = self
             .listener
             .as_ref()
-            .map(Listener::heard)
+            .map(Listener::received)
             .zip(first.notifications)
             .map(|(now, then)| now - then);
     }
 
     /// `None`: this server does not say, or not to this role.
     async fn wal(&self) -> Option<i64> {
-        Some(self.ask(WAL_BYTES, &[]).await?.get(0))
+        Some(self.query(WAL_BYTES, &[]).await?.get(0))
     }
 
     async fn figures(&self) -> Option<Figures> {
         let params: [(&(dyn ToSql + Sync), Type); 2] =
             [(&self.queue.as_str(), Type::TEXT), (&self.application, Type::TEXT)];
-        let row = self.ask(FIGURES, &params).await?;
+        let row = self.query(FIGURES, &params).await?;
         let count = |place: usize| Some(row.get::<_, Option<i64>>(place)?.unsigned_abs());
         Some(Figures {
             table_bytes: count(0)?,
@@ -205,8 +205,8 @@ impl Sampler {
     }
 
     /// A look that fails is one look less: the run goes on.
-    async fn ask(&self, sql: &str, params: &[(&(dyn ToSql + Sync), Type)]) -> Option<Row> {
-        let rows = timeout(LIMIT, self.client.query_typed(sql, params)).await.ok()?;
+    async fn query(&self, sql: &str, params: &[(&(dyn ToSql + Sync), Type)]) -> Option<Row> {
+        let rows = timeout(QUERY_TIMEOUT, self.client.query_typed(sql, params)).await.ok()?;
         rows.inspect_err(|error| tracing::debug!("a look at the server failed: {error}")).ok()?.pop()
     }
 }

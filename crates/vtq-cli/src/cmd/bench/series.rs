@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::counters::{Tally, read};
+use super::counters::{Counters, read};
 
 /// A last second that is shorter than this is not shown: its rates would mean little.
 const SHORTEST: Duration = Duration::from_millis(500);
@@ -49,10 +49,10 @@ pub(super) struct Series {
 
 impl Sample {
     /// Reads the counts; the histogram has the waits since the sample before.
-    pub(super) fn new(at: Duration, tally: &Tally, waits: &Histogram<u64>) -> Self {
+    pub(super) fn new(at: Duration, counters: &Counters, waits: &Histogram<u64>) -> Self {
         let latency =
             (!waits.is_empty()).then(|| (waits.value_at_quantile(0.5), waits.value_at_quantile(0.99)));
-        let (sent, handled) = (read(&tally.sent), read(&tally.handled));
+        let (sent, handled) = (read(&counters.sent), read(&counters.handled));
         Self { at, sent, handled, latency, table_bytes: None, dead_rows: None }
     }
 }

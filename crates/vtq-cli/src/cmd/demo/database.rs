@@ -18,14 +18,14 @@ const DATABASE: &str = "postgres";
 
 /// A database, and the cluster around it if it is ours. Dropping it removes the cluster.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Database {
     pub(super) vtq: Vtq,
     pub(super) queue: Queue,
     cluster: Option<Cluster>,
     has_made_queue: bool,
 }
 
-impl Place {
+impl Database {
     /// Connects to the database that was named; if none was, starts one. `None`: a signal came first.
     pub(super) async fn open(
         global: &Global,
@@ -55,7 +55,7 @@ impl Place {
     pub(super) async fn prepare(&mut self, may_drop: bool, progress: &Progress) -> anyhow::Result<()> {
         progress.begin("creating the schema");
         self.vtq.migrate().await?;
-        self.make_room(may_drop).await?;
+        self.drop_old_queue(may_drop).await?;
         // Quick, so that the demo is: real queues keep the defaults of 5 s and 30 s.
         let options = QueueOptions::new()
             .visibility_timeout(Duration::from_secs(1))
@@ -67,7 +67,7 @@ impl Place {
         Ok(())
     }
 
-    async fn make_room(&self, may_drop: bool) -> anyhow::Result<()> {
+    async fn drop_old_queue(&self, may_drop: bool) -> anyhow::Result<()> {
         let metrics = match self.queue.metrics(Exact::Yes).await {
             Err(error) if error.kind() == ErrorKind::QueueNotFound => return Ok(()),
             answer => answer?,

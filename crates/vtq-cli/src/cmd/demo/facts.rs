@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use vtq::{Exact, MessageId};
 
-use super::database::Place;
+use super::database::Database;
 
 /// The facts of one run; also the answer of `--json`.
 #[derive(Debug, Serialize)]
@@ -83,9 +83,9 @@ pub(super) struct DeadLetter {
 
 impl Facts {
     /// Asks the database.
-    pub(super) async fn gather(place: &Place) -> anyhow::Result<Self> {
-        let metrics = place.queue.metrics(Exact::Yes).await?;
-        let (client, _notifications) = place.vtq.dedicated().await?.spawn();
+    pub(super) async fn gather(database: &Database) -> anyhow::Result<Self> {
+        let metrics = database.queue.metrics(Exact::Yes).await?;
+        let (client, _notifications) = database.vtq.dedicated().await?.spawn();
         let totals = client.query_typed(include_str!("facts/totals.sql"), &[]).await?;
         let [totals] = &totals[..] else { anyhow::bail!("the totals are not one row") };
         let count = |column: &str| totals.get::<_, i64>(column).unsigned_abs();
@@ -138,7 +138,7 @@ impl Facts {
             workers_died: count("workers_died"),
             elapsed_ms: ms(totals.get("elapsed")),
             dead_by_reason: dead.map(|outcome| (outcome.how.clone(), outcome.messages)).collect(),
-            dead_letter: dead_letter(place, &outcomes).await?,
+            dead_letter: dead_letter(database, &outcomes).await?,
             outcomes,
             deliveries,
             history,
@@ -159,11 +159,11 @@ impl Facts {
 }
 
 /// The one that says the most: it ran out of attempts and has an error; else the first there is.
-async fn dead_letter(place: &Place, outcomes: &[Outcome]) -> anyhow::Result<Option<DeadLetter>> {
+async fn dead_letter(database: &Database, outcomes: &[Outcome]) -> anyhow::Result<Option<DeadLetter>> {
     let mut dead: Vec<&Outcome> = outcomes.iter().filter(|outcome| !outcome.is_handled).collect();
     dead.sort_by_key(|outcome| outcome.how != "attempts_exhausted");
     let Some(chosen) = dead.first() else { return Ok(None) };
-    let Some(letter) = place.queue.dlq_show(chosen.such_as).await? else { return Ok(None) };
+    let Some(letter) = database.queue.dlq_show(chosen.such_as).await? else { return Ok(None) };
     let mut headers: Map<String, Value> = serde_json::from_str(letter.headers.get())?;
     let Some(Value::Object(block)) = headers.remove("vtq_dead_letter") else { return Ok(None) };
     Ok(Some(DeadLetter { msg_id: letter.id, block }))

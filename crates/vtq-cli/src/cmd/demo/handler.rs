@@ -90,9 +90,9 @@ async fn handle(message: Message, last: MessageId, pace: Duration) -> Result<Out
     // Half the pace to one and a half of it.
     tokio::time::sleep(pace.mul_f64(0.5 + f64::from(id.rem_euclid(8) as u8) / 7.0)).await;
     // Whoever sends a dead letter back has waited until the tracker was there again.
-    let is_mended = message.header::<u32>("vtq_redrives").is_ok_and(|redrives| redrives.is_some());
+    let is_redriven = message.header::<u32>("vtq_redrives").is_ok_and(|redrives| redrives.is_some());
     match Role::of(id, last) {
-        Role::FailsAlways if is_mended => Ok(Outcome::Done),
+        Role::FailsAlways if is_redriven => Ok(Outcome::Done),
         Role::Fails(times) if message.attempt <= times => Err(unavailable()),
         Role::FailsAlways => Err(unavailable()),
         Role::FailsForGood => Err(Failure::permanent(format!("tracker said 422: it knows no `{event}`"))

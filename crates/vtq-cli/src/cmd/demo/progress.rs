@@ -36,14 +36,14 @@ impl Progress {
     }
 
     /// Writes a line that stays, unless quiet.
-    pub(super) fn say(&self, line: &str) {
+    pub(super) fn info(&self, line: &str) {
         if !self.is_quiet {
-            self.insist(line);
+            self.print_always(line);
         }
     }
 
     /// Writes a line that stays, because it was asked for.
-    pub(super) fn insist(&self, line: &str) {
+    pub(super) fn print_always(&self, line: &str) {
         // Nobody may be there to read it; that is no reason to stop.
         self.write(&clean_lines(line));
     }

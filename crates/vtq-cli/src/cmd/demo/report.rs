@@ -28,7 +28,7 @@ const BLOCK_KEYS: [&str; 17] = [
 ];
 
 /// Prints the story.
-pub(super) fn tell(facts: &Facts, output: Output) -> anyhow::Result<()> {
+pub(super) fn print(facts: &Facts, output: Output) -> anyhow::Result<()> {
     title(&format!("What became of the {} messages", facts.sent), output)?;
     output.table(outcomes(&facts.outcomes))?;
 
@@ -49,7 +49,7 @@ pub(super) fn tell(facts: &Facts, output: Output) -> anyhow::Result<()> {
 }
 
 /// Says that it all adds up; to be called when it does.
-pub(super) fn conclude(facts: &Facts, output: Output) -> anyhow::Result<()> {
+pub(super) fn print_summary(facts: &Facts, output: Output) -> anyhow::Result<()> {
     let Facts { sent, handled, dead, .. } = facts;
     output.line(&format!(
         "\n{sent} sent = {handled} handled + {dead} dead, none left: every message ended, and ended once."
@@ -139,8 +139,8 @@ fn block(letter: &DeadLetter) -> Table {
     let known = BLOCK_KEYS.iter().filter_map(|&key| Some((key, letter.block.get(key)?)));
     let others = letter.block.iter().filter(|(key, _)| !BLOCK_KEYS.contains(&key.as_str()));
     for (key, value) in known.chain(others.map(|(key, value)| (key.as_str(), value))) {
-        for (place, line) in lines(value).into_iter().enumerate() {
-            table.row([Cell::text(if place == 0 { key } else { "" }), Cell::text(line)]);
+        for (index, line) in lines(value).into_iter().enumerate() {
+            table.row([Cell::text(if index == 0 { key } else { "" }), Cell::text(line)]);
         }
     }
     table

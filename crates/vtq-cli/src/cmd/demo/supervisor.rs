@@ -10,14 +10,14 @@ use anyhow::{Context, bail};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
-use super::database::Place;
+use super::database::Database;
 
 /// How long a worker may take to stop before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// The worker process of the hour. Dropping it kills the process.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct Supervisor {
     url: Option<String>,
     pace: Duration,
     child: Option<Child>,
@@ -27,10 +27,10 @@ pub(super) struct Crew {
     pub(super) size: u32,
 }
 
-impl Crew {
+impl Supervisor {
     /// Makes one that has not started yet.
-    pub(super) fn new(place: &Place, pace: Duration) -> Self {
-        Self { url: place.throwaway_url(), pace, child: None, stdin: None, size: 0 }
+    pub(super) fn new(database: &Database, pace: Duration) -> Self {
+        Self { url: database.throwaway_url(), pace, child: None, stdin: None, size: 0 }
     }
 
     /// Starts the next worker; returns its process id.
@@ -80,7 +80,7 @@ impl Crew {
     }
 
     /// Keeps a worker at work. Returns only if that fails.
-    pub(super) async fn go_on(&mut self) -> anyhow::Error {
+    pub(super) async fn keep_running(&mut self) -> anyhow::Error {
         loop {
             let ended = match self.start() {
                 Ok(_) => self.killed().await,

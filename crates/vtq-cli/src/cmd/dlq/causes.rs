@@ -8,7 +8,7 @@ use vtq::{Cause, MessageId, Reason};
 
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
-use crate::cmd::per_queue::{Troubles, queues};
+use crate::cmd::per_queue::{QueueErrors, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
 
@@ -32,12 +32,12 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     let queues = queues(&vtq, args.queue.as_ref()).await?;
     let now = vtq.now().await?;
     let filter = args.filter.at(now)?;
-    let mut troubles = Troubles::among(queues.len());
+    let mut errors = QueueErrors::new(queues.len());
     let mut found: Vec<(String, Cause)> = Vec::new();
     for queue in &queues {
         match queue.dlq_causes(&filter, args.limit).await {
             Ok(causes) => found.extend(causes.into_iter().map(|cause| (queue.name().to_string(), cause))),
-            Err(error) => troubles.keep(error)?,
+            Err(error) => errors.keep(error)?,
         }
     }
     found.sort_by_key(|(_, cause)| Reverse((cause.letters, cause.last_dead_at)));
@@ -48,7 +48,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     } else if !found.is_empty() {
         output.table(table(&found, now))?;
     }
-    if let Some(exit) = troubles.tell(global).await {
+    if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
     let Some(first) = found.first() else {

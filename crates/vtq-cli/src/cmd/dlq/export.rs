@@ -30,7 +30,7 @@ pub(super) async fn run(
     let bar = output.progress("exported", None);
     let (mut last, mut number) = (None, 0);
     loop {
-        let Some(page) = interrupt.let_end(queue.dlq_export(&filter, BATCH, last)).await else { break };
+        let Some(page) = interrupt.with_grace(queue.dlq_export(&filter, BATCH, last)).await else { break };
         let page = page?;
         target.write(&page)?;
         number += page.len() as u64;

@@ -8,9 +8,9 @@ use vtq::{Outgoing, Queue};
 
 use crate::args::Global;
 use crate::args::dlq::ImportArgs;
-use crate::cmd::load::{self, Intake, Place};
+use crate::cmd::load::{self, Load, Loader};
 use crate::exit::Exit;
-use crate::input::reader::Wanted;
+use crate::input::reader::ReaderOptions;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, letters};
 
@@ -24,8 +24,8 @@ pub(super) async fn run(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     let path = if args.file == Path::new("-") { Path::new("/dev/stdin") } else { &args.file };
-    let place = Place { queue: &args.queue, path, batch: BATCH };
-    load::take_in(global, output, place, Wanted::whole(), Import::default(), interrupt).await
+    let load = Load { queue: &args.queue, path, batch: BATCH };
+    load::load_file(global, output, load, ReaderOptions::whole(), Import::default(), interrupt).await
 }
 
 /// Dead letters to be brought back.
@@ -35,9 +35,9 @@ struct Import {
     present: u64,
 }
 
-impl Intake for Import {
+impl Loader for Import {
     const DONE: &'static str = "imported";
-    const ONE: &'static str = "dead letter";
+    const NOUN: &'static str = "dead letter";
 
     async fn put(&mut self, queue: &Queue, tx: &Transaction<'_>, batch: &[Outgoing]) -> vtq::Result<()> {
         let report = queue.on(tx).dlq_import(batch).await?;
@@ -55,7 +55,7 @@ impl Intake for Import {
         format!("{name}: {why}")
     }
 
-    fn conclude(&self, output: Output, queue: &Queue, _: u64) -> anyhow::Result<()> {
+    fn print_summary(&self, output: Output, queue: &Queue, _: u64) -> anyhow::Result<()> {
         let there = match self.present {
             0 => String::new(),
             number => format!("; {number} had come before"),

@@ -11,9 +11,9 @@ use vtq::{DeadLetter, MessageId, Queue, QueueName, RedriveFilter};
 
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
-use crate::cmd::per_queue::{Troubles, queues};
+use crate::cmd::per_queue::{QueueErrors, queues};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, cut, instant, letters};
+use crate::output::{Cell, Output, Table, instant, letters, truncate};
 
 /// A place in the order of the list: the last to die first; of those that died at once, by queue and id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,13 +51,13 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
         return count(output, &queues, &filter).await;
     }
     let mut listed: Vec<Listed> = Vec::new();
-    let mut troubles = Troubles::among(queues.len());
+    let mut errors = QueueErrors::new(queues.len());
     for queue in &queues {
         let name = queue.name();
         let place = before.as_ref().map(|cursor| cursor.place_in(name));
         match queue.dlq_find(&filter, args.limit, place).await {
             Ok(page) => listed.extend(page.into_iter().map(|letter| (Cursor::of(name, &letter), letter))),
-            Err(error) => troubles.keep(error)?,
+            Err(error) => errors.keep(error)?,
         }
     }
     listed.sort_by_cached_key(|(cursor, _)| cursor.rank());
@@ -69,7 +69,7 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
     } else if !listed.is_empty() {
         output.table(table(&listed))?;
     }
-    if let Some(exit) = troubles.tell(global).await {
+    if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
     match listed.last() {
@@ -109,7 +109,7 @@ fn table(listed: &[Listed]) -> Table {
             Cell::number(letter.attempts),
             Cell::number(letter.redrives),
             Cell::optional(letter.error_class.as_deref()),
-            Cell::optional(letter.error_message.as_deref().map(cut)),
+            Cell::optional(letter.error_message.as_deref().map(truncate)),
         ]);
     }
     table

@@ -7,10 +7,10 @@ use vtq::{Exact, Purge, Queue, QueueName, RedriveFilter, Undo};
 use crate::args::Global;
 use crate::args::dlq::PurgeArgs;
 use crate::cmd::by_filter::at_most;
-use crate::cmd::by_id::{Words, each};
+use crate::cmd::by_id::{Wording, each};
 use crate::cmd::locate;
-use crate::cmd::summary::conclude;
-use crate::cmd::undo::{has_no_store, hint};
+use crate::cmd::summary::print_summary;
+use crate::cmd::undo::{hint, is_undo_unavailable};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, letters};
@@ -18,7 +18,7 @@ use crate::output::{Output, ask, letters};
 /// The most that one call removes.
 const BATCH: u16 = 10_000;
 /// Up to here dead letters are counted one by one; see `sql/dead_letters/list.sql`.
-const COUNTED_TO: u64 = 5000;
+const EXACT_COUNT_LIMIT: u64 = 5000;
 
 pub(super) async fn run(
     global: &Global,
@@ -38,7 +38,7 @@ pub(super) async fn run(
 }
 
 async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Result<Exit> {
-    locate::to_change(global, &args.names.words, locate::DEAD).await?;
+    locate::reject_bare_id(global, &args.names.words, locate::DEAD).await?;
     if let [word] = args.names.words.as_slice()
         && !word.contains('/')
     {
@@ -46,7 +46,7 @@ async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Resu
             "{word:?} names no dead letter: give QUEUE/ID, or say --all, --older-than LENGTH or a filter such as --cause"
         );
     }
-    let words = Words {
+    let words = Wording {
         done: "purged",
         not: "not among the dead letters",
         place: "live",
@@ -59,7 +59,7 @@ async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Resu
         };
         match kept {
             Some(Ok(1)) => Ok(true),
-            Some(Err(error)) if !has_no_store(&error) => Err(error),
+            Some(Err(error)) if !is_undo_unavailable(&error) => Err(error),
             // Nothing can be kept, or somebody has it locked and may yet leave it.
             _ => Ok(queue.dlq_purge(Purge::One(id), 1).await? > 0),
         }
@@ -86,9 +86,9 @@ async fn many(
         let number = queue.dlq_count(&filter).await?.min(limit);
         let text = format!("{} would be purged", letters(number));
         let document = json!({"queue": name.as_str(), "would_purge": number});
-        return conclude(output, interrupt, number, true, &text, &document);
+        return print_summary(output, interrupt, number, true, &text, &document);
     }
-    if args.all && !args.yes && !agreed(&queue, args.no_undo).await? {
+    if args.all && !args.yes && !confirm(&queue, args.no_undo).await? {
         output.remark("nothing was purged");
         return Ok(Exit::Nothing);
     }
@@ -96,17 +96,17 @@ async fn many(
     let number = purge(output, &queue, interrupt, &filter, limit, undo).await?;
     let text = format!("{} purged", letters(number));
     let document = json!({"queue": name.as_str(), "purged": number});
-    let exit = conclude(output, interrupt, number, false, &text, &document)?;
+    let exit = print_summary(output, interrupt, number, false, &text, &document)?;
     hint(output, &name, undo, number);
     Ok(exit)
 }
 
-async fn agreed(queue: &Queue, is_final: bool) -> anyhow::Result<bool> {
+async fn confirm(queue: &Queue, no_undo: bool) -> anyhow::Result<bool> {
     let metrics = queue.metrics(Exact::No).await?;
     let number = metrics.dead.unwrap_or(0);
-    let or_more = if metrics.is_estimated && number > COUNTED_TO { " or more" } else { "" };
+    let or_more = if metrics.is_estimated && number > EXACT_COUNT_LIMIT { " or more" } else { "" };
     let what = format!("all dead letters of queue `{}`, {number}{or_more},", queue.name());
-    let end = if is_final { " for good" } else { "" };
+    let end = if no_undo { " for good" } else { "" };
     match ask(&format!("purge {what}{end}?"))? {
         Some(answer) => Ok(answer),
         None => bail!("{what} would be purged{end}: say --yes if that is what you want"),
@@ -126,7 +126,7 @@ async fn purge(
     let mut number = 0;
     while !interrupt.is_requested() && number < limit {
         let qty = at_most(BATCH, limit - number);
-        let Some(removed) = interrupt.let_end(queue.dlq_purge_all(filter, qty, undo)).await else { break };
+        let Some(removed) = interrupt.with_grace(queue.dlq_purge_all(filter, qty, undo)).await else { break };
         let removed = removed
             .map_err(anyhow::Error::new)
             .with_context(|| format!("{} purged before this happened", letters(number)))?;

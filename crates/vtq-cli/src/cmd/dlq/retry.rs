@@ -12,10 +12,10 @@ use super::trial;
 use crate::args::dlq::{PatchArgs, RetryAllArgs, RetryArgs};
 use crate::args::{Global, name};
 use crate::cmd::by_filter::at_most;
-use crate::cmd::by_id::{Words, each_of};
+use crate::cmd::by_id::{Wording, each_of};
 use crate::cmd::locate;
-use crate::cmd::per_queue::{Troubles, queues};
-use crate::cmd::summary::conclude;
+use crate::cmd::per_queue::{QueueErrors, queues};
+use crate::cmd::summary::print_summary;
 use crate::cmd::undo::hint;
 use crate::exit::Exit;
 use crate::input::file;
@@ -23,8 +23,8 @@ use crate::interrupt::Interrupt;
 use crate::output::{Output, letters};
 
 pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> anyhow::Result<Exit> {
-    locate::to_change(global, &args.names.words, locate::DEAD).await?;
-    let words = Words {
+    locate::reject_bare_id(global, &args.names.words, locate::DEAD).await?;
+    let words = Wording {
         done: "sent back",
         not: "not among the dead letters",
         place: "live",
@@ -105,7 +105,7 @@ pub(super) async fn all(
     let mut taken = 0;
     let (mut documents, mut changed_in) = (Vec::new(), Vec::new());
     let queues = queues(&vtq, args.queue.as_ref()).await?;
-    let mut troubles = Troubles::among(queues.len());
+    let mut errors = QueueErrors::new(queues.len());
     let bar = output.progress("sent back", None);
     let mut pacer = args.rate.map(Pacer::new);
     for queue in queues {
@@ -114,7 +114,7 @@ pub(super) async fn all(
         if args.dry_run {
             match queue.dlq_count(&filter).await {
                 Ok(found) => number = found.min(left),
-                Err(error) => troubles.keep(error)?,
+                Err(error) => errors.keep(error)?,
             }
         } else {
             let moved = |moved| {
@@ -123,7 +123,7 @@ pub(super) async fn all(
             };
             match send_back(&queue, left, &filter, &options, pacer.as_mut(), interrupt, moved).await {
                 Ok(taken) => stayed = taken,
-                Err(error) => troubles
+                Err(error) => errors
                     .keep(error)
                     .map_err(anyhow::Error::new)
                     .with_context(|| format!("{} {done} before this happened", letters(total + number)))?,
@@ -139,7 +139,7 @@ pub(super) async fn all(
         documents.push(document);
     }
     bar.finish();
-    let trouble = troubles.tell(global).await;
+    let trouble = errors.report(global).await;
     if let Some(exit) = trouble
         && total == 0
         && !output.is_json()
@@ -156,7 +156,7 @@ pub(super) async fn all(
             format!("{} {done}; {taken} not: another message has the unique key or the id", letters(total))
         }
     };
-    let exit = conclude(output, interrupt, total, args.dry_run, &text, &document)?;
+    let exit = print_summary(output, interrupt, total, args.dry_run, &text, &document)?;
     for (queue, number) in &changed_in {
         hint(output, queue, undo, *number);
     }
@@ -184,7 +184,7 @@ async fn send_back(
             break;
         }
         let step = queue.redrive_with(at_most(qty, left), filter, options);
-        let Some(batch) = interrupt.let_end(step).await.transpose()? else { break };
+        let Some(batch) = interrupt.with_grace(step).await.transpose()? else { break };
         taken = batch.taken;
         let number = batch.ids.len() as u64;
         if number == 0 {

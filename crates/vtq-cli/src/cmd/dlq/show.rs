@@ -8,7 +8,7 @@ use vtq::{Attempt, DeadLetterDetail, MessageId, QueueName};
 
 use crate::args::Global;
 use crate::args::dlq::ShowArgs;
-use crate::cmd::locate::lies_at;
+use crate::cmd::locate::is_at;
 use crate::cmd::{attempts, locate};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, instant};
@@ -50,10 +50,10 @@ struct Document<'a> {
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> anyhow::Result<Exit> {
-    let (name, id) = locate::to_look_at(global, &args.words, locate::DEAD).await?;
+    let (name, id) = locate::resolve(global, &args.words, locate::DEAD).await?;
     let queue = global.connect().await?.queue(&name)?;
     let Some(letter) = queue.dlq_show(id).await? else {
-        let instead = match lies_at(&queue, id, "live").await {
+        let instead = match is_at(&queue, id, "live").await {
             true => format!("; it is live: `vtq explain {name}/{id}` tells what it waits for"),
             false => String::new(),
         };

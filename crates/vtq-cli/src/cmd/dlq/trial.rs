@@ -12,12 +12,12 @@ use vtq::{
 
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, clean, cut, letters};
+use crate::output::{Output, clean, letters, truncate};
 
 /// How often to look what has become of them.
-const EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// After how long the command names those that have not run.
-const LONG: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// What became of a message that was sent back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -68,7 +68,7 @@ pub(super) async fn run(
         return Ok((Exit::Nothing, 0));
     }
     watch(output, queue, tried, interrupt).await?;
-    Ok((conclude(output, queue, filter, tried, interrupt).await?, tried.len() as u64))
+    Ok((print_summary(output, queue, filter, tried, interrupt).await?, tried.len() as u64))
 }
 
 /// Looks at those that are open until each has run once.
@@ -84,13 +84,13 @@ async fn watch(
         for found in queue.outcomes(&open(tried)).await? {
             let Some(one) = tried.iter_mut().find(|one| one.msg_id == found.id) else { continue };
             one.outcome = outcome(queue, found).await?;
-            tell(output, queue, one.msg_id, &one.outcome)?;
+            print(output, queue, one.msg_id, &one.outcome)?;
         }
         let open = open(tried);
         if interrupt.is_requested() || open.is_empty() {
             return Ok(());
         }
-        if !is_warned && began.elapsed() > LONG {
+        if !is_warned && began.elapsed() > WARN_AFTER {
             is_warned = true;
             let open: Vec<String> = open.iter().map(|id| format!("{}/{id}", queue.name())).collect();
             output.remark(&format!(
@@ -100,7 +100,7 @@ async fn watch(
         }
         tokio::select! {
             () = interrupt.requested(1) => {}
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
@@ -126,20 +126,22 @@ async fn outcome(queue: &Queue, found: MessageOutcome) -> anyhow::Result<Outcome
     })
 }
 
-fn tell(output: Output, queue: &Queue, id: MessageId, outcome: &Outcome) -> anyhow::Result<()> {
+fn print(output: Output, queue: &Queue, id: MessageId, outcome: &Outcome) -> anyhow::Result<()> {
     let text = match outcome {
         Outcome::Open => return Ok(()),
         Outcome::Done => "done".to_owned(),
         Outcome::Failed { error, is_dead } => {
             let what = if *is_dead { "dead again" } else { "failed again, and has runs left" };
-            error.as_ref().map_or_else(|| what.to_owned(), |error| format!("{what}: {}", clean(&cut(error))))
+            error
+                .as_ref()
+                .map_or_else(|| what.to_owned(), |error| format!("{what}: {}", clean(&truncate(error))))
         }
         Outcome::Removed { why } => why.clone(),
     };
     if output.is_json() { Ok(()) } else { output.line(&format!("{}/{id} {text}", queue.name())) }
 }
 
-async fn conclude(
+async fn print_summary(
     output: Output,
     queue: &Queue,
     filter: &RedriveFilter,

@@ -15,7 +15,7 @@ const SPANS: [(&str, Duration); 3] =
 /// The key of a span, and what was done in it; `None` where no worker has counted anything, or it may not be read.
 pub(super) type Spans = Vec<(&'static str, Option<Figures>)>;
 
-pub(super) async fn look(queue: &Queue) -> Spans {
+pub(super) async fn fetch(queue: &Queue) -> Spans {
     let mut spans = Vec::new();
     for (key, span) in SPANS {
         // The options stand without it.

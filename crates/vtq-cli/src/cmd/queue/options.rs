@@ -58,7 +58,7 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
 }
 
 /// Adds the options that are given back, by their names in SQL or those of their flags.
-pub(super) fn give_back(options: &mut Map<String, Value>, names: &[String]) -> anyhow::Result<()> {
+pub(super) fn unset(options: &mut Map<String, Value>, names: &[String]) -> anyhow::Result<()> {
     for name in names {
         let name = name.trim().trim_start_matches("--").to_ascii_lowercase().replace('-', "_");
         let name = if name == "vt" { "visibility_timeout".to_owned() } else { name };

@@ -7,7 +7,7 @@ use vtq::{Metrics, Throughput};
 use crate::output::{Cell, Table, Tone, brief, instant};
 
 /// Counts up to this one are never estimates; see `sql/metrics.sql`.
-const COUNTED_TO: u64 = 5000;
+const EXACT_COUNT_LIMIT: u64 = 5000;
 
 /// A queue, and what it got done within the last minute where that is known.
 pub(super) struct Row {
@@ -28,18 +28,18 @@ pub(super) fn of(queues: &[Row]) -> Table {
     heads.extend(["dead", "oldest", "done/min", "wait", "run", "last error", "state"]);
     let mut table = Table::new(heads);
     for Row { metrics: queue, throughput } in queues {
-        let marks = Marks::of(queue);
+        let estimated = Estimated::of(queue);
         let mut row = vec![
             Cell::text(&queue.queue),
-            count(queue.ready, marks.due),
-            count(queue.in_flight, marks.due),
-            count(queue.delayed, marks.later),
-            count(queue.retrying, marks.later),
+            count(queue.ready, estimated.due),
+            count(queue.in_flight, estimated.due),
+            count(queue.delayed, estimated.later),
+            count(queue.retrying, estimated.later),
         ];
-        row.extend(has_waiting.then(|| count(queue.waiting, marks.later)));
-        row.extend(has_exhausted.then(|| count(queue.exhausted, marks.due)));
-        row.extend(has_expired.then(|| count(queue.expired, marks.due)));
-        let dead = count(queue.dead, marks.dead);
+        row.extend(has_waiting.then(|| count(queue.waiting, estimated.later)));
+        row.extend(has_exhausted.then(|| count(queue.exhausted, estimated.due)));
+        row.extend(has_expired.then(|| count(queue.expired, estimated.due)));
+        let dead = count(queue.dead, estimated.dead);
         row.push(if queue.dead.is_some_and(|ct| ct > 0) { dead.tone(Tone::Bad) } else { dead });
         row.push(Cell::optional(queue.oldest_ready_age.map(brief)));
         row.extend(done(throughput.as_ref()));
@@ -77,16 +77,17 @@ fn done(throughput: Option<&Throughput>) -> [Cell; 3] {
 }
 
 /// Which counts of a queue are estimates: those of a side with more than is counted.
-struct Marks {
+struct Estimated {
     due: bool,
     later: bool,
     dead: bool,
 }
 
-impl Marks {
+impl Estimated {
     fn of(queue: &Metrics) -> Self {
-        let is_many =
-            |counts: &[Option<u64>]| queue.is_estimated && counts.iter().flatten().sum::<u64>() >= COUNTED_TO;
+        let is_many = |counts: &[Option<u64>]| {
+            queue.is_estimated && counts.iter().flatten().sum::<u64>() >= EXACT_COUNT_LIMIT
+        };
         Self {
             due: is_many(&[queue.ready, queue.in_flight, queue.exhausted, queue.expired]),
             later: is_many(&[queue.delayed, queue.retrying, queue.waiting]),

@@ -8,11 +8,11 @@ use vtq::{Outgoing, Queue, SendOptions, Vtq};
 use super::options::expiring;
 use crate::args::Global;
 use crate::args::send::SendArgs;
-use crate::cmd::load::{Intake, Place, take_in};
+use crate::cmd::load::{Load, Loader, load_file};
 use crate::cmd::summary::print_sent;
 use crate::exit::Exit;
 use crate::input::read_ahead::refused;
-use crate::input::reader::Wanted;
+use crate::input::reader::ReaderOptions;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 
@@ -22,9 +22,9 @@ struct Send<'a> {
     args: &'a SendArgs,
 }
 
-impl Intake for Send<'_> {
+impl Loader for Send<'_> {
     const DONE: &'static str = "sent";
-    const ONE: &'static str = "message";
+    const NOUN: &'static str = "message";
 
     async fn prepare(&mut self, vtq: Vtq) -> anyhow::Result<Vtq> {
         let keys = &self.args.keys;
@@ -43,7 +43,7 @@ impl Intake for Send<'_> {
         refused(name, error)
     }
 
-    fn conclude(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()> {
+    fn print_summary(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()> {
         print_sent(output, queue, number)
     }
 }
@@ -53,10 +53,10 @@ pub(super) async fn run(
     output: Output,
     args: &SendArgs,
     path: &Path,
-    wanted: Wanted,
+    reader_options: ReaderOptions,
     options: SendOptions,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    let place = Place { queue: &args.queue, path, batch: args.batch };
-    take_in(global, output, place, wanted, Send { options, args }, interrupt).await
+    let load = Load { queue: &args.queue, path, batch: args.batch };
+    load_file(global, output, load, reader_options, Send { options, args }, interrupt).await
 }

@@ -13,8 +13,8 @@ use crate::args::send::SendArgs;
 use crate::cmd::summary::print_sent;
 use crate::exit::Exit;
 use crate::input::position::Position;
-use crate::input::read_ahead::{Ahead, Batch, refused};
-use crate::input::reader::{Entry, Stop, Wanted};
+use crate::input::read_ahead::{Batch, ReadAhead, refused};
+use crate::input::reader::{Entry, ReaderOptions, Stop};
 use crate::input::source::Source;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
@@ -22,13 +22,13 @@ use crate::output::{Output, Progress};
 /// Input that rests for this long is sent as far as it is.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Input that trickles on without a pause is sent at least this often.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     global: &Global,
     output: Output,
     args: &SendArgs,
-    wanted: Wanted,
+    reader_options: ReaderOptions,
     options: SendOptions,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
@@ -40,8 +40,8 @@ pub(super) async fn run(
         vtq,
         queue,
         sent: 0,
-        next: wanted.start(),
-        ahead: Ahead::spawn(io::stdin(), wanted, Source::new(None, args.queue.as_str())),
+        next: reader_options.start(),
+        ahead: ReadAhead::spawn(io::stdin(), reader_options, Source::new(None, args.queue.as_str())),
         output,
         bar: output.progress("sent", None),
     };
@@ -56,7 +56,7 @@ pub(super) async fn run(
         }
         if !batch.is_empty() {
             let unsure = stream.unsure(&batch);
-            let Some(sent) = interrupt.let_end(stream.send(batch, &options, args)).await else {
+            let Some(sent) = interrupt.with_grace(stream.send(batch, &options, args)).await else {
                 output.remark(&format!("interrupted: {unsure}"));
                 return Ok(Exit::Interrupted);
             };
@@ -83,7 +83,7 @@ pub(super) async fn run(
 struct Stream {
     vtq: Vtq,
     queue: Queue,
-    ahead: Ahead,
+    ahead: ReadAhead,
     sent: u64,
     /// What has not been sent begins here.
     next: Position,
@@ -119,7 +119,7 @@ impl Stream {
             let end = match entry {
                 Some(Entry::Message(item)) => {
                     batch.push(item);
-                    latest.get_or_insert_with(|| Instant::now() + LONGEST_WAIT);
+                    latest.get_or_insert_with(|| Instant::now() + MAX_WAIT);
                     continue;
                 }
                 Some(Entry::Remark(text)) => {
@@ -144,7 +144,7 @@ impl Stream {
         if !matches!(first, Some(Entry::Waiting)) {
             return first;
         }
-        if let Ok(entry) = timeout(LONGEST_WAIT, self.ahead.next()).await {
+        if let Ok(entry) = timeout(MAX_WAIT, self.ahead.next()).await {
             return entry;
         }
         self.output.remark(
@@ -156,7 +156,7 @@ impl Stream {
     async fn send(&mut self, batch: Batch, options: &SendOptions, args: &SendArgs) -> anyhow::Result<()> {
         let options = expiring(&self.vtq, options.clone(), &args.options).await?;
         if let Err(error) = self.queue.send_batch(&batch.messages, &options).await {
-            if let Some(name) = batch.blamed(&error) {
+            if let Some(name) = batch.rejected_name(&error) {
                 return Err(anyhow!("{}; {}", refused(&name, &error), self.position()));
             }
             let is_unsure = matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable);

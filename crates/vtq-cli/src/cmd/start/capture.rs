@@ -10,16 +10,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::buffer::Kept;
-use super::ending::Account;
+use self::buffer::Buffer;
+use super::ending::ErrorInfo;
 use crate::output::clean_lines;
 
 /// How long the end of a stream may come after the end of the command. Only a process that has left the command's
 /// group can hold it open, and nobody can say for how long.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+const EOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest line that is held back until it is whole. Lines of commands that run at once stay apart that way.
-const LONGEST_LINE: usize = 64 * 1024;
+const MAX_LINE: usize = 64 * 1024;
 
 /// Where it is passed on to.
 #[derive(Debug, Clone, Copy)]
@@ -30,72 +30,72 @@ pub(super) enum Stream {
 
 /// A stream that is being read. Reading goes on, so that its writer never waits, until the stream ends.
 #[derive(Debug)]
-pub(super) struct Printed {
-    kept: Arc<Mutex<Kept>>,
+pub(super) struct Capture {
+    buffer: Arc<Mutex<Buffer>>,
     reader: JoinHandle<()>,
 }
 
-impl Printed {
+impl Capture {
     /// Begins to read.
     pub(super) fn follow(from: impl AsyncRead + Unpin + Send + 'static, to: Stream, output: Output) -> Self {
-        let kept = Arc::new(Mutex::new(Kept::default()));
-        let shared = kept.clone();
+        let buffer = Arc::new(Mutex::new(Buffer::default()));
+        let shared = buffer.clone();
         let reader = tokio::spawn(async move {
             match to {
                 Stream::Out => read(from, tokio::io::stdout(), output, &shared).await,
                 Stream::Err => read(from, tokio::io::stderr(), output, &shared).await,
             }
         });
-        Self { kept, reader }
+        Self { buffer, reader }
     }
 
     /// Waits until all is read of a command that has ended.
     pub(super) async fn end(&mut self) {
         // Polled once more after it has ended, it would panic.
         if !self.reader.is_finished() {
-            let _ = timeout(LAST_WORDS, &mut self.reader).await;
+            let _ = timeout(EOF_TIMEOUT, &mut self.reader).await;
         }
     }
 
     /// Returns what was said of an error: the line that says what happened, and the beginning and the end of the whole.
-    pub(super) fn account(&self) -> Account {
-        let mut kept = lock(&self.kept);
-        let (cause, text) = (kept.cause(), kept.text());
+    pub(super) fn error_info(&self) -> ErrorInfo {
+        let mut buffer = lock(&self.buffer);
+        let (cause, text) = (buffer.cause(), buffer.text());
         let (class, message) = cause.map_or((None, None), |cause| (cause.class, Some(cause.message)));
         let detail = Some(text).filter(|text| !text.is_empty() && Some(text) != message.as_ref());
-        Account { class, code: None, message, detail }
+        ErrorInfo { class, code: None, message, detail }
     }
 
     /// Returns the beginning and the end of what was said.
     pub(super) fn text(&self) -> String {
-        lock(&self.kept).text()
+        lock(&self.buffer).text()
     }
 
     /// Returns the last line that is not blank.
     pub(super) fn last_line(&self) -> Vec<u8> {
-        lock(&self.kept).last_line().to_vec()
+        lock(&self.buffer).last_line().to_vec()
     }
 
     /// Forgets what was said so far: it was about another message.
-    pub(super) fn forget(&self) {
-        *lock(&self.kept) = Kept::default();
+    pub(super) fn clear(&self) {
+        *lock(&self.buffer) = Buffer::default();
     }
 }
 
-fn lock(kept: &Mutex<Kept>) -> MutexGuard<'_, Kept> {
-    kept.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {
+    buffer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn read(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     output: Output,
-    kept: &Mutex<Kept>,
+    buffer: &Mutex<Buffer>,
 ) {
     let mut chunk = vec![0; 8192];
     let mut held = Vec::new();
     while let Ok(length @ 1..) = from.read(&mut chunk).await {
-        lock(kept).push(&chunk[..length]);
+        lock(buffer).push(&chunk[..length]);
         if output == Output::Hide {
             continue;
         }
@@ -104,12 +104,12 @@ async fn read(
             Output::Raw => held.len(),
             _ => end_of_lines(&held),
         };
-        pass_on(&mut to, &held[..end], output).await;
+        forward(&mut to, &held[..end], output).await;
         held.drain(..end);
     }
     if !held.is_empty() {
         held.push(b'\n');
-        pass_on(&mut to, &held, output).await;
+        forward(&mut to, &held, output).await;
     }
 }
 
@@ -117,7 +117,7 @@ async fn read(
 fn end_of_lines(held: &[u8]) -> usize {
     match held.iter().rposition(|byte| *byte == b'\n') {
         Some(place) => place + 1,
-        None if held.len() < LONGEST_LINE => 0,
+        None if held.len() < MAX_LINE => 0,
         // Not in the middle of a character.
         None => {
             let start = held.iter().rposition(|byte| byte & 0b1100_0000 != 0b1000_0000);
@@ -127,7 +127,7 @@ fn end_of_lines(held: &[u8]) -> usize {
     }
 }
 
-async fn pass_on(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8], output: Output) {
+async fn forward(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8], output: Output) {
     let clean;
     let bytes = match output {
         Output::Raw => bytes,
@@ -149,13 +149,13 @@ mod tests {
     async fn passed_on(pieces: &[&[u8]], output: Output) -> Vec<u8> {
         let (mut command, from) = tokio::io::duplex(8);
         let mut to = Vec::new();
-        let kept = Mutex::new(Kept::default());
+        let buffer = Mutex::new(Buffer::default());
         let write = async move {
             for piece in pieces {
                 command.write_all(piece).await.unwrap();
             }
         };
-        tokio::join!(write, read(from, &mut to, output, &kept));
+        tokio::join!(write, read(from, &mut to, output, &buffer));
         to
     }
 
@@ -171,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_endless_line_is_passed_on_in_pieces_of_whole_characters() {
-        let line = "é".repeat(LONGEST_LINE);
+        let line = "é".repeat(MAX_LINE);
 
         let shown = passed_on(&[b"x", line.as_bytes()], Output::Show).await;
 

@@ -20,7 +20,7 @@ use super::guard::Guard;
 use crate::traceparent;
 
 /// How often a group that was asked to end is looked at: the system tells of its leader's end only.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// All groups that are alive, so that they can be ended at once.
 #[derive(Debug, Clone, Default)]
@@ -187,7 +187,7 @@ impl Child {
         let all_ended = async {
             let _ = self.process.wait().await;
             while self.group.is_alive() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let _ = timeout(self.grace, all_ended).await;

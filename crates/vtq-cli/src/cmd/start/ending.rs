@@ -9,24 +9,24 @@ use tokio::time::timeout;
 use vtq::{CancelCause, Context, Failure, Outcome};
 
 /// The most characters that a dead letter keeps of an error's message.
-pub(super) const MESSAGE: usize = 1000;
+pub(super) const MAX_MESSAGE_CHARS: usize = 1000;
 /// How long a message is put off whose command could not be started, and how long its slot is kept before that.
-const NOT_STARTED: Duration = Duration::from_secs(10);
-const CALM: Duration = Duration::from_secs(1);
+const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(10);
+const SPAWN_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a handler says, and the word for it in the log.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct RunResult {
     pub(super) outcome: Outcome,
     /// Names the kind of the failure. It never quotes an error's text, which may quote the message.
     pub(super) why: Option<String>,
     /// Something is wrong that is not the message's fault.
-    pub(super) is_alarm: bool,
+    pub(super) is_spawn_error: bool,
 }
 
-impl Ended {
+impl RunResult {
     pub(super) fn done() -> Self {
-        Self { outcome: Outcome::Done, why: None, is_alarm: false }
+        Self { outcome: Outcome::Done, why: None, is_spawn_error: false }
     }
 
     pub(super) fn failed(why: impl Into<String>, failure: Failure) -> Self {
@@ -34,7 +34,7 @@ impl Ended {
     }
 
     pub(super) fn other(why: impl Into<String>, outcome: Outcome) -> Self {
-        Self { outcome, why: Some(why.into()), is_alarm: false }
+        Self { outcome, why: Some(why.into()), is_spawn_error: false }
     }
 
     /// A run that was told to end.
@@ -42,11 +42,11 @@ impl Ended {
     /// Whatever the command said afterwards does not count: many exit with 0 when they are asked to stop, which does
     /// not mean that the message was handled. It may run twice, but it is never lost. Its last words may tell where it
     /// hung, and become the detail of a run that went past its time.
-    pub(super) fn cancelled(cause: CancelCause, last_words: &str) -> Self {
+    pub(super) fn cancelled(cause: CancelCause, output: &str) -> Self {
         // As a failure: the engine knows these causes, and gives back or records as timed out by itself.
         match cause {
             CancelCause::Shutdown => Self::failed("interrupted", Failure::new("interrupted by shutdown")),
-            CancelCause::TimedOut => Self::failed("timed out", Failure::new(last_words)),
+            CancelCause::TimedOut => Self::failed("timed out", Failure::new(output)),
             // No failure, which would be written down as one that came late: it ended because we ended it.
             _ => Self::other("lease lost", Outcome::Released { reason: Some("lease lost".to_owned()) }),
         }
@@ -57,22 +57,22 @@ impl Ended {
     /// It keeps its slot for a moment: else a machine that is out of processes would see its whole backlog fly by.
     pub(super) async fn not_started(error: &std::io::Error, context: &Context) -> Self {
         let reason = format!("the command cannot be started: {error}");
-        let _ = timeout(CALM, context.until_cancelled()).await;
-        let outcome = Outcome::Deferred { delay: NOT_STARTED, reason: Some(reason.clone()) };
-        Self { outcome, why: Some(reason), is_alarm: true }
+        let _ = timeout(SPAWN_PAUSE, context.until_cancelled()).await;
+        let outcome = Outcome::Deferred { delay: SPAWN_RETRY_DELAY, reason: Some(reason.clone()) };
+        Self { outcome, why: Some(reason), is_spawn_error: true }
     }
 }
 
 /// What is known of a failure, from whoever knows it.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct Account {
+pub(super) struct ErrorInfo {
     pub(super) class: Option<String>,
     pub(super) code: Option<String>,
     pub(super) message: Option<String>,
     pub(super) detail: Option<String>,
 }
 
-impl Account {
+impl ErrorInfo {
     /// Fills what is missing with what somebody else knows.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
@@ -134,7 +134,7 @@ pub(super) fn name(status: ExitStatus) -> (String, String) {
 }
 
 /// Whether a command ended by itself, be it by `abort`, as after an error that nothing has caught.
-pub(super) fn is_own(status: ExitStatus) -> bool {
+pub(super) fn ended_by_itself(status: ExitStatus) -> bool {
     status.signal().is_none_or(|signal| signal == Signal::SIGABRT as i32 || signal == Signal::SIGTRAP as i32)
 }
 
@@ -144,10 +144,10 @@ pub(super) fn is_own(status: ExitStatus) -> bool {
 /// beginning of a message.
 pub(super) fn tail(text: &str) -> String {
     let length = text.chars().count();
-    if length <= MESSAGE {
+    if length <= MAX_MESSAGE_CHARS {
         return text.to_owned();
     }
-    let end: String = text.chars().skip(length - (MESSAGE - 1)).collect();
+    let end: String = text.chars().skip(length - (MAX_MESSAGE_CHARS - 1)).collect();
     format!("…{end}")
 }
 
@@ -175,7 +175,7 @@ mod tests {
 
         let message = tail(&text);
 
-        assert_eq!(message.chars().count(), MESSAGE);
+        assert_eq!(message.chars().count(), MAX_MESSAGE_CHARS);
         assert!(message.starts_with("…ä") && message.ends_with("last words"), "{message}");
         assert_eq!(tail("short"), "short");
     }

@@ -9,9 +9,9 @@ use crate::output::instant;
 const SHOWN_IDS: usize = 10;
 
 /// Tells an event, at the level that it deserves.
-pub(super) fn tell(log: &Log, event: &WorkerEvent, served: &str) {
+pub(super) fn emit(log: &Log, event: &WorkerEvent, served: &str) {
     if let Some(line) = line(log, event, served) {
-        log.tell(line);
+        log.emit(line);
     }
 }
 
@@ -160,9 +160,11 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
             Line::new(Level::Info, "listener_hears", "listener reconnected: notifications arrive")
         }
         WorkerEvent::QueueTrouble { queue, error } => {
-            let way_out =
-                way_out(error, &format!("`vtq grant ROLE --to work --queue {queue}` gives the rights"));
-            let text = format!("queue {queue} cannot be served: {error}{way_out}");
+            let permission_hint = permission_hint(
+                error,
+                &format!("`vtq grant ROLE --to work --queue {queue}` gives the rights"),
+            );
+            let text = format!("queue {queue} cannot be served: {error}{permission_hint}");
             Line::new(Level::Warn, "queue_trouble", text)
                 .with("queue", queue.as_str())
                 .with("error", error.as_str())
@@ -206,12 +208,12 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
                 .with("rested_ms", rested_ms)
         }
         WorkerEvent::MaintenanceRefused { queue, error } => {
-            let way_out = way_out(
+            let permission_hint = permission_hint(
                 error,
                 &format!("grant that, or have its owner run `vtq maintain {queue}` each hour"),
             );
             let text = format!(
-                "queue {queue} cannot be maintained, so nothing in it is ever removed: {error}{way_out}"
+                "queue {queue} cannot be maintained, so nothing in it is ever removed: {error}{permission_hint}"
             );
             Line::new(Level::Warn, "maintenance_refused", text)
                 .with("queue", queue.as_str())
@@ -227,13 +229,15 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
                 .with("schedule", name.as_str())
         }
         WorkerEvent::SchedulesRefused { error } => {
-            let way_out = way_out(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
-            let text = format!("schedules are left to other workers: {error}{way_out}");
+            let permission_hint =
+                permission_hint(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
+            let text = format!("schedules are left to other workers: {error}{permission_hint}");
             Line::new(Level::Warn, "schedules_refused", text).with("error", error.as_str())
         }
         WorkerEvent::FiguresRefused { error, .. } => {
-            let way_out = way_out(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
-            let text = format!("what this worker does is in no figures: {error}{way_out}");
+            let permission_hint =
+                permission_hint(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
+            let text = format!("what this worker does is in no figures: {error}{permission_hint}");
             Line::new(Level::Warn, "figures_refused", text).with("error", error.as_str())
         }
         WorkerEvent::FoundDead { queue, reason, dead, ids, .. } => {
@@ -258,6 +262,6 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
 }
 
 /// What to do where the worker's role lacks rights.
-fn way_out(error: &str, text: &str) -> String {
+fn permission_hint(error: &str, text: &str) -> String {
     if error.contains("SQLSTATE 42501") { format!(": {text}") } else { String::new() }
 }

@@ -10,9 +10,9 @@ use tokio::process::ChildStdin;
 use tokio::task::JoinSet;
 use vtq::{Context, Failure, Message, MessageId};
 
-use super::capture::{Printed, Stream};
+use super::capture::{Capture, Stream};
 use super::child::{Child, Program};
-use super::ending::{self, Account, Ended};
+use super::ending::{self, ErrorInfo, RunResult};
 use super::reply::Reply;
 use crate::args::start::Output;
 use crate::traceparent;
@@ -33,7 +33,7 @@ pub(super) struct Exec {
 }
 
 impl Exec {
-    pub(super) async fn run(&self, message: Message, context: &Context) -> Ended {
+    pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
         let id = message.id();
         let mut child = match self.start(&message, context) {
             Ok(child) => child,
@@ -41,15 +41,15 @@ impl Exec {
                 let failure = Failure::permanent(
                     "the headers do not fit into an environment variable: use --pipe or --url for such messages",
                 );
-                return Ended::failed("headers too long", failure.class("headers too long"));
+                return RunResult::failed("headers too long", failure.class("headers too long"));
             }
-            Err(error) => return Ended::not_started(&error, context).await,
+            Err(error) => return RunResult::not_started(&error, context).await,
         };
         let Some((stdout, stderr)) = child.stdout().zip(child.stderr()) else {
-            return Ended::not_started(&io::Error::other("the new process has no pipes"), context).await;
+            return RunResult::not_started(&io::Error::other("the new process has no pipes"), context).await;
         };
-        let mut out = Printed::follow(stdout, Stream::Out, self.output);
-        let mut err = Printed::follow(stderr, Stream::Err, self.output);
+        let mut out = Capture::follow(stdout, Stream::Out, self.output);
+        let mut err = Capture::follow(stderr, Stream::Err, self.output);
         // Dropped, and with it ended, when the command has ended: nobody is left to read.
         let mut feed = JoinSet::new();
         if let Some(stdin) = child.stdin() {
@@ -61,13 +61,13 @@ impl Exec {
             cause = context.until_cancelled() => {
                 let _ = child.stop().await;
                 tokio::join!(out.end(), err.end());
-                return Ended::cancelled(cause, &err.text());
+                return RunResult::cancelled(cause, &err.text());
             }
         };
         tokio::join!(out.end(), err.end());
         match status {
-            Ok(status) => self.judge(status, id, &out, &err),
-            Err(error) => Ended::failed("lost", Failure::new(format!("the command was lost: {error}"))),
+            Ok(status) => self.classify(status, id, &out, &err),
+            Err(error) => RunResult::failed("lost", Failure::new(format!("the command was lost: {error}"))),
         }
     }
 
@@ -88,9 +88,9 @@ impl Exec {
 
     /// The exit code says what becomes of the message. Where it only says that the command failed, a reply in the last
     /// line may say more; why and for how long it may say in any case.
-    fn judge(&self, status: ExitStatus, id: MessageId, out: &Printed, err: &Printed) -> Ended {
+    fn classify(&self, status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> RunResult {
         if status.success() {
-            return Ended::done();
+            return RunResult::done();
         }
         let reply = Reply::in_last_line(&out.last_line(), id)
             .or_else(|| Reply::in_last_line(&err.last_line(), id))
@@ -107,21 +107,21 @@ impl Exec {
         let known = known(status, err);
         let ended = |reply: Reply, known| reply.with_outcome(&outcome).ended(self.defer, known);
         ended(reply, known.clone())
-            .or_else(|fault| ended(Reply::to_retry(), Account { message: Some(fault), ..known }))
+            .or_else(|fault| ended(Reply::to_retry(), ErrorInfo { message: Some(fault), ..known }))
             .expect("a reply that asks for nothing asks for nothing wrong")
     }
 }
 
 /// What the end of a command and its standard error say of a failure.
-fn known(status: ExitStatus, err: &Printed) -> Account {
+fn known(status: ExitStatus, err: &Capture) -> ErrorInfo {
     let (name, code) = ending::name(status);
     let text = format!("the command ended with {name} and wrote nothing to stderr");
-    let mut account = err.account();
-    if !ending::is_own(status) {
+    let mut error_info = err.error_info();
+    if !ending::ended_by_itself(status) {
         // It was killed. An error that it reported before was not its end.
-        account.class = None;
+        error_info.class = None;
     }
-    account.or(Account { class: Some(name), code: Some(code), message: Some(text), detail: None })
+    error_info.or(ErrorInfo { class: Some(name), code: Some(code), message: Some(text), detail: None })
 }
 
 /// Gives a command its message. It may end, or close its input, without having read it.

@@ -40,37 +40,37 @@ impl Guard {
 
     pub(super) fn began(&mut self, group: Pid) {
         self.groups.insert(group);
-        self.tell(&format!("+ {group}\n"));
+        self.emit(&format!("+ {group}\n"));
     }
 
     pub(super) fn ended(&mut self, group: Pid) {
         self.groups.remove(&group);
-        self.tell(&format!("- {group}\n"));
+        self.emit(&format!("- {group}\n"));
     }
 
-    fn tell(&mut self, line: &str) {
+    fn emit(&mut self, line: &str) {
         let Some((shell, pipe)) = &mut self.shell else { return };
         if pipe.write_all(line.as_bytes()).is_err() {
             // It has been stopped or killed. With half the news it would kill the wrong ones.
             let _ = shell.kill();
             let _ = shell.wait();
-            self.shell = start().ok().filter(|(_, pipe)| tell_all(pipe, &self.groups).is_ok());
+            self.shell = start().ok().filter(|(_, pipe)| emit_all(pipe, &self.groups).is_ok());
         }
     }
 }
 
 /// Tells a new shell of the groups that are there.
-fn tell_all(mut pipe: &PipeWriter, groups: &HashSet<Pid>) -> io::Result<()> {
+fn emit_all(mut pipe: &PipeWriter, groups: &HashSet<Pid>) -> io::Result<()> {
     let lines: String = groups.iter().map(|group| format!("+ {group}\n")).collect();
     pipe.write_all(lines.as_bytes())
 }
 
 fn start() -> io::Result<(Child, PipeWriter)> {
-    let (news, pipe) = io::pipe()?;
+    let (reader, pipe) = io::pipe()?;
     // Nothing here may wait for a shell that does not read.
     fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
     let mut shell = Command::new("sh");
     shell.args(["-c", SCRIPT, "vtq-guard"]).process_group(0);
-    shell.stdin(news).stdout(Stdio::null()).stderr(Stdio::null());
+    shell.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
     Ok((shell.spawn()?, pipe))
 }

@@ -3,7 +3,7 @@
 use vtq::{Capsule, Context, Handler, Message, Outcome};
 
 use super::child::{Groups, Program};
-use super::ending::Ended;
+use super::ending::RunResult;
 use super::exec::Exec;
 use super::log::{Level, Line, Log};
 use super::pipe::{self, Pipe};
@@ -13,7 +13,7 @@ use crate::traceparent;
 
 /// The capsules with their handlers, and what is to be ended after them.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct Handlers {
     /// Names the kind of the handlers.
     pub(super) name: String,
     /// Names the queues and their slots.
@@ -22,12 +22,12 @@ pub(super) struct Crew {
     pipes: Vec<Pipe>,
 }
 
-impl Crew {
+impl Handlers {
     pub(super) fn new(args: &StartArgs, log: &Log, groups: &Groups) -> anyhow::Result<Self> {
         let specs: Vec<_> = args.queues.iter().flat_map(|queues| &queues.0).collect();
         let served: Vec<String> = specs.iter().map(ToString::to_string).collect();
         let (name, runner) = runner(args, log, groups)?;
-        let mut crew = Self { name, served: served.join("; "), capsules: vec![], pipes: vec![] };
+        let mut handlers = Self { name, served: served.join("; "), capsules: vec![], pipes: vec![] };
         for spec in specs {
             let runner = match &runner {
                 // Children are for the slots of one capsule.
@@ -35,12 +35,12 @@ impl Crew {
                 other => other.clone(),
             };
             if let Runner::Pipe(pipe) = &runner {
-                crew.pipes.push(pipe.clone());
+                handlers.pipes.push(pipe.clone());
             }
-            let handler = Noted { runner, log: log.clone() };
-            crew.capsules.push(Capsule::new(&spec.queues, handler).concurrency(spec.slots));
+            let handler = Logged { runner, log: log.clone() };
+            handlers.capsules.push(Capsule::new(&spec.queues, handler).concurrency(spec.slots));
         }
-        Ok(crew)
+        Ok(handlers)
     }
 
     /// Ends the commands that wait for messages.
@@ -78,24 +78,24 @@ enum Runner {
 
 /// A handler that leaves a note for the log.
 #[derive(Debug)]
-struct Noted {
+struct Logged {
     runner: Runner,
     log: Log,
 }
 
-impl Handler for Noted {
+impl Handler for Logged {
     async fn handle(&self, mut message: Message, context: Context) -> Outcome {
-        traceparent::name_active(&mut message.headers);
+        traceparent::inject_active(&mut message.headers);
         let (queue, lease) = (context.queue().clone(), message.lease);
         let ended = match &self.runner {
             Runner::Exec(exec) => exec.run(message, &context).await,
             Runner::Pipe(pipe) => pipe.run(message, &context).await,
             Runner::Post(post) => post.run(message, &context).await,
         };
-        let Ended { outcome, why, is_alarm } = ended;
+        let RunResult { outcome, why, is_spawn_error } = ended;
         if let Some(why) = why {
-            if is_alarm {
-                self.log.tell(Line::new(Level::Warn, "not_started", format!("{queue}/{}: {why}", lease.id)));
+            if is_spawn_error {
+                self.log.emit(Line::new(Level::Warn, "not_started", format!("{queue}/{}: {why}", lease.id)));
             }
             self.log.note(queue, lease, why);
         }

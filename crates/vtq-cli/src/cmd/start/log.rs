@@ -18,11 +18,11 @@ use vtq::{Lease, QueueName};
 use crate::output::{clean, clean_lines};
 
 /// The lines that may wait to be written; the next ones are counted and left out.
-const WAITING: usize = 10_000;
+const MAX_PENDING_LINES: usize = 10_000;
 /// The runs whose ends may wait to be told.
-const NOTES: usize = 20_000;
+const MAX_NOTES: usize = 20_000;
 /// How long the last lines may take to be written.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How much a line matters, the least first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,30 +77,30 @@ impl Line {
 /// Where lines go. Cheap to clone. Telling never waits: it happens on the engine's thread, which keeps the leases.
 #[derive(Debug, Clone)]
 pub(super) struct Log {
-    least: Level,
-    lines: SyncSender<Order>,
+    min_level: Level,
+    lines: SyncSender<Request>,
     lost: Arc<AtomicU64>,
     notes: Arc<Mutex<HashMap<(QueueName, Lease), String>>>,
 }
 
 #[derive(Debug)]
-enum Order {
+enum Request {
     Write(Line),
     Flush(SyncSender<()>),
 }
 
 impl Log {
     /// Starts the thread that writes.
-    pub(super) fn start(format: Format, least: Level) -> std::io::Result<Self> {
-        let (lines, orders) = sync_channel(WAITING);
+    pub(super) fn start(format: Format, min_level: Level) -> std::io::Result<Self> {
+        let (lines, requests) = sync_channel(MAX_PENDING_LINES);
         let lost = Arc::new(AtomicU64::new(0));
         let counter = lost.clone();
-        thread::Builder::new().name("vtq-log".into()).spawn(move || write(&orders, format, &counter))?;
-        Ok(Self { least, lines, lost, notes: Arc::default() })
+        thread::Builder::new().name("vtq-log".into()).spawn(move || write(&requests, format, &counter))?;
+        Ok(Self { min_level, lines, lost, notes: Arc::default() })
     }
 
-    pub(super) fn tell(&self, line: Line) {
-        if line.level >= self.least && self.lines.try_send(Order::Write(line)).is_err() {
+    pub(super) fn emit(&self, line: Line) {
+        if line.level >= self.min_level && self.lines.try_send(Request::Write(line)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -108,8 +108,8 @@ impl Log {
     /// Waits until all is written that was told, but not for ever: nobody may be reading.
     pub(super) fn flush(&self) {
         let (written, wait) = sync_channel(1);
-        if self.lines.try_send(Order::Flush(written)).is_ok() {
-            let _ = wait.recv_timeout(LAST_LINES);
+        if self.lines.try_send(Request::Flush(written)).is_ok() {
+            let _ = wait.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 
@@ -117,7 +117,7 @@ impl Log {
     pub(super) fn note(&self, queue: QueueName, lease: Lease, why: String) {
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
         // Of a lost lease nothing more is told. So few are lost that this is seldom done.
-        if notes.len() >= NOTES {
+        if notes.len() >= MAX_NOTES {
             notes.clear();
         }
         notes.insert((queue, lease), why);
@@ -129,14 +129,14 @@ impl Log {
     }
 }
 
-fn write(orders: &Receiver<Order>, format: Format, lost: &AtomicU64) {
-    while let Ok(order) = orders.recv() {
+fn write(requests: &Receiver<Request>, format: Format, lost: &AtomicU64) {
+    while let Ok(request) = requests.recv() {
         // An error is for nobody to hear: this is where errors go.
-        match order {
-            Order::Write(line) => {
+        match request {
+            Request::Write(line) => {
                 let _ = std::io::stderr().write_all(line.render(format).as_bytes());
             }
-            Order::Flush(written) => {
+            Request::Flush(written) => {
                 let _ = written.try_send(());
             }
         }

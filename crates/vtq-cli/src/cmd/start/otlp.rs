@@ -21,7 +21,7 @@ use super::log::{Level, Line, Log};
 /// How long a request may take, unless a variable says otherwise. The specification's default.
 const LIMIT: Duration = Duration::from_secs(10);
 /// How long the last spans may take at the worker's end.
-const LAST_SPANS: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What sends the spans. `None` where nobody asked for it.
 #[derive(Debug)]
@@ -30,16 +30,17 @@ pub(super) struct Traces(Option<SdkTracerProvider>);
 impl Traces {
     /// Begins to trace, if the environment says where to.
     pub(super) fn start(log: &Log) -> anyhow::Result<Self> {
-        let is_wanted = said("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT").is_some()
+        let is_wanted = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
+            .is_some()
             && env::var("OTEL_TRACES_EXPORTER").map_or(true, |name| name.trim() != "none")
             && !env::var("OTEL_SDK_DISABLED").is_ok_and(|word| word.trim().eq_ignore_ascii_case("true"));
         if !is_wanted {
             return Ok(Self(None));
         }
-        let protocol = said("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL");
+        let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL");
         if let Some(other) = protocol.filter(|name| name != "http/protobuf") {
             let text = format!("OTEL_EXPORTER_OTLP_PROTOCOL is {other}: spans are sent by http/protobuf");
-            log.tell(Line::new(Level::Warn, "traces", text));
+            log.emit(Line::new(Level::Warn, "traces", text));
         }
         let exporter = SpanExporter::builder()
             .with_http()
@@ -63,13 +64,13 @@ impl Traces {
     pub(super) async fn end(self) {
         if let Some(traces) = self.0 {
             // It waits for the exporter's thread, which needs this runtime. That it failed has been told.
-            let _ = tokio::task::spawn_blocking(move || traces.shutdown_with_timeout(LAST_SPANS)).await;
+            let _ = tokio::task::spawn_blocking(move || traces.shutdown_with_timeout(FLUSH_TIMEOUT)).await;
         }
     }
 }
 
 /// Reads the variable for traces, or else that for everything. An empty one counts as none.
-fn said(of_traces: &str, of_all: &str) -> Option<String> {
+fn variable(of_traces: &str, of_all: &str) -> Option<String> {
     let read = |name: &str| env::var(name).ok().filter(|value| !value.trim().is_empty());
     read(of_traces).or_else(|| read(of_all))
 }
@@ -85,9 +86,9 @@ struct Collector {
 
 impl Collector {
     fn new(log: &Log) -> anyhow::Result<Self> {
-        let limit = said("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT");
+        let limit = variable("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT");
         let limit = limit.and_then(|limit| limit.trim().parse().ok()).map_or(LIMIT, Duration::from_millis);
-        let endpoint = said("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT");
+        let endpoint = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT");
         let is_plain = endpoint.is_some_and(|endpoint| endpoint.trim().starts_with("http:"));
         let client = super::url::client(is_plain).timeout(limit).build();
         let client = client.context("cannot set up the HTTP client for OTEL_EXPORTER_OTLP_ENDPOINT")?;
@@ -95,7 +96,7 @@ impl Collector {
     }
 
     /// Tells once that the collector is away, and once that it is back.
-    fn tell(&self, place: &str, trouble: Option<String>) {
+    fn emit(&self, place: &str, trouble: Option<String>) {
         let was_lost = self.is_lost.swap(trouble.is_some(), Ordering::Relaxed);
         let line = match trouble {
             Some(why) if !was_lost => {
@@ -106,7 +107,7 @@ impl Collector {
             }
             _ => return,
         };
-        self.log.tell(line);
+        self.log.emit(line);
     }
 }
 
@@ -127,7 +128,7 @@ impl HttpClient for Collector {
                 _ => "the connection broke off".to_owned(),
             }),
         };
-        self.tell(&place, trouble);
+        self.emit(&place, trouble);
         answer
     }
 }

@@ -10,15 +10,15 @@ use tokio::time::{Instant, sleep_until};
 use vtq::{Context, Message};
 
 use super::child::Program;
-use super::ending::Ended;
+use super::ending::RunResult;
 use super::log::{Level, Line, Log};
-use super::pipe_child::{Fault, Mood, Talker};
+use super::pipe_child::{IdleState, PipeChild, ReplyError};
 use super::reply;
 use crate::args::start::Output;
 
 /// The wait before a new child when the last one died without a single good reply; it doubles, up to the second.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// Hands messages to children, one at a time each: there are never more children than slots.
 #[derive(Debug, Clone)]
@@ -33,12 +33,12 @@ pub(super) struct Pipe {
 /// The children that have nothing to do, and how new ones are to be started.
 #[derive(Debug, Default)]
 struct Idle {
-    children: Vec<Talker>,
+    children: Vec<PipeChild>,
     /// Children in a row that died without a good reply.
     deaths: u32,
     start_at: Option<Instant>,
     /// Whether the log has it that they print what is no reply.
-    is_told_of_strays: bool,
+    has_warned_of_stray_output: bool,
 }
 
 impl Pipe {
@@ -51,40 +51,41 @@ impl Pipe {
         Self { idle: Arc::default(), ..self.clone() }
     }
 
-    pub(super) async fn run(&self, message: Message, context: &Context) -> Ended {
+    pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
         let line = reply::request(&message, context);
         loop {
-            let mut talker = tokio::select! {
+            let mut child = tokio::select! {
                 biased;
-                cause = context.until_cancelled() => return Ended::cancelled(cause, ""),
-                talker = self.child() => match talker {
-                    Ok(talker) => talker,
-                    Err(error) => return Ended::not_started(&error, context).await,
+                cause = context.until_cancelled() => return RunResult::cancelled(cause, ""),
+                child = self.child() => match child {
+                    Ok(child) => child,
+                    Err(error) => return RunResult::not_started(&error, context).await,
                 },
             };
             let answer = tokio::select! {
                 biased;
-                answer = talker.ask(&line) => answer,
+                answer = child.ask(&line) => answer,
                 cause = context.until_cancelled() => {
-                    return Ended::cancelled(cause, &talker.stop().await);
+                    return RunResult::cancelled(cause, &child.stop().await);
                 }
             };
-            if talker.has_strayed && !std::mem::replace(&mut self.idle().is_told_of_strays, true) {
+            if child.has_stray_output && !std::mem::replace(&mut self.idle().has_warned_of_stray_output, true)
+            {
                 let text = "a child of --pipe prints what is no reply on standard output: it belongs on standard error";
-                self.log.tell(Line::new(Level::Warn, "stray", text));
+                self.log.emit(Line::new(Level::Warn, "stray", text));
             }
-            let ended =
-                answer.and_then(|reply| reply::outcome(&reply, message.id(), self.defer).map_err(Fault::Bad));
+            let ended = answer
+                .and_then(|reply| reply::outcome(&reply, message.id(), self.defer).map_err(ReplyError::Bad));
             match ended {
                 Ok(ended) => {
-                    self.keep(talker);
+                    self.keep(child);
                     return ended;
                 }
                 Err(fault) => {
-                    if !talker.has_replied {
+                    if !child.has_replied {
                         self.count_death();
                     }
-                    if let Some(ended) = talker.fail(fault).await {
+                    if let Some(ended) = child.fail(fault).await {
                         return ended;
                     }
                 }
@@ -93,14 +94,14 @@ impl Pipe {
     }
 
     /// Takes the idle child that was used last, or starts one.
-    async fn child(&self) -> io::Result<Talker> {
+    async fn child(&self) -> io::Result<PipeChild> {
         loop {
-            let Some(mut talker) = self.idle().children.pop() else { break };
-            match talker.mood().await {
-                Mood::Waiting => return Ok(talker),
+            let Some(mut child) = self.idle().children.pop() else { break };
+            match child.idle_state().await {
+                IdleState::Waiting => return Ok(child),
                 // Its end did no harm to a message.
-                Mood::Gone => {}
-                Mood::Talking => self.log.tell(Line::new(
+                IdleState::Gone => {}
+                IdleState::UnexpectedOutput => self.log.emit(Line::new(
                     Level::Warn,
                     "unasked",
                     "a child of --pipe has printed more than one line for a message, and is replaced",
@@ -113,19 +114,19 @@ impl Pipe {
         }
         let mut command = self.program.command();
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        self.program.start(&mut command).and_then(|child| Talker::new(child, self.output))
+        self.program.start(&mut command).and_then(|child| PipeChild::new(child, self.output))
     }
 
-    fn keep(&self, mut talker: Talker) {
-        talker.has_replied = true;
+    fn keep(&self, mut child: PipeChild) {
+        child.has_replied = true;
         let mut idle = self.idle();
         (idle.deaths, idle.start_at) = (0, None);
-        idle.children.push(talker);
+        idle.children.push(child);
     }
 
     fn count_death(&self) {
         let mut idle = self.idle();
-        let pause = FIRST_PAUSE.saturating_mul(1 << idle.deaths.min(10)).min(LONGEST_PAUSE);
+        let pause = FIRST_PAUSE.saturating_mul(1 << idle.deaths.min(10)).min(MAX_PAUSE);
         idle.deaths = idle.deaths.saturating_add(1);
         idle.start_at = Some(Instant::now() + pause);
     }
@@ -138,6 +139,6 @@ impl Pipe {
 /// Ends all children, which have nothing to do any more.
 pub(super) async fn close(pipes: &[Pipe]) {
     let idle = pipes.iter().flat_map(|pipe| std::mem::take(&mut pipe.idle().children));
-    let mut ends: JoinSet<_> = idle.map(Talker::dismiss).collect();
+    let mut ends: JoinSet<_> = idle.map(PipeChild::close).collect();
     while ends.join_next().await.is_some() {}
 }

@@ -8,34 +8,34 @@ use tokio::process::{ChildStdin, ChildStdout};
 use tokio::time::timeout;
 use vtq::Failure;
 
-use super::capture::{Printed, Stream};
+use super::capture::{Capture, Stream};
 use super::child::Child;
-use super::ending::{self, Account, Ended};
+use super::ending::{self, ErrorInfo, RunResult};
 use crate::args::start::Output;
 
 /// The longest reply, in bytes: a child that prints something else must not fill the memory.
-const LONGEST_REPLY: u64 = 1024 * 1024;
+const MAX_REPLY: u64 = 1024 * 1024;
 /// How long the reply may come after a line that is none.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the process of a child that has closed its output may take to end.
-const END: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A child with both its ends. Dropping it kills its group.
 #[derive(Debug)]
-pub(super) struct Talker {
+pub(super) struct PipeChild {
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
-    stderr: Printed,
+    stderr: Capture,
     /// Whether it has ever given a good reply.
     pub(super) has_replied: bool,
     /// Whether it has printed lines that are no replies.
-    pub(super) has_strayed: bool,
+    pub(super) has_stray_output: bool,
 }
 
 /// Why there was no reply.
 #[derive(Debug)]
-pub(super) enum Fault {
+pub(super) enum ReplyError {
     /// It closed its input or its output: it has ended, or is about to.
     Gone,
     /// What it said is no reply.
@@ -44,38 +44,38 @@ pub(super) enum Fault {
 
 /// What a child is like that has nothing to do.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Mood {
+pub(super) enum IdleState {
     Waiting,
     /// It has ended.
     Gone,
     /// It has said more than it was asked, which would be taken for its next reply.
-    Talking,
+    UnexpectedOutput,
 }
 
-impl Talker {
+impl PipeChild {
     pub(super) fn new(mut child: Child, output: Output) -> io::Result<Self> {
         let pipes = child.stdin().zip(child.stdout()).zip(child.stderr());
         let ((stdin, stdout), stderr) =
             pipes.ok_or_else(|| io::Error::other("the new process has no pipes"))?;
-        let stderr = Printed::follow(stderr, Stream::Err, output);
+        let stderr = Capture::follow(stderr, Stream::Err, output);
         Ok(Self {
             child,
             stdin,
             stdout: BufReader::new(stdout),
             stderr,
             has_replied: false,
-            has_strayed: false,
+            has_stray_output: false,
         })
     }
 
     /// Writes a line and reads the reply, which may begin before all is written, so both go on at once.
     ///
     /// A line that is no object of JSON is somebody's `print`, and not the reply, if that follows soon enough.
-    pub(super) async fn ask(&mut self, line: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub(super) async fn ask(&mut self, line: &[u8]) -> Result<Vec<u8>, ReplyError> {
         let mut reply = self.exchange(line).await?;
         while !reply.trim_ascii_start().starts_with(b"{") {
-            self.has_strayed = true;
-            match timeout(PATIENCE, read_line(&mut self.stdout)).await {
+            self.has_stray_output = true;
+            match timeout(REPLY_TIMEOUT, read_line(&mut self.stdout)).await {
                 Ok(next) => reply = next?,
                 Err(_) => break,
             }
@@ -83,24 +83,24 @@ impl Talker {
         Ok(reply)
     }
 
-    async fn exchange(&mut self, line: &[u8]) -> Result<Vec<u8>, Fault> {
+    async fn exchange(&mut self, line: &[u8]) -> Result<Vec<u8>, ReplyError> {
         let Self { stdin, stdout, stderr, .. } = self;
-        stderr.forget();
+        stderr.clear();
         let write = async {
-            stdin.write_all(line).await.map_err(|_| Fault::Gone)?;
-            stdin.flush().await.map_err(|_| Fault::Gone)
+            stdin.write_all(line).await.map_err(|_| ReplyError::Gone)?;
+            stdin.flush().await.map_err(|_| ReplyError::Gone)
         };
         tokio::try_join!(write, read_line(stdout)).map(|((), reply)| reply)
     }
 
     /// Looks whether it can be asked.
-    pub(super) async fn mood(&mut self) -> Mood {
+    pub(super) async fn idle_state(&mut self) -> IdleState {
         // Zero: what is there already, and nothing that is still to come.
         match timeout(Duration::ZERO, self.stdout.fill_buf()).await {
-            Ok(Ok(said)) if !said.is_empty() => Mood::Talking,
-            Ok(_) => Mood::Gone,
-            Err(_) if self.child.is_running() => Mood::Waiting,
-            Err(_) => Mood::Gone,
+            Ok(Ok(said)) if !said.is_empty() => IdleState::UnexpectedOutput,
+            Ok(_) => IdleState::Gone,
+            Err(_) if self.child.is_running() => IdleState::Waiting,
+            Err(_) => IdleState::Gone,
         }
     }
 
@@ -113,15 +113,15 @@ impl Talker {
     }
 
     /// Ends it by the end of its input; if it does not heed that, by signals.
-    pub(super) async fn dismiss(self) -> io::Result<std::process::ExitStatus> {
+    pub(super) async fn close(self) -> io::Result<std::process::ExitStatus> {
         self.end().await.0
     }
 
     /// The same, with what it has written to standard error since it was asked.
-    async fn end(self) -> (io::Result<std::process::ExitStatus>, Printed) {
+    async fn end(self) -> (io::Result<std::process::ExitStatus>, Capture) {
         let Self { mut child, stdin, stdout, mut stderr, .. } = self;
         drop(stdin);
-        let status = match timeout(END, child.wait()).await {
+        let status = match timeout(EXIT_TIMEOUT, child.wait()).await {
             Ok(status) => status,
             Err(_) => child.stop().await,
         };
@@ -133,11 +133,14 @@ impl Talker {
 
     /// Ends it after it gave no reply. `None` if it had left by itself, with exit code 0, between two messages, as a
     /// child does that takes only so many: then another one may be asked.
-    pub(super) async fn fail(self, fault: Fault) -> Option<Ended> {
+    pub(super) async fn fail(self, fault: ReplyError) -> Option<RunResult> {
         let has_replied = self.has_replied;
-        if let Fault::Bad(text) = fault {
+        if let ReplyError::Bad(text) = fault {
             self.stop().await;
-            return Some(Ended::failed("bad reply", Failure::new(text).class("bad reply").code("bad-reply")));
+            return Some(RunResult::failed(
+                "bad reply",
+                Failure::new(text).class("bad reply").code("bad-reply"),
+            ));
         }
         let (status, stderr) = self.end().await;
         if has_replied && status.as_ref().is_ok_and(|status| status.success()) {
@@ -145,20 +148,20 @@ impl Talker {
         }
         let (name, code) = status.map_or_else(|_| ("lost".to_owned(), "lost".to_owned()), ending::name);
         let text = format!("the child ended before it had answered with a line: {name}");
-        let known = Account { class: Some(name), code: Some(code), message: Some(text), detail: None };
-        let account = stderr.account().or(known);
-        Some(Ended::failed(account.word("lost"), account.into_failure()))
+        let known = ErrorInfo { class: Some(name), code: Some(code), message: Some(text), detail: None };
+        let error_info = stderr.error_info().or(known);
+        Some(RunResult::failed(error_info.word("lost"), error_info.into_failure()))
     }
 }
 
-async fn read_line(stdout: &mut BufReader<ChildStdout>) -> Result<Vec<u8>, Fault> {
+async fn read_line(stdout: &mut BufReader<ChildStdout>) -> Result<Vec<u8>, ReplyError> {
     let mut line = Vec::new();
-    let length = stdout.take(LONGEST_REPLY).read_until(b'\n', &mut line).await;
+    let length = stdout.take(MAX_REPLY).read_until(b'\n', &mut line).await;
     match (length, line.last()) {
         (Ok(_), Some(b'\n')) => Ok(line),
-        (Ok(length), _) if length as u64 == LONGEST_REPLY => {
-            Err(Fault::Bad(format!("the reply is longer than {LONGEST_REPLY} bytes")))
+        (Ok(length), _) if length as u64 == MAX_REPLY => {
+            Err(ReplyError::Bad(format!("the reply is longer than {MAX_REPLY} bytes")))
         }
-        _ => Err(Fault::Gone),
+        _ => Err(ReplyError::Gone),
     }
 }

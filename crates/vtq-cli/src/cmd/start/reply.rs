@@ -8,13 +8,13 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use vtq::{Context, Message, MessageId, Outcome};
 
-use super::ending::{Account, Ended};
+use super::ending::{ErrorInfo, RunResult};
 
 /// What a reply may say that became of the message.
 const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
 
 /// The longest wait that the database takes.
-const LONGEST_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
+const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
 
 #[derive(Serialize)]
 struct Request<'a> {
@@ -56,7 +56,7 @@ pub(super) struct Reply {
 }
 
 /// Python writes what is no UTF-8, such as the name of a file, with halves of surrogate pairs, which no text can hold.
-fn without_half_pairs(line: &[u8]) -> Vec<u8> {
+fn without_lone_surrogates(line: &[u8]) -> Vec<u8> {
     const REPLACEMENT: &[u8] = br"\ufffd";
     let unit = |at: usize| {
         let digits = line.get(at..at + 6)?.strip_prefix(br"\u")?;
@@ -81,12 +81,13 @@ fn without_half_pairs(line: &[u8]) -> Vec<u8> {
 
 fn parse(line: &[u8]) -> serde_json::Result<Reply> {
     // An error that quotes what is no text is an error all the same.
-    serde_json::from_slice(line)
-        .or_else(|_| serde_json::from_slice(&without_half_pairs(String::from_utf8_lossy(line).as_bytes())))
+    serde_json::from_slice(line).or_else(|_| {
+        serde_json::from_slice(&without_lone_surrogates(String::from_utf8_lossy(line).as_bytes()))
+    })
 }
 
 /// Reads a reply. The error says what is wrong with it, and quotes none of it: it may hold the message.
-pub(super) fn outcome(line: &[u8], id: MessageId, defer: Duration) -> Result<Ended, String> {
+pub(super) fn outcome(line: &[u8], id: MessageId, defer: Duration) -> Result<RunResult, String> {
     let reply = parse(line).map_err(|error| match error.classify() {
         serde_json::error::Category::Data => format!(
             "the reply's fields are not as they should be (column {}): see `vtq start --help`",
@@ -97,7 +98,7 @@ pub(super) fn outcome(line: &[u8], id: MessageId, defer: Duration) -> Result<End
     if let Some(other) = reply.msg_id.filter(|other| *other != id) {
         return Err(format!("the reply is for message {other}, but message {id} was asked about"));
     }
-    reply.ended(defer, Account::default())
+    reply.ended(defer, ErrorInfo::default())
 }
 
 impl Reply {
@@ -129,17 +130,20 @@ impl Reply {
     }
 
     /// Says what becomes of the message. What the reply leaves open of an error is filled from what else is known.
-    pub(super) fn ended(self, defer: Duration, known: Account) -> Result<Ended, String> {
-        let account = self.account()?.or(known);
+    pub(super) fn ended(self, defer: Duration, known: ErrorInfo) -> Result<RunResult, String> {
+        let error_info = self.error_info()?.or(known);
         Ok(match self.outcome.as_str() {
-            "done" => Ended::done(),
+            "done" => RunResult::done(),
             "defer" => {
                 let delay = wait("delay", self.delay)?.unwrap_or(defer);
-                Ended::other("deferred", Outcome::Deferred { delay, reason: self.reason.or(account.message) })
+                RunResult::other(
+                    "deferred",
+                    Outcome::Deferred { delay, reason: self.reason.or(error_info.message) },
+                )
             }
             "retry" => {
-                let (word, failure) = (account.word("failed"), account.into_failure());
-                Ended::failed(
+                let (word, failure) = (error_info.word("failed"), error_info.into_failure());
+                RunResult::failed(
                     word,
                     match wait("retry_after", self.retry_after)? {
                         Some(wait) => failure.retry_after(wait),
@@ -147,8 +151,10 @@ impl Reply {
                     },
                 )
             }
-            "permanent" => Ended::failed(account.word("permanent"), account.into_failure().into_permanent()),
-            "undecodable" => Ended::failed(account.word("undecodable"), account.into_undecodable()),
+            "permanent" => {
+                RunResult::failed(error_info.word("permanent"), error_info.into_failure().into_permanent())
+            }
+            "undecodable" => RunResult::failed(error_info.word("undecodable"), error_info.into_undecodable()),
             _ => {
                 return Err(
                     "the reply's outcome is none of done, retry, defer, permanent and undecodable".to_owned()
@@ -158,13 +164,13 @@ impl Reply {
     }
 
     /// What it says of the error.
-    fn account(&self) -> Result<Account, String> {
-        let account = match &self.error {
-            None | Some(Value::Null) => Account::default(),
-            Some(Value::String(text)) => Account { message: Some(text.clone()), ..Account::default() },
+    fn error_info(&self) -> Result<ErrorInfo, String> {
+        let error_info = match &self.error {
+            None | Some(Value::Null) => ErrorInfo::default(),
+            Some(Value::String(text)) => ErrorInfo { message: Some(text.clone()), ..ErrorInfo::default() },
             Some(Value::Object(fields)) => {
                 let text = |name| fields.get(name).filter(|value| !value.is_null()).map(text_of);
-                Account {
+                ErrorInfo {
                     class: text("class"),
                     code: text("code"),
                     message: text("message"),
@@ -173,8 +179,8 @@ impl Reply {
             }
             Some(_) => return Err("the reply's error is neither a text nor an object".to_owned()),
         };
-        let message = account.message.or_else(|| self.reason.clone());
-        Ok(Account { message, ..account })
+        let message = error_info.message.or_else(|| self.reason.clone());
+        Ok(ErrorInfo { message, ..error_info })
     }
 }
 
@@ -185,8 +191,8 @@ fn text_of(value: &Value) -> String {
 fn wait(field: &str, seconds: Option<f64>) -> Result<Option<Duration>, String> {
     let Some(seconds) = seconds else { return Ok(None) };
     match Duration::try_from_secs_f64(seconds) {
-        Ok(wait) if wait <= LONGEST_WAIT => Ok(Some(wait)),
-        _ => Err(format!("the reply's {field} is no number of seconds from 0 to {}", LONGEST_WAIT.as_secs())),
+        Ok(wait) if wait <= MAX_WAIT => Ok(Some(wait)),
+        _ => Err(format!("the reply's {field} is no number of seconds from 0 to {}", MAX_WAIT.as_secs())),
     }
 }
 
@@ -194,7 +200,7 @@ fn wait(field: &str, seconds: Option<f64>) -> Result<Option<Duration>, String> {
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Ended, String> {
+    fn read(line: &str) -> Result<RunResult, String> {
         outcome(line.as_bytes(), 7, Duration::from_secs(30))
     }
 
@@ -264,7 +270,7 @@ mod tests {
             (r#""\\udce9 \u00e9 \n""#, r#""\\udce9 \u00e9 \n""#),
             (r"\", r"\"),
         ] {
-            assert_eq!(String::from_utf8(without_half_pairs(line.as_bytes())).unwrap(), clean);
+            assert_eq!(String::from_utf8(without_lone_surrogates(line.as_bytes())).unwrap(), clean);
         }
         let line = br#"{"outcome":"permanent","error":"caf\udce9.txt"}"#;
         assert!(outcome(line, 7, Duration::ZERO).is_ok());

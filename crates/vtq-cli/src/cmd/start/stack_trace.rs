@@ -7,9 +7,9 @@ mod languages;
 
 pub(super) use self::languages::Cause;
 use self::languages::{
-    Headline, above_frames, end_of_traceback, headline, indented_cause, is_complaint, is_frame,
+    Headline, above_frames, end_of_traceback, headline, indented_cause, is_error_line, is_frame,
 };
-use super::ending::MESSAGE;
+use super::ending::MAX_MESSAGE_CHARS;
 
 /// Looks at lines until there are no more. It keeps a few of them, so that its size is bounded.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Finder {
     /// Whether an error has been named since the last frames, so that what stands above the next ones is its text.
     is_named: bool,
     /// The last line that calls itself an error, and the last that says anything at all.
-    complaint: Option<String>,
+    error_line: Option<String>,
     last: Option<String>,
 }
 
@@ -63,7 +63,7 @@ impl Finder {
 
     /// Returns what happened; `None` if nothing was said.
     pub(super) fn cause(&self) -> Option<Cause> {
-        let plain = || self.complaint.as_ref().or(self.last.as_ref());
+        let plain = || self.error_line.as_ref().or(self.last.as_ref());
         let plain = || plain().map(|line| Cause { class: None, message: line.clone() });
         self.cause.clone().or_else(plain)
     }
@@ -120,8 +120,8 @@ impl Finder {
                 self.is_named = false;
             }
             Headline::CausesFollow | Headline::None => {
-                if is_complaint(line) {
-                    self.complaint = Some(short(line.trim_start()));
+                if is_error_line(line) {
+                    self.error_line = Some(short(line.trim_start()));
                 }
             }
         }
@@ -140,8 +140,8 @@ fn without_frame(line: &str) -> &str {
 }
 
 fn short(text: &str) -> String {
-    match text.char_indices().nth(MESSAGE) {
-        Some(_) => text.chars().take(MESSAGE - 1).chain(['…']).collect(),
+    match text.char_indices().nth(MAX_MESSAGE_CHARS) {
+        Some(_) => text.chars().take(MAX_MESSAGE_CHARS - 1).chain(['…']).collect(),
         None => text.to_owned(),
     }
 }

@@ -15,8 +15,8 @@ use vtq::{Context, Failure, Message};
 
 use self::answer::Answer;
 use self::secrets::Secrets;
-use super::ending::{self, Ended};
-use crate::args::start::{Address, Final};
+use super::ending::{self, RunResult};
+use crate::args::start::{Address, FinalStatuses};
 use crate::traceparent;
 
 /// How long connecting may take, TLS included. What comes after is limited by the run's own timeout.
@@ -31,7 +31,7 @@ pub(super) struct Post {
     client: Client,
     url: Url,
     secrets: Secrets,
-    finals: Final,
+    finals: FinalStatuses,
 }
 
 // By hand, for the address may hold a secret.
@@ -43,7 +43,7 @@ impl fmt::Debug for Post {
 
 impl Post {
     /// Checks the address. The proxy variables of the environment (`HTTPS_PROXY`, `NO_PROXY` and so on) are heeded.
-    pub(super) fn new(address: &Address, finals: Final) -> anyhow::Result<Self> {
+    pub(super) fn new(address: &Address, finals: FinalStatuses) -> anyhow::Result<Self> {
         // Not quoted in the errors: a mistyped address has its secrets too.
         let url = Url::parse(address.as_str()).context("--url is no address such as https://host/path")?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -64,10 +64,10 @@ impl Post {
         self.url.origin().ascii_serialization()
     }
 
-    pub(super) async fn run(&self, message: Message, context: &Context) -> Ended {
+    pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
         let headers = match headers(&message, context) {
             Ok(headers) => headers,
-            Err(error) => return Ended::failed("headers", Failure::permanent(error.to_string())),
+            Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
         let body = Box::<str>::from(message.body).into_string();
         let request = self.client.post(self.url.clone()).headers(headers).body(body);
@@ -77,17 +77,17 @@ impl Post {
             biased;
             answer = exchange => answer,
             cause = context.until_cancelled() => {
-                return Ended::cancelled(cause, &format!("{} took the message and gave no answer", self.origin()));
+                return RunResult::cancelled(cause, &format!("{} took the message and gave no answer", self.origin()));
             }
         };
         match answer {
-            Ok(answer) => answer.judge(&self.finals),
+            Ok(answer) => answer.classify(&self.finals),
             Err(error) => self.no_answer(&error.without_url()),
         }
     }
 
     /// Nobody was reached, or nobody answered. The causes hold the host's address at most.
-    fn no_answer(&self, error: &reqwest::Error) -> Ended {
+    fn no_answer(&self, error: &reqwest::Error) -> RunResult {
         let (class, code) = if error.is_connect() {
             ("cannot connect", "http-connect")
         } else {
@@ -103,7 +103,7 @@ impl Post {
             }
             source = cause.source();
         }
-        Ended::failed(class, Failure::new(ending::tail(&text)).class(class).code(code))
+        RunResult::failed(class, Failure::new(ending::tail(&text)).class(class).code(code))
     }
 }
 
@@ -174,10 +174,11 @@ mod tests {
     #[test]
     fn an_address_is_checked_and_never_quoted() {
         for bad in ["S3CRET", "ftp://u:S3CRET@host/", "http://u:S3CRET@/x"] {
-            let error = Post::new(&bad.into(), Final::default()).expect_err(bad);
+            let error = Post::new(&bad.into(), FinalStatuses::default()).expect_err(bad);
             assert!(!format!("{error:#}").contains("S3CRET"), "{error:#}");
         }
-        let post = Post::new(&"https://u:S3CRET@host:8443/S3CRET?k=S3CRET".into(), Final::default()).unwrap();
+        let post = Post::new(&"https://u:S3CRET@host:8443/S3CRET?k=S3CRET".into(), FinalStatuses::default())
+            .unwrap();
         assert_eq!(post.origin(), "https://host:8443");
         assert!(!format!("{post:?}").contains("S3CRET"));
     }

@@ -7,12 +7,12 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::*;
-use crate::input::values::tests::Crumbs;
+use crate::input::values::tests::ShortReads;
 
 /// What an input is read as: names of messages, remarks and reasons.
-fn read(input: impl Into<Vec<u8>>, wanted: Wanted) -> Vec<String> {
+fn read(input: impl Into<Vec<u8>>, options: ReaderOptions) -> Vec<String> {
     let input = io::Cursor::new(input.into());
-    let mut reader = match Reader::open(input, wanted, Source::new(None, "orders"), || ()) {
+    let mut reader = match Reader::open(input, options, Source::new(None, "orders"), || ()) {
         Ok(reader) => reader,
         Err(Stop::Bad(why)) => return vec![why],
         Err(other) => panic!("{other:?}"),
@@ -33,12 +33,13 @@ fn read(input: impl Into<Vec<u8>>, wanted: Wanted) -> Vec<String> {
 }
 
 fn last(input: &[u8]) -> String {
-    read(input, Wanted::default()).pop().unwrap_or_default()
+    read(input, ReaderOptions::default()).pop().unwrap_or_default()
 }
 
 #[test]
 fn each_message_says_where_to_go_on_after_it() {
-    let from = |from_line, from_message| Wanted { from_line, from_message, ..Wanted::default() };
+    let from =
+        |from_line, from_message| ReaderOptions { from_line, from_message, ..ReaderOptions::default() };
 
     assert_eq!(
         read("1\n\n2\n{\n}\n3", from(1, 1)),
@@ -63,12 +64,15 @@ fn each_message_says_where_to_go_on_after_it() {
 
 #[test]
 fn what_lies_before_the_first_wanted_message_is_not_looked_at() {
-    assert_eq!(read("oops\n2", Wanted { from_line: 2, ..Wanted::default() }), ["line 2, then --from-line 3"]);
     assert_eq!(
-        read("oops\n2", Wanted { from_message: 2, ..Wanted::default() }),
+        read("oops\n2", ReaderOptions { from_line: 2, ..ReaderOptions::default() }),
         ["line 2, then --from-line 3"]
     );
-    assert!(read("1\n", Wanted { from_line: 5, ..Wanted::default() }).is_empty());
+    assert_eq!(
+        read("oops\n2", ReaderOptions { from_message: 2, ..ReaderOptions::default() }),
+        ["line 2, then --from-line 3"]
+    );
+    assert!(read("1\n", ReaderOptions { from_line: 5, ..ReaderOptions::default() }).is_empty());
 }
 
 #[test]
@@ -110,7 +114,7 @@ fn a_bad_message_is_named_with_its_fault() {
 
 #[test]
 fn an_array_that_may_be_one_message_is_not_guessed_at() {
-    let with = |format| Wanted { format, ..Wanted::default() };
+    let with = |format| ReaderOptions { format, ..ReaderOptions::default() };
 
     assert_eq!(read("[\"order.paid\", {\"order\": 7}]", with(Format::Auto)), [MIXED]);
     assert_eq!(read("[\"order.paid\", {\"order\": 7}]", with(Format::Array)).len(), 2);
@@ -166,7 +170,7 @@ fn messages_are_the_same_however_they_are_laid_out_saved_and_read() {
         };
 
         let bytes = saved(&text, &mut rng);
-        let Ok(Opened::Text { text: input, .. }) = decode::open(Crumbs { bytes, rng }) else {
+        let Ok(Opened::Text { text: input, .. }) = decode::open(ShortReads { bytes, rng }) else {
             panic!("seed {seed}: {text} is not taken for text");
         };
         let mut values = Values::new(input, 1, 1000);
@@ -174,7 +178,7 @@ fn messages_are_the_same_however_they_are_laid_out_saved_and_read() {
             if values.array(|| ()).unwrap() == Array::No { Layout::Values } else { Layout::Elements };
         assert!(values.set_layout(layout).unwrap());
         let mut read: Vec<Value> = Vec::new();
-        while let Cut::Value(piece) = values.next().unwrap() {
+        while let Token::Value(piece) = values.next().unwrap() {
             read.push(
                 serde_json::from_slice(piece.text)
                     .unwrap_or_else(|error| panic!("seed {seed}: {error} in {text}")),

@@ -4,12 +4,12 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 
 /// Hands out a text in reads of any length.
-pub(in super::super) struct Crumbs {
+pub(in super::super) struct ShortReads {
     pub(in super::super) bytes: Vec<u8>,
     pub(in super::super) rng: StdRng,
 }
 
-impl Read for Crumbs {
+impl Read for ShortReads {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let length = self.rng.random_range(1..=9).min(out.len()).min(self.bytes.len());
         out[..length].copy_from_slice(&self.bytes[..length]);
@@ -31,8 +31,8 @@ fn cuts(input: impl Read, format: Option<Layout>, from_line: u64, limit: usize) 
     }
     loop {
         match values.next().unwrap() {
-            Cut::End => return seen,
-            Cut::Value(Piece { place, text, has_neighbour, next_line, .. }) => seen.push(format!(
+            Token::End => return seen,
+            Token::Value(Piece { place, text, has_neighbour, next_line, .. }) => seen.push(format!(
                 "{}:{} {}{} {next_line}",
                 place.line,
                 place.column,
@@ -96,9 +96,9 @@ fn what_is_too_long_is_measured_and_not_kept() {
     let mut values = Values::new(long.as_bytes(), 1, 1000);
     values.set_layout(Layout::Values).unwrap();
 
-    assert!(matches!(values.next().unwrap(), Cut::Value(_)));
-    let place = Place { line: 2, column: 0 };
-    assert_eq!(values.next().unwrap(), Cut::TooLong { place, bytes: Some(300_002) });
+    assert!(matches!(values.next().unwrap(), Token::Value(_)));
+    let place = Location { line: 2, column: 0 };
+    assert_eq!(values.next().unwrap(), Token::TooLong { place, bytes: Some(300_002) });
     assert!(values.text.bytes.capacity() < 200_000, "{} bytes are kept", values.text.bytes.capacity());
 }
 
@@ -147,8 +147,8 @@ fn any_split_of_a_text_into_reads_gives_the_same_values() {
         let from_line = rng.random_range(1..4);
 
         let whole = cuts(&text[..], format, from_line, 12);
-        let crumbs = cuts(Crumbs { bytes: text.clone(), rng }, format, from_line, 12);
+        let split = cuts(ShortReads { bytes: text.clone(), rng }, format, from_line, 12);
 
-        assert_eq!(whole, crumbs, "seed {seed}, {format:?} from line {from_line}: {}", text.escape_ascii());
+        assert_eq!(whole, split, "seed {seed}, {format:?} from line {from_line}: {}", text.escape_ascii());
     }
 }

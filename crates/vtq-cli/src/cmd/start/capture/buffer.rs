@@ -13,7 +13,7 @@ const HEADLINE: usize = 4 * 1024;
 
 /// The beginning and the end of a stream, and what was found in it.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct Buffer {
     head: Vec<u8>,
     tail: Vec<u8>,
     /// How many bytes there were between the two.
@@ -24,7 +24,7 @@ pub(super) struct Kept {
     finder: Finder,
 }
 
-impl Kept {
+impl Buffer {
     pub(super) fn push(&mut self, chunk: &[u8]) {
         let (head, tail) = chunk.split_at(chunk.len().min(HEAD - self.head.len()));
         self.head.extend_from_slice(head);
@@ -101,23 +101,23 @@ fn text(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn kept(chunks: &[&[u8]]) -> Kept {
-        let mut kept = Kept::default();
-        chunks.iter().for_each(|chunk| kept.push(chunk));
-        kept
+    fn buffer(chunks: &[&[u8]]) -> Buffer {
+        let mut buffer = Buffer::default();
+        chunks.iter().for_each(|chunk| buffer.push(chunk));
+        buffer
     }
 
     #[test]
     fn a_short_text_is_kept_whole() {
-        assert_eq!(kept(&[b"a\xff", b"b\n", "é\n".as_bytes()]).text(), "a\u{FFFD}b\né");
-        assert_eq!(kept(&[]).text(), "");
+        assert_eq!(buffer(&[b"a\xff", b"b\n", "é\n".as_bytes()]).text(), "a\u{FFFD}b\né");
+        assert_eq!(buffer(&[]).text(), "");
     }
 
     #[test]
     fn of_a_long_text_the_beginning_and_the_end_are_kept() {
         let middle = "é".repeat(1_000_000);
 
-        let text = kept(&[b"first words ", middle.as_bytes(), b" last words\n"]).text();
+        let text = buffer(&[b"first words ", middle.as_bytes(), b" last words\n"]).text();
 
         assert!(text.starts_with("first words é") && text.ends_with("é last words"), "{text}");
         assert!(text.contains("é\n[... 198") && text.contains(" bytes are left out ...]\né"), "{text}");
@@ -126,28 +126,28 @@ mod tests {
 
     #[test]
     fn bytes_that_are_no_text_leave_room_for_the_last_words() {
-        let text = kept(&[&[0xff; 100_000], b"last words"]).text();
+        let text = buffer(&[&[0xff; 100_000], b"last words"]).text();
 
         assert!(text.ends_with("last words") && text.len() <= 16 * 1024, "{}", text.len());
     }
 
     #[test]
     fn memory_is_bounded_whatever_comes() {
-        let mut kept = Kept::default();
+        let mut buffer = Buffer::default();
         for _ in 0..1_000 {
-            kept.push(&[b'x'; 8192]);
+            buffer.push(&[b'x'; 8192]);
         }
 
-        assert!(kept.line.len() <= LINE && kept.tail.len() <= TAIL && kept.head.len() <= HEAD);
-        assert_eq!(kept.last_line().len(), LINE);
+        assert!(buffer.line.len() <= LINE && buffer.tail.len() <= TAIL && buffer.head.len() <= HEAD);
+        assert_eq!(buffer.last_line().len(), LINE);
     }
 
     #[test]
     fn the_last_line_is_the_last_that_is_not_blank() {
-        let mut kept = kept(&[b"one\ntw", b"o\r\n \n\n"]);
+        let mut buffer = buffer(&[b"one\ntw", b"o\r\n \n\n"]);
 
-        assert_eq!(kept.last_line(), b"two");
-        kept.push(b"three");
-        assert_eq!(kept.last_line(), b"three");
+        assert_eq!(buffer.last_line(), b"two");
+        buffer.push(b"three");
+        assert_eq!(buffer.last_line(), b"three");
     }
 }

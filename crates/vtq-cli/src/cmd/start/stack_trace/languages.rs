@@ -89,7 +89,7 @@ pub(super) fn indented_cause(line: &str) -> &str {
 }
 
 /// Whether a line calls itself an error, as programs without traces do: `psql: error: ...`, `fatal: ...`.
-pub(super) fn is_complaint(line: &str) -> bool {
+pub(super) fn is_error_line(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
     ["error:", "fatal:", "[error]"].iter().any(|word| line.contains(word))
 }

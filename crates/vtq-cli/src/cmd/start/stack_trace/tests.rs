@@ -232,6 +232,6 @@ fn what_follows_an_error_does_not_push_it_out() {
 fn a_long_message_is_cut() {
     let (_, message) = found(&format!("ValueError: {}", "ä".repeat(5000)));
 
-    assert_eq!(message.chars().count(), MESSAGE);
+    assert_eq!(message.chars().count(), MAX_MESSAGE_CHARS);
     assert!(message.ends_with("ä…"), "{message}");
 }

@@ -6,10 +6,10 @@ use reqwest::{Response, StatusCode};
 use tokio::time::timeout;
 use vtq::Failure;
 
-use super::super::ending::{Ended, char_start};
+use super::super::ending::{RunResult, char_start};
 use super::retry_after::retry_after;
 use super::secrets::Secrets;
-use crate::args::start::Final;
+use crate::args::start::FinalStatuses;
 
 /// How much of a response is kept as the error's text, in bytes.
 const KEPT: usize = 4096;
@@ -52,18 +52,18 @@ impl Answer {
         Self { status, retry_after, text: text[..char_start(&text, KEPT)].trim_end().to_owned(), is_broken }
     }
 
-    pub(super) fn judge(self, finals: &Final) -> Ended {
+    pub(super) fn classify(self, finals: &FinalStatuses) -> RunResult {
         let Self { status, retry_after, text, is_broken } = self;
         let number = status.as_u16();
         let name = status.canonical_reason().map_or_else(|| number.to_string(), |_| status.to_string());
         if status.is_success() {
             if !is_broken {
-                return Ended::done();
+                return RunResult::done();
             }
             let text =
                 format!("the answer {name} broke off before its end, so it may be that the work did too");
             let failure = Failure::new(text).class("answer broke off").code("http-incomplete");
-            return Ended::failed("answer broke off", failure);
+            return RunResult::failed("answer broke off", failure);
         }
         let failure = if status.is_redirection() {
             Failure::new(format!("{name}: redirects are not followed, --url must be the final address"))
@@ -80,7 +80,7 @@ impl Answer {
             None => failure,
         };
         let class = format!("HTTP {number}");
-        Ended::failed(class.clone(), failure.class(class).code(format!("http-{number}")))
+        RunResult::failed(class.clone(), failure.class(class).code(format!("http-{number}")))
     }
 }
 
