@@ -4,6 +4,7 @@ pub(crate) mod bench;
 pub(crate) mod demo;
 pub(crate) mod dlq;
 pub(crate) mod doctor;
+pub(crate) mod filter;
 mod global;
 pub(crate) mod grant;
 pub(crate) mod header;

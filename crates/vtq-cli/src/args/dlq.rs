@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use clap::Subcommand;
 use serde_json::Value;
-use vtq::{QueueName, Reason, RedriveFilter};
+use vtq::QueueName;
 
-use super::header::header;
+use super::filter::{DeadFilterArgs, json};
 use super::length::length;
 use super::limits::{Pace, pace};
 use super::message::NameArgs;
-use super::messages::{ago, is_narrow, json};
 use super::number::whole;
 
 /// Look at dead letters, send them back, purge them.
@@ -56,7 +54,7 @@ pub(crate) struct ExportArgs {
     #[arg(long, short, value_name = "PATH")]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub(crate) filter: DeadFilterArgs,
 }
 
 /// Bring dead letters back that `vtq dlq export` wrote: all of a file or nothing.
@@ -73,123 +71,6 @@ pub(crate) struct ImportArgs {
     pub(crate) file: PathBuf,
 }
 
-/// Which dead letters. Several filters go together: a letter has to fit them all.
-#[derive(Debug, Clone, Default, clap::Args)]
-#[command(next_help_heading = "Which dead letters")]
-pub(crate) struct FilterArgs {
-    /// Only those that died for this reason
-    #[arg(long, value_name = "REASON", value_parser = Reason::NAMES)]
-    pub(crate) reason: Option<String>,
-    /// Only those that died of this, as `vtq dlq causes` names it
-    #[arg(long, value_name = "CAUSE", value_parser = cause)]
-    pub(crate) cause: Option<String>,
-    /// Only those that have had so many attempts, or more
-    #[arg(long, value_name = "N", value_parser = whole::<u32>(0, i32::MAX.unsigned_abs()), allow_negative_numbers = true)]
-    pub(crate) min_attempts: Option<u32>,
-    /// Only those that died this long ago or longer
-    #[arg(long, value_name = "LENGTH", value_parser = length, allow_hyphen_values = true)]
-    pub(crate) older_than: Option<Duration>,
-    /// Only those that died since then: 10m
-    #[arg(long, value_name = "LENGTH", value_parser = length, allow_hyphen_values = true)]
-    pub(crate) newer_than: Option<Duration>,
-    /// Only those with this unique key
-    #[arg(long, value_name = "KEY")]
-    pub(crate) unique_key: Option<String>,
-    /// Only those of this group
-    #[arg(long, value_name = "KEY")]
-    pub(crate) group_key: Option<String>,
-    /// Only those with this exclusive key
-    #[arg(long, value_name = "KEY")]
-    pub(crate) exclusive_key: Option<String>,
-    /// Only those whose last error has this class
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) class: Option<String>,
-    /// Only those whose last error has this code
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) code: Option<String>,
-    /// Only those with this header; may be given again
-    #[arg(long, short = 'H', value_name = "NAME=VALUE")]
-    pub(crate) header: Vec<String>,
-    /// Only those whose message holds this: '{"customer": 7}'
-    #[arg(long, value_name = "JSON", value_parser = json)]
-    pub(crate) message: Option<Value>,
-}
-
-impl FilterArgs {
-    /// Tells whether there is any.
-    pub(crate) fn is_given(&self) -> bool {
-        self.texts().iter().any(|(text, _)| text.is_some())
-            || !self.header.is_empty()
-            || self.older_than.or(self.newer_than).is_some()
-            || self.min_attempts.is_some()
-            || self.message.as_ref().is_some_and(is_narrow)
-    }
-
-    /// Says that there are none, or none that fit.
-    pub(crate) fn no_match(&self) -> &'static str {
-        match self.is_given() {
-            true => "there are no dead letters that fit",
-            false => "there are no dead letters",
-        }
-    }
-
-    /// What was asked for, and nothing that dies after `now`.
-    pub(crate) fn until(&self, now: DateTime<Utc>) -> anyhow::Result<RedriveFilter> {
-        let filter = self.at(now)?;
-        Ok(if self.older_than.is_none() { filter.dead_before(now) } else { filter })
-    }
-
-    /// What was asked for, as the library takes it; lengths of time count back from `now`.
-    pub(crate) fn at(&self, now: DateTime<Utc>) -> anyhow::Result<RedriveFilter> {
-        let mut filter = RedriveFilter::new();
-        for (text, narrow) in self.texts() {
-            if let Some(text) = text {
-                filter = narrow(filter, text.clone());
-            }
-        }
-        for word in &self.header {
-            let (name, value) = header(word)?;
-            filter = filter.header(name, value);
-        }
-        if let Some(age) = self.older_than {
-            filter = filter.dead_before(ago(now, "--older-than", age)?);
-        }
-        if let Some(age) = self.newer_than {
-            filter = filter.dead_after(ago(now, "--newer-than", age)?);
-        }
-        if let Some(number) = self.min_attempts {
-            filter = filter.min_attempts(number);
-        }
-        if let Some(message) = &self.message {
-            filter = filter.message_holds(message.clone());
-        }
-        Ok(filter)
-    }
-
-    /// The options that are a text, each with the method that takes it.
-    fn texts(&self) -> [(&Option<String>, Narrow); 7] {
-        [
-            (&self.reason, RedriveFilter::reason),
-            (&self.cause, RedriveFilter::cause),
-            (&self.class, RedriveFilter::error_class),
-            (&self.code, RedriveFilter::error_code),
-            (&self.unique_key, RedriveFilter::unique_key),
-            (&self.group_key, RedriveFilter::group_key),
-            (&self.exclusive_key, RedriveFilter::exclusive_key),
-        ]
-    }
-}
-
-type Narrow = fn(RedriveFilter, String) -> RedriveFilter;
-
-/// The eight hex digits of a cause.
-fn cause(text: &str) -> Result<String, String> {
-    match text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        true => Ok(text.to_ascii_lowercase()),
-        false => Err("a cause has eight hex digits: `vtq dlq causes` lists them".into()),
-    }
-}
-
 /// Show what dead letters died of: how many of each cause, since when, and one of them.
 ///
 /// Errors that differ in nothing but numbers, ids and addresses have the same cause. QUIET FOR is how long ago the last one
@@ -203,7 +84,7 @@ pub(crate) struct CausesArgs {
     #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = whole::<u16>(1, 10_000), allow_negative_numbers = true)]
     pub(crate) limit: u16,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub(crate) filter: DeadFilterArgs,
 }
 
 /// List dead letters, the last one to die first.
@@ -224,7 +105,7 @@ pub(crate) struct ListArgs {
     #[arg(long, conflicts_with_all = ["limit", "before"])]
     pub(crate) count: bool,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub(crate) filter: DeadFilterArgs,
 }
 
 /// Show one dead letter: why it died, and its attempts.
@@ -316,7 +197,7 @@ pub(crate) struct RetryAllArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub(crate) filter: DeadFilterArgs,
 }
 
 /// Remove dead letters.
@@ -335,7 +216,7 @@ pub(crate) struct PurgeArgs {
     #[command(flatten)]
     pub(crate) names: NameArgs,
     /// All dead letters of the queue; asks first, or needs --yes
-    #[arg(long, conflicts_with = "FilterArgs")]
+    #[arg(long, conflicts_with = "filter")]
     pub(crate) all: bool,
     /// Stop after so many
     #[arg(long, short = 'n', value_name = "N", value_parser = whole::<u64>(1, u64::MAX), allow_negative_numbers = true)]
@@ -350,5 +231,5 @@ pub(crate) struct PurgeArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub(crate) filter: DeadFilterArgs,
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use vtq::QueueName;
 
+use super::filter::MessageFilterArgs;
 use super::length::length;
-use super::messages::SelectArgs;
 use super::number::whole;
 
 /// How many messages a read or a peek takes.
@@ -147,7 +147,7 @@ pub(crate) struct NameArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManyArgs {
     /// All live messages of the queue
-    #[arg(long, conflicts_with = "SelectArgs")]
+    #[arg(long, conflicts_with = "filter")]
     pub(crate) all: bool,
     /// Stop after so many
     #[arg(long, short = 'n', value_name = "N", value_parser = whole::<u64>(1, u64::MAX), allow_negative_numbers = true)]
@@ -156,7 +156,7 @@ pub(crate) struct ManyArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) select: SelectArgs,
+    pub(crate) select: MessageFilterArgs,
 }
 
 impl ManyArgs {

@@ -8,8 +8,8 @@ use vtq::{BatchReport, MessageFilter, MessageId, Queue, QueueName, Undo};
 use super::summary::print_summary;
 use super::undo::hint;
 use crate::args::Global;
+use crate::args::filter::MessageFilterArgs;
 use crate::args::message::ManyArgs;
-use crate::args::messages::SelectArgs;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, messages};
@@ -37,13 +37,18 @@ impl Verb<'_> {
     }
 
     /// Counts the messages that it would change, out of those that were asked for.
-    async fn count(self, queue: &Queue, select: &SelectArgs, now: DateTime<Utc>) -> anyhow::Result<u64> {
-        let filter = select.filter_until(now)?;
+    async fn count(
+        self,
+        queue: &Queue,
+        select: &MessageFilterArgs,
+        now: DateTime<Utc>,
+    ) -> anyhow::Result<u64> {
+        let filter = select.until(now)?;
         let in_flight = "in_flight".to_owned();
         Ok(match self {
             Self::RunNow => queue.count(&filter.not_due()).await?,
             Self::Move(_) if select.state.is_empty() || select.state.contains(&in_flight) => {
-                let staying = SelectArgs { state: vec![in_flight], ..select.clone() }.filter_until(now)?;
+                let staying = MessageFilterArgs { state: vec![in_flight], ..select.clone() }.until(now)?;
                 queue.count(&filter).await?.saturating_sub(queue.count(&staying).await?)
             }
             _ => queue.count(&filter).await?,
@@ -110,7 +115,7 @@ pub(super) async fn run(
     }
     // What is sent from now on is left alone, so that the command ends.
     let now = vtq.now().await?;
-    let filter = args.select.filter_until(now)?;
+    let filter = args.select.until(now)?;
     let limit = args.limit.unwrap_or(u64::MAX);
     let key = verb.done().replace(' ', "_");
     if args.dry_run {

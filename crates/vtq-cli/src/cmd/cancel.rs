@@ -8,8 +8,8 @@ use super::by_id::{Wording, each};
 use super::locate;
 use super::undo::is_undo_unavailable;
 use crate::args::Global;
+use crate::args::filter::MessageFilterArgs;
 use crate::args::message::{CancelArgs, ManyArgs, MoveArgs, NameArgs, RetryArgs};
-use crate::args::messages::SelectArgs;
 use crate::args::queue::PurgeArgs;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
@@ -46,7 +46,8 @@ pub(super) async fn empty(
     args: &PurgeArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    let many = ManyArgs { all: true, limit: None, dry_run: args.dry_run, select: SelectArgs::default() };
+    let many =
+        ManyArgs { all: true, limit: None, dry_run: args.dry_run, select: MessageFilterArgs::default() };
     let request = Request { verb: Verb::Cancel, is_confirmed: args.yes, no_undo: args.no_undo };
     by_filter::run(global, output, &[args.name.to_string()], &many, request, interrupt).await
 }

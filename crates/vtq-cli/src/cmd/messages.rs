@@ -38,7 +38,7 @@ struct Document<'a> {
 pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let queue = vtq.queue(&args.queue)?;
-    let filter = args.select.filter(vtq.now().await?)?;
+    let filter = args.select.at(vtq.now().await?)?;
     if args.count {
         let number = queue.count(&filter).await?;
         match output.is_json() {
