@@ -20,6 +20,7 @@ mod load;
 mod locate;
 mod maintain;
 mod messages;
+mod metrics;
 mod migrate;
 mod pause;
 mod per_queue;

@@ -12,8 +12,9 @@ mod truncate;
 use std::io::{self, IsTerminal};
 
 use serde::Serialize;
+use serde_json::Value;
 
-pub(crate) use self::clean::{clean, clean_lines};
+pub(crate) use self::clean::{clean, clean_lines, escape};
 pub(crate) use self::length::{ago, brief, millis};
 pub(crate) use self::live_table::LiveTable;
 pub(crate) use self::plural::{letters, messages};
@@ -84,6 +85,11 @@ impl Output {
         LiveTable::start(io::stdout().is_terminal() && !self.is_json, self.is_coloured)
     }
 
+    /// Prints a result as a line or as JSON. `--quiet` does not suppress it.
+    pub(crate) fn result(self, text: &str, document: &impl Serialize) -> anyhow::Result<()> {
+        if self.is_json { self.json(document) } else { self.line(text) }
+    }
+
     /// Says what was done, unless quiet; where JSON was asked for, the document says it.
     pub(crate) fn done(self, text: &str, document: &impl Serialize) -> anyhow::Result<()> {
         match (self.is_json, self.is_quiet) {
@@ -136,4 +142,9 @@ pub(crate) fn is_coloured(when: Color, is_terminal: bool) -> bool {
         Color::Never => false,
         Color::Auto => is_terminal && !refuses,
     }
+}
+
+/// Formats a JSON value, without the quotes if it is a string.
+pub(crate) fn unquoted(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -9,6 +9,8 @@ use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, ValueEnum};
 use vtq::{ConnectOptions, Vtq};
 
+use super::secret::Secret;
+
 /// How the library refuses a verb that knows of no shards, and the way out.
 pub(crate) const ONE_SHARD: &str = "this works on one shard at a time";
 pub(crate) const CHOOSE_ONE: &str = "say which, as with --shard 0";
@@ -58,10 +60,6 @@ pub(crate) struct Global {
     pub(crate) color: Color,
 }
 
-/// A text that may hold a password.
-#[derive(Clone)]
-struct Secret(String);
-
 /// When to use colours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
@@ -102,7 +100,7 @@ impl Global {
     }
 
     pub(crate) fn shard_urls(&self) -> Vec<&str> {
-        self.shard_urls.iter().flat_map(|urls| urls.0.split_whitespace()).collect()
+        self.shard_urls.iter().flat_map(|urls| urls.as_str().split_whitespace()).collect()
     }
 
     /// Tells whether the command is meant for all databases of a list.
@@ -119,7 +117,7 @@ impl Global {
     fn only_database(&self) -> vtq::Result<ConnectOptions> {
         let options = match (self.shard, &self.database_url) {
             (Some(place), _) => ConnectOptions::from_url(self.shard_urls()[place])?,
-            (None, Some(url)) if self.has_database_url() => ConnectOptions::from_url(&url.0)?,
+            (None, Some(url)) if self.has_database_url() => ConnectOptions::from_url(url.as_str())?,
             _ => ConnectOptions::default(),
         };
         options.with_env()
@@ -157,7 +155,7 @@ impl Global {
 
     /// Tells whether a database was named, by option or by the variable; an empty name is none.
     pub(crate) fn has_database_url(&self) -> bool {
-        self.database_url.as_ref().is_some_and(|url| !url.0.trim().is_empty())
+        self.database_url.as_ref().is_some_and(|url| !url.as_str().trim().is_empty())
     }
 
     /// Tells whether a server was named, by option or in the environment.
@@ -184,18 +182,6 @@ async fn warn_of_other_shards(vtq: &Vtq) {
         ONCE.call_once(|| {
             tracing::warn!("this database is shard {shard} of {count}, and the others are left out: name all in VTQ_SHARD_URLS");
         });
-    }
-}
-
-impl From<&str> for Secret {
-    fn from(text: &str) -> Self {
-        Self(text.to_owned())
-    }
-}
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("...")
     }
 }
 

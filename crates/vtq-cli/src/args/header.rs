@@ -1,6 +1,7 @@
 //! Headers, as people write them.
 
 use anyhow::{Context, bail};
+use serde_json::{Map, Value};
 
 /// Reads a header: `NAME=VALUE`, or `NAME: VALUE` as curl and HTTP have it.
 ///
@@ -24,6 +25,11 @@ pub(crate) fn header(word: &str) -> anyhow::Result<(&str, &str)> {
     // With a blank before the `=`, the one behind it is no part of the value either.
     let value = if name.ends_with([' ', '\t']) { value.trim_start() } else { value };
     Ok((name.trim(), value))
+}
+
+/// Parses all `--header` flags into a JSON object.
+pub(crate) fn headers(words: &[String]) -> anyhow::Result<Map<String, Value>> {
+    words.iter().map(|word| header(word).map(|(name, value)| (name.to_owned(), value.into()))).collect()
 }
 
 #[cfg(test)]

@@ -269,6 +269,13 @@ pub(crate) struct PauseArgs {
     /// Every queue that is not paused yet
     #[arg(long)]
     pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) pause: PauseOptions,
+}
+
+/// The reason and the end of a pause, of a queue or a schedule.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PauseOptions {
     /// Why, for whoever wonders
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,

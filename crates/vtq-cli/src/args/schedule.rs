@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use clap::{Subcommand, ValueEnum};
 use vtq::QueueName;
 
-use super::length::{instant, length};
+use super::length::length;
 use super::number::whole;
+use super::queue::PauseOptions;
 
 /// Send messages by cron expressions.
 ///
@@ -136,13 +136,6 @@ pub(crate) struct PauseArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
-    /// Why, for whoever wonders
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: Option<String>,
-    /// End the pause after this long [default: never]
-    #[arg(long = "for", value_name = "LENGTH", value_parser = length, allow_hyphen_values = true, conflicts_with = "until")]
-    pub(crate) length: Option<Duration>,
-    /// End the pause at this instant, RFC 3339 [default: never]
-    #[arg(long, value_name = "INSTANT", value_parser = instant)]
-    pub(crate) until: Option<DateTime<Utc>>,
+    #[command(flatten)]
+    pub(crate) pause: PauseOptions,
 }

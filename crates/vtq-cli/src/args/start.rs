@@ -4,7 +4,6 @@ mod command;
 mod final_statuses;
 mod queues;
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use self::command::command;
 pub(crate) use self::final_statuses::FinalStatuses;
 pub(crate) use self::queues::Queues;
 use super::length::length;
+use super::secret::Secret;
 
 /// Run a worker: a command or a POST for each message.
 ///
@@ -75,7 +75,7 @@ pub(crate) struct StartArgs {
     /// Redirects are not followed. The first 4 KiB of the response are kept as the error. An address with a secret in it
     /// is better given in VTQ_URL, for a command line shows in `ps`.
     #[arg(long, group = "handler", env = "VTQ_URL", hide_env_values = true, value_name = "URL")]
-    pub(crate) url: Option<Address>,
+    pub(crate) url: Option<Secret>,
 
     /// The statuses after which --url tries a message no more [default: 400,410,422]
     ///
@@ -126,7 +126,7 @@ pub(crate) struct StartArgs {
     ///
     /// With shards: one URL for each, with blanks between.
     #[arg(long, env = "VTQ_LISTEN_URL", hide_env_values = true, value_name = "URL")]
-    pub(crate) listen_url: Option<Address>,
+    pub(crate) listen_url: Option<Secret>,
 
     /// Do not LISTEN: poll only
     #[arg(long, conflicts_with = "listen_url")]
@@ -193,26 +193,4 @@ pub(crate) enum Format {
     Text,
     /// An object a line.
     Json,
-}
-
-/// An address as it was given. It may hold a password or a token, so nothing shows it.
-#[derive(Clone)]
-pub(crate) struct Address(String);
-
-impl Address {
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl From<&str> for Address {
-    fn from(text: &str) -> Self {
-        Self(text.to_owned())
-    }
-}
-
-impl fmt::Debug for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Address")
-    }
 }

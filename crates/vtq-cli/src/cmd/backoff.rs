@@ -115,18 +115,18 @@ fn seconds(length: Duration) -> String {
 }
 
 fn document(failure: &SimulatedFailure) -> DocumentFailure {
-    let [wait_least, wait_p1, wait_p50, wait_p99, wait_most] = failure.wait.map(millis);
-    let [since_p1, since_p50, since_p99] = failure.since.map(millis);
+    let [wait_least_ms, wait_p1_ms, wait_p50_ms, wait_p99_ms, wait_most_ms] = failure.wait.map(millis);
+    let [since_p1_ms, since_p50_ms, since_p99_ms] = failure.since.map(millis);
     DocumentFailure {
         failure: failure.failure,
-        wait_least_ms: wait_least,
-        wait_p1_ms: wait_p1,
-        wait_p50_ms: wait_p50,
-        wait_p99_ms: wait_p99,
-        wait_most_ms: wait_most,
-        since_p1_ms: since_p1,
-        since_p50_ms: since_p50,
-        since_p99_ms: since_p99,
+        wait_least_ms,
+        wait_p1_ms,
+        wait_p50_ms,
+        wait_p99_ms,
+        wait_most_ms,
+        since_p1_ms,
+        since_p50_ms,
+        since_p99_ms,
         peak_1s: failure.peak_1s,
         peak_100ms: failure.peak_100ms,
     }

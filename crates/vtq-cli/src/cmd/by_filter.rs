@@ -174,9 +174,8 @@ async fn work(
         let Some(batch) = interrupt.with_grace(verb.batch(queue, filter, qty, after, undo)).await else {
             break;
         };
-        let batch = batch
-            .map_err(anyhow::Error::new)
-            .with_context(|| format!("{} {} before this happened", messages(sum.done), verb.done()))?;
+        let batch =
+            batch.with_context(|| format!("{} {} before this happened", messages(sum.done), verb.done()))?;
         sum.done += batch.done;
         sum.locked += batch.locked;
         sum.in_flight += batch.in_flight;

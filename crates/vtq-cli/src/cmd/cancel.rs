@@ -30,7 +30,7 @@ pub(super) async fn cancel(
     let words = Wording {
         done: "cancelled",
         not: "not there, so not cancelled",
-        place: "dead_letter",
+        place: locate::DEAD,
         instead: "a dead letter is removed with `vtq dlq purge {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| {
@@ -76,7 +76,7 @@ pub(super) async fn retry(
     let words = Wording {
         done: "due now",
         not: "neither delayed nor retrying, so left as is",
-        place: "dead_letter",
+        place: locate::DEAD,
         instead: "a dead letter is sent back with `vtq dlq retry {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| queue.run_now(id).await).await
@@ -97,7 +97,7 @@ pub(super) async fn move_to(
     let words = Wording {
         done: "moved",
         not: "not there, in flight, or with a unique key that is taken, so not moved",
-        place: "dead_letter",
+        place: locate::DEAD,
         instead: "a dead letter is moved with `vtq dlq retry {} --to QUEUE`",
     };
     let undo = if args.no_undo { Undo::Never } else { Undo::Alone };

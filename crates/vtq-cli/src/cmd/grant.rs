@@ -7,6 +7,7 @@ use vtq::QueueName;
 
 use crate::args::Global;
 use crate::args::grant::{GrantArgs, Purpose, RevokeArgs};
+use crate::cmd::per_queue::NO_QUEUES;
 use crate::exit::Exit;
 use crate::output::Output;
 
@@ -26,7 +27,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> an
             "granted": !args.dry_run, "statements": statements}),
         )?;
     } else if names.is_empty() {
-        output.remark("there are no queues: create one with: vtq queue create NAME");
+        output.remark(NO_QUEUES);
     } else if statements.is_empty() {
         output.remark(&format!("role `{}` has all that it needs for that", args.role));
     } else if args.dry_run {

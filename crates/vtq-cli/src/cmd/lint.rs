@@ -1,10 +1,11 @@
 //! `vtq lint`: what the settings of queues say against each other.
 
 use serde::Serialize;
-use vtq::{Exact, Finding, Severity, TimeToDeadLetter};
+use vtq::{Finding, Severity, TimeToDeadLetter};
 
 use crate::args::Global;
 use crate::args::lint::LintArgs;
+use crate::cmd::per_queue::{NO_QUEUES, queue_names};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, Tone, brief, millis};
 
@@ -34,10 +35,7 @@ struct Linted {
 
 pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let mut names: Vec<String> = args.queues.iter().map(|name| name.as_str().to_owned()).collect();
-    if names.is_empty() {
-        names = vtq.metrics_all(Exact::No).await?.into_iter().map(|queue| queue.queue).collect();
-    }
+    let names = queue_names(&vtq, &args.queues).await?;
     let mut linted = Vec::new();
     for name in names {
         let queue = vtq.queue(&name)?;
@@ -47,7 +45,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> any
     if output.is_json() {
         output.json(&linted.iter().map(document).collect::<Vec<_>>())?;
     } else if linted.is_empty() {
-        output.remark("there are no queues: create one with: vtq queue create NAME");
+        output.remark(NO_QUEUES);
     } else {
         output.table(summary(&linted))?;
         if linted.iter().any(|queue| !queue.findings.is_empty()) {

@@ -2,7 +2,7 @@
 //! itself, so that several may have it.
 
 use anyhow::bail;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use vtq::{Exact, MessageId, Queue, QueueName, Vtq};
 
 use crate::args::{Global, name};
@@ -52,9 +52,7 @@ async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Ve
     let mut found = Vec::new();
     for metrics in vtq.metrics_all(Exact::No).await? {
         // A queue that this role may not see, or that is broken, keeps nobody from the others.
-        let Ok(told) = vtq.queue(&metrics.queue)?.explain(id).await else { continue };
-        let facts: Map<String, Value> = serde_json::from_str(told.get()).unwrap_or_default();
-        let at = facts.get("where").and_then(Value::as_str).unwrap_or("gone");
+        let Some(at) = location(&vtq.queue(&metrics.queue)?, id).await else { continue };
         if at == place || (place == ANYWHERE && at != "gone") {
             found.push(metrics.queue);
         }
@@ -64,7 +62,11 @@ async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Ve
 
 /// Tells whether a message is at a place, as `vtq explain` names it. Where that cannot be told, nobody is sent there.
 pub(super) async fn is_at(queue: &Queue, id: MessageId, place: &str) -> bool {
-    let Ok(told) = queue.explain(id).await else { return false };
-    let facts: Map<String, Value> = serde_json::from_str(told.get()).unwrap_or_default();
-    facts.get("where").is_some_and(|at| at == place)
+    location(queue, id).await.is_some_and(|at| at == place)
+}
+
+/// Returns the `where` field of `vtq.explain`, or `None` if the call fails.
+async fn location(queue: &Queue, id: MessageId) -> Option<String> {
+    let facts: Value = serde_json::from_str(queue.explain(id).await.ok()?.get()).ok()?;
+    facts["where"].as_str().map(str::to_owned)
 }

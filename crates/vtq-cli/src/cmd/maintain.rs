@@ -3,16 +3,13 @@
 use serde_json::{Map, Value};
 
 use crate::args::{Global, MaintainArgs};
-use crate::cmd::per_queue::QueueErrors;
+use crate::cmd::per_queue::{NO_QUEUES, QueueErrors, queue_names};
 use crate::exit::Exit;
 use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect_for_slow_statements().await?;
-    let mut names: Vec<String> = args.queues.iter().map(|name| name.as_str().to_owned()).collect();
-    if names.is_empty() {
-        names = vtq.metrics_all(vtq::Exact::No).await?.into_iter().map(|metrics| metrics.queue).collect();
-    }
+    let names = queue_names(&vtq, &args.queues).await?;
     let mut documents = Vec::new();
     let mut printed = Ok(());
     let mut errors = QueueErrors::new(names.len());
@@ -34,7 +31,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
     if output.is_json() {
         output.json(&documents)?;
     } else if names.is_empty() {
-        output.remark("there are no queues: create one with: vtq queue create NAME");
+        output.remark(NO_QUEUES);
     }
     let trouble = errors.report(global).await;
     printed?;

@@ -41,10 +41,7 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     let filter = args.select.at(vtq.now().await?)?;
     if args.count {
         let number = queue.count(&filter).await?;
-        match output.is_json() {
-            true => output.json(&json!({"queue": args.queue.as_str(), "messages": number}))?,
-            false => output.line(&messages(number))?,
-        }
+        output.result(&messages(number), &json!({"queue": args.queue.as_str(), "messages": number}))?;
         return Ok(if number == 0 { Exit::Nothing } else { Exit::Done });
     }
     let payload = if args.payload { Payload::With } else { Payload::Without };

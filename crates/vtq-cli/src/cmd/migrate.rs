@@ -23,11 +23,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
             true => format!("{database} is up to date"),
             false => format!("{database} is not up to date: vtq migrate has something to do"),
         };
-        // This is what was asked for, so that --quiet does not silence it.
-        match output.is_json() {
-            true => output.json(&json!({"database": database, "up_to_date": is_current}))?,
-            false => output.line(&text)?,
-        }
+        output.result(&text, &json!({"database": database, "up_to_date": is_current}))?;
         return Ok(Exit::Done);
     }
     let report = match args.pgmq {

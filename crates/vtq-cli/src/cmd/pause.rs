@@ -6,31 +6,19 @@ use serde_json::{Value, json};
 use vtq::{Exact, Metrics, Queue, QueueName, Vtq};
 
 use crate::args::Global;
-use crate::args::queue::{PauseArgs, ResumeArgs};
+use crate::args::queue::{PauseArgs, PauseOptions, ResumeArgs};
 use crate::exit::Exit;
 use crate::output::{Output, brief, instant};
 
 pub(super) async fn pause(global: &Global, output: Output, args: PauseArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let until = match args.length {
-        Some(length) => Some(from_now(&vtq, "--for", length).await?),
-        None => args.until,
-    };
-    let end = until.map(|at| format!(" until {}", instant(at))).unwrap_or_default();
-    let mut told = Vec::new();
+    let until = pause_end(&vtq, &args.pause).await?;
+    let mut results = Vec::new();
     for queue in queues(&vtq, args.name.as_ref(), |metrics| !metrics.is_paused).await? {
-        let was_running = queue.pause(args.reason.as_deref(), until).await?;
-        let document = json!({
-            "queue": queue.name().as_str(),
-            "paused": true,
-            "was_paused": !was_running,
-            "paused_until": until,
-            "pause_reason": args.reason,
-        });
-        let before = if was_running { "" } else { "; it was paused before" };
-        told.push((format!("queue `{}` is paused{end}{before}", queue.name()), document));
+        let was_running = queue.pause(args.pause.reason.as_deref(), until).await?;
+        results.push(describe_pause("queue", queue.name().as_str(), &args.pause, until, was_running));
     }
-    print(output, args.all, &told, "no queue is running")
+    print(output, args.all, &results, "no queue is running")
 }
 
 pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) -> anyhow::Result<Exit> {
@@ -38,7 +26,7 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
     let is_meant = |metrics: &Metrics| {
         metrics.is_paused && (args.reason.is_none() || metrics.pause_reason == args.reason)
     };
-    let mut told = Vec::new();
+    let mut results = Vec::new();
     for queue in queues(&vtq, args.name.as_ref(), is_meant).await? {
         let was_paused = queue.resume().await?;
         let name = queue.name();
@@ -48,9 +36,9 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
             output.done_or_remark(false, "", &format!("queue `{name}` was not paused"), &document)?;
             return Ok(Exit::Done);
         }
-        told.push((format!("queue `{name}` is running again"), document));
+        results.push((format!("queue `{name}` is running again"), document));
     }
-    print(output, args.all, &told, "no such queue is paused")
+    print(output, args.all, &results, "no such queue is paused")
 }
 
 /// The queue that was named, or all that are meant.
@@ -69,14 +57,42 @@ async fn queues(
 }
 
 /// Says what was done to each queue: in JSON an object, or an array of them where `--all` was asked for.
-fn print(output: Output, is_all: bool, told: &[(String, Value)], nothing: &str) -> anyhow::Result<Exit> {
+fn print(output: Output, is_all: bool, results: &[(String, Value)], nothing: &str) -> anyhow::Result<Exit> {
     let (texts, mut documents): (Vec<&str>, Vec<&Value>) =
-        told.iter().map(|(text, document)| (text.as_str(), document)).unzip();
+        results.iter().map(|(text, document)| (text.as_str(), document)).unzip();
     match documents.pop_if(|_| !is_all) {
         Some(document) => output.done(&texts.join("\n"), document)?,
-        None => output.done_or_remark(!told.is_empty(), &texts.join("\n"), nothing, &documents)?,
+        None => output.done_or_remark(!results.is_empty(), &texts.join("\n"), nothing, &documents)?,
     }
     Ok(Exit::Done)
+}
+
+/// Returns when a pause ends, according to `--for` or `--until`.
+pub(super) async fn pause_end(vtq: &Vtq, pause: &PauseOptions) -> anyhow::Result<Option<DateTime<Utc>>> {
+    match pause.length {
+        Some(length) => from_now(vtq, "--for", length).await.map(Some),
+        None => Ok(pause.until),
+    }
+}
+
+/// Describes a new pause as text and as JSON. `noun` is `queue` or `schedule`.
+pub(super) fn describe_pause(
+    noun: &str,
+    name: &str,
+    pause: &PauseOptions,
+    until: Option<DateTime<Utc>>,
+    was_running: bool,
+) -> (String, Value) {
+    let document = json!({
+        noun: name,
+        "paused": true,
+        "was_paused": !was_running,
+        "paused_until": until,
+        "pause_reason": pause.reason,
+    });
+    let end = until.map(|at| format!(" until {}", instant(at))).unwrap_or_default();
+    let before = if was_running { "" } else { "; it was paused before" };
+    (format!("{noun} `{name}` is paused{end}{before}"), document)
 }
 
 /// The instant that lies this far ahead on the database's clock.

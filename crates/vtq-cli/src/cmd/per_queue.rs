@@ -7,6 +7,9 @@ use crate::exit::Exit;
 use crate::output::print_error;
 use crate::report;
 
+/// The remark for a database without queues.
+pub(super) const NO_QUEUES: &str = "there are no queues: create one with: vtq queue create NAME";
+
 /// What kept a command from some of its queues.
 #[derive(Debug)]
 pub(super) struct QueueErrors {
@@ -64,4 +67,12 @@ pub(super) async fn queues(vtq: &Vtq, name: Option<&QueueName>) -> vtq::Result<V
         return Ok(vec![vtq.queue(name)?]);
     }
     vtq.metrics_all(Exact::No).await?.iter().map(|metrics| vtq.queue(&metrics.queue)).collect()
+}
+
+/// Returns the names that were given, or those of all queues if none was.
+pub(super) async fn queue_names(vtq: &Vtq, given: &[QueueName]) -> vtq::Result<Vec<String>> {
+    if !given.is_empty() {
+        return Ok(given.iter().map(ToString::to_string).collect());
+    }
+    Ok(vtq.metrics_all(Exact::No).await?.into_iter().map(|metrics| metrics.queue).collect())
 }

@@ -10,6 +10,8 @@ use vtq::{Created, ErrorKind, Exact, Queue, QueueOptions, WorkerInfo, WorkerStat
 use crate::args::Global;
 use crate::args::queue::{ChangeArgs, DropArgs, QueueCommand, RenameArgs, SetArgs, ShowArgs};
 use crate::cmd::cancel;
+use crate::cmd::metrics::live_count;
+use crate::cmd::per_queue::NO_QUEUES;
 use crate::cmd::undo::is_undo_unavailable;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
@@ -130,16 +132,7 @@ async fn held(queue: &Queue) -> anyhow::Result<Option<String>> {
         }
         Err(error) => return Err(error.into()),
     };
-    let live = [
-        metrics.ready,
-        metrics.in_flight,
-        metrics.delayed,
-        metrics.retrying,
-        metrics.waiting,
-        metrics.exhausted,
-        metrics.expired,
-    ];
-    let live: u64 = live.iter().flatten().sum();
+    let live = live_count(&metrics);
     let dead = metrics.dead.unwrap_or(0);
     let about = if metrics.is_estimated { "about " } else { "" };
     let acts = match queue.acts().await {
@@ -181,7 +174,7 @@ async fn list(global: &Global, output: Output) -> anyhow::Result<Exit> {
     if output.is_json() {
         output.json(&documents)?;
     } else if is_empty {
-        output.remark("there are no queues: create one with: vtq queue create NAME");
+        output.remark(NO_QUEUES);
     } else {
         output.table(table)?;
     }

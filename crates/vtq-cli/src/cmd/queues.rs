@@ -10,13 +10,11 @@ use vtq::{ErrorKind, Exact, Metrics, Vtq};
 
 use self::table::Row;
 use crate::args::{Global, QueuesArgs};
-use crate::cmd::per_queue::QueueErrors;
+use crate::cmd::per_queue::{NO_QUEUES, QueueErrors};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, millis, print_error};
 use crate::report;
-
-const NONE: &str = "there are no queues: create one with: vtq queue create NAME";
 
 /// How often `--watch` looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -71,7 +69,7 @@ pub(super) async fn run(
     } else if !queues.is_empty() {
         output.table(table::of(&queues))?;
     } else if args.queues.is_empty() {
-        output.remark(NONE);
+        output.remark(NO_QUEUES);
     }
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
@@ -90,7 +88,7 @@ async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) ->
             Ok(queues) => {
                 let is_empty = queues.is_empty() && args.queues.is_empty();
                 seen = Some(queues);
-                (true, if is_empty { NONE.into() } else { errors.sentences(global).await.join("\n") })
+                (true, if is_empty { NO_QUEUES.into() } else { errors.sentences(global).await.join("\n") })
             }
             Err(error) if error.is_retryable() && seen.is_some() => {
                 (false, format!("as it was: {}", report::sentence(global, &error.into()).await))

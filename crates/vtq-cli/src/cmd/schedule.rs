@@ -5,13 +5,13 @@ mod list;
 use std::io::Read;
 
 use anyhow::{Context, bail};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 use vtq::{Created, Missed, Outgoing, Schedule, ScheduleInfo, Vtq};
 
 use crate::args::Global;
-use crate::args::header::header;
+use crate::args::header::headers;
 use crate::args::schedule::{AddArgs, MissedArg, NameArgs, PauseArgs, ScheduleCommand};
-use crate::cmd::pause::from_now;
+use crate::cmd::pause::{describe_pause, pause_end};
 use crate::cmd::send;
 use crate::exit::Exit;
 use crate::output::{Output, brief, instant};
@@ -114,31 +114,16 @@ fn message(text: &str) -> anyhow::Result<Outgoing> {
     send::message(read.trim())
 }
 
-fn headers(words: &[String]) -> anyhow::Result<Map<String, Value>> {
-    words.iter().map(|word| header(word).map(|(name, value)| (name.to_owned(), value.into()))).collect()
-}
-
 async fn look_up(vtq: &Vtq, name: &str) -> anyhow::Result<Option<ScheduleInfo>> {
     Ok(vtq.schedules().await?.into_iter().find(|info| info.name == name))
 }
 
 async fn pause(global: &Global, output: Output, args: PauseArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let until = match args.length {
-        Some(length) => Some(from_now(&vtq, "--for", length).await?),
-        None => args.until,
-    };
-    let was_running = vtq.schedule_pause(&args.name, args.reason.as_deref(), until).await?;
-    let document = json!({
-        "schedule": args.name,
-        "paused": true,
-        "was_paused": !was_running,
-        "paused_until": until,
-        "pause_reason": args.reason,
-    });
-    let end = until.map(|at| format!(" until {}", instant(at))).unwrap_or_default();
-    let before = if was_running { "" } else { "; it was paused before" };
-    output.done(&format!("schedule `{}` is paused{end}{before}", args.name), &document)?;
+    let until = pause_end(&vtq, &args.pause).await?;
+    let was_running = vtq.schedule_pause(&args.name, args.pause.reason.as_deref(), until).await?;
+    let (text, document) = describe_pause("schedule", &args.name, &args.pause, until, was_running);
+    output.done(&text, &document)?;
     Ok(Exit::Done)
 }
 
@@ -155,10 +140,7 @@ async fn resume(global: &Global, output: Output, args: NameArgs) -> anyhow::Resu
 
 async fn run_now(global: &Global, output: Output, args: NameArgs) -> anyhow::Result<Exit> {
     let id = global.connect().await?.schedule_run(&args.name).await?;
-    match output.is_json() {
-        true => output.json(&json!({"schedule": args.name, "msg_id": id}))?,
-        false => output.line(&id.to_string())?,
-    }
+    output.result(&id.to_string(), &json!({"schedule": args.name, "msg_id": id}))?;
     Ok(Exit::Done)
 }
 

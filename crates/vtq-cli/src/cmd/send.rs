@@ -8,11 +8,12 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use anyhow::bail;
-use serde_json::{Value, json};
+use serde_json::json;
 use vtq::{Outgoing, SendOptions};
 
-use self::options::{expiring, headers, keys, options};
+use self::options::{expiring, keys, options};
 use crate::args::Global;
+use crate::args::header::headers;
 use crate::args::send::SendArgs;
 use crate::exit::Exit;
 use crate::input::reader::ReaderOptions;
@@ -32,10 +33,7 @@ pub(super) async fn run(
         is_whole: false,
         from_line: args.from_line,
         from_message: args.from_message,
-        headers: headers(&args.options)?
-            .into_iter()
-            .map(|(name, value)| (name.into(), Value::from(value)))
-            .collect(),
+        headers: headers(&args.options.header)?,
     };
     match (&args.message, &args.file) {
         (Some(_), _) if !is_dash && !reader_options.start().is_start() => {
@@ -70,18 +68,14 @@ async fn one(
     if args.keys.unique_key.is_some() {
         let report = queue.send_report(&message, &options).await?;
         let outcome = report.outcome.as_str();
-        match output.is_json() {
-            true => output
-                .json(&json!({"queue": args.queue.as_str(), "msg_id": report.id, "outcome": outcome}))?,
-            false => output.line(&format!("{} {outcome}", report.id))?,
-        }
+        output.result(
+            &format!("{} {outcome}", report.id),
+            &json!({"queue": args.queue.as_str(), "msg_id": report.id, "outcome": outcome}),
+        )?;
         return Ok(Exit::Done);
     }
     let id = queue.send_with(&message, &options).await?;
-    match output.is_json() {
-        true => output.json(&json!({"queue": args.queue.as_str(), "msg_id": id}))?,
-        false => output.line(&id.to_string())?,
-    }
+    output.result(&id.to_string(), &json!({"queue": args.queue.as_str(), "msg_id": id}))?;
     Ok(Exit::Done)
 }
 

@@ -17,9 +17,9 @@ pub(super) fn print_summary(
     text: &str,
     document: &impl Serialize,
 ) -> anyhow::Result<Exit> {
-    match is_dry_run && !output.is_json() {
+    match is_dry_run {
         // The number is what was asked for, so that --quiet does not silence it.
-        true => output.line(text)?,
+        true => output.result(text, document)?,
         false => output.done(text, document)?,
     }
     if interrupt.is_requested() && !is_dry_run {

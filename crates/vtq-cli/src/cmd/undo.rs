@@ -100,9 +100,7 @@ async fn take_back(output: Output, queue: &Queue, act: i64, interrupt: &Interrup
     let (mut number, mut taken) = (0, 0);
     while !interrupt.is_requested() {
         let Some(batch) = interrupt.with_grace(queue.undo(act, BATCH)).await else { break };
-        let batch = batch
-            .map_err(anyhow::Error::new)
-            .with_context(|| format!("{} taken back before this happened", messages(number)))?;
+        let batch = batch.with_context(|| format!("{} taken back before this happened", messages(number)))?;
         taken = batch.taken;
         if batch.moved == 0 {
             break;

@@ -10,39 +10,18 @@ use vtq::Outgoing;
 
 use super::decode::{self, Opened};
 use super::reader::{Entry, Reader, ReaderOptions, Stop};
-use super::sniff::Encoding;
 use super::source::Source;
-
-/// A file that somebody named, or standard input for `-`.
-pub(crate) struct Named {
-    pub(crate) name: String,
-    pub(crate) text: Box<dyn Read + Send>,
-    /// As `iconv` calls it.
-    pub(crate) encoding: &'static str,
-}
-
-/// Opens a file, unpacks it, and writes it as UTF-8.
-pub(crate) fn open(path: &Path) -> anyhow::Result<Named> {
-    let (name, input): (String, Box<dyn Read + Send>) = match path == Path::new("-") {
-        true => ("standard input".into(), Box::new(io::stdin())),
-        false => {
-            let name = path.display().to_string();
-            let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-            if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-                bail!("cannot read {name}: it is a folder");
-            }
-            (name, Box::new(file))
-        }
-    };
-    match decode::open(input).with_context(|| format!("cannot read {name}"))? {
-        Opened::Text { text, encoding, .. } => Ok(Named { name, text, encoding: Encoding::name(encoding) }),
-        Opened::Unsupported(unsupported) => bail!("{name} is {}, and not JSON", unsupported.what),
-    }
-}
 
 /// Reads a file that is one JSON value.
 pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
-    let Named { name, mut text, encoding } = open(path)?;
+    let (name, input): (String, Box<dyn Read + Send>) = match path == Path::new("-") {
+        true => ("standard input".into(), Box::new(io::stdin())),
+        false => (path.display().to_string(), Box::new(open_file(path)?)),
+    };
+    let (mut text, encoding) = match decode::open(input).with_context(|| format!("cannot read {name}"))? {
+        Opened::Text { text, encoding, .. } => (text, encoding.name()),
+        Opened::Unsupported(unsupported) => bail!("{name} is {}, and not JSON", unsupported.what),
+    };
     let mut bytes = Vec::new();
     text.read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
     let Ok(text) = std::str::from_utf8(&bytes) else { bail!("{name} is not {encoding}") };

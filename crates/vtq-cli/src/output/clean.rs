@@ -54,7 +54,8 @@ fn show(text: &str, place: Mode) -> String {
     shown
 }
 
-fn escape(character: char, shown: &mut String) {
+/// Appends a character as JSON escapes it: `\u001b`.
+pub(crate) fn escape(character: char, shown: &mut String) {
     for unit in character.encode_utf16(&mut [0; 2]) {
         shown.push_str(&format!("\\u{unit:04x}"));
     }

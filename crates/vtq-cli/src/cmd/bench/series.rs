@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::counters::{Counters, read};
+use crate::output::millis;
 
 /// A last second that is shorter than this is not shown: its rates would mean little.
 const SHORTEST: Duration = Duration::from_millis(500);
@@ -65,7 +66,7 @@ impl Series {
         let length = sample.at.saturating_sub(before);
         let rate = |number: u64| round(number as f64 / length.as_secs_f64().max(1e-6));
         let second = Second {
-            at_ms: u64::try_from(sample.at.as_millis()).unwrap_or(u64::MAX),
+            at_ms: millis(sample.at),
             sent_per_second: rate(sample.sent - sent),
             handled_per_second: rate(sample.handled - handled),
             latency_p50_us: sample.latency.map(|(p50, _)| p50),

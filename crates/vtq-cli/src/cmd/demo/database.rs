@@ -7,9 +7,11 @@ use tokio::task;
 use vtq::{Backoff, ConnectOptions, ErrorKind, Exact, Queue, QueueOptions, Vtq};
 use vtq_dev::Cluster;
 
-use super::progress::{self, Progress};
+use super::progress::Progress;
 use crate::args::Global;
 use vtq::signals::Signals;
+
+use crate::cmd::metrics::live_count;
 
 /// The queue that the demo creates.
 pub(super) const QUEUE: &str = "demo";
@@ -72,7 +74,7 @@ impl Database {
             Err(error) if error.kind() == ErrorKind::QueueNotFound => return Ok(()),
             answer => answer?,
         };
-        let live = progress::live(&metrics);
+        let live = live_count(&metrics);
         let (dead, settled) = (metrics.dead.unwrap_or_default(), self.settled().await?);
         if live + dead + settled > 0 && !may_drop {
             bail!(

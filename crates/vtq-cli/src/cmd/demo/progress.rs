@@ -9,6 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use vtq::Metrics;
 
 use crate::args::Global;
+use crate::cmd::metrics::live_count;
 use crate::output::{clean, clean_lines, is_coloured};
 
 /// Tells what happens.
@@ -94,7 +95,7 @@ impl Progress {
     /// Moves the bar to what the queue's metrics say.
     pub(super) fn show(&self, metrics: &Metrics) {
         let count = |count: Option<u64>| count.unwrap_or_default();
-        self.bar.set_position(count(metrics.sent_total).saturating_sub(live(metrics)));
+        self.bar.set_position(count(metrics.sent_total).saturating_sub(live_count(metrics)));
         let parts = [
             ("ready", count(metrics.ready)),
             ("in flight", count(metrics.in_flight)),
@@ -120,20 +121,6 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.clear();
     }
-}
-
-/// Counts the messages that are still to be settled.
-pub(super) fn live(metrics: &Metrics) -> u64 {
-    let states = [
-        metrics.ready,
-        metrics.in_flight,
-        metrics.delayed,
-        metrics.retrying,
-        metrics.waiting,
-        metrics.exhausted,
-        metrics.expired,
-    ];
-    states.into_iter().flatten().sum()
 }
 
 fn style(template: &str) -> ProgressStyle {

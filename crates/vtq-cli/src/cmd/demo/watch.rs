@@ -7,8 +7,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use vtq::Exact;
 
 use super::database::Database;
-use super::progress::{self, Progress};
+use super::progress::Progress;
 use super::supervisor::Supervisor;
+use crate::cmd::metrics::live_count;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -39,7 +40,7 @@ pub(super) async fn until_settled(
             _ = ticks.tick() => {
                 let metrics = database.queue.metrics(Exact::Yes).await?;
                 progress.show(&metrics);
-                let live = progress::live(&metrics);
+                let live = live_count(&metrics);
                 if live == 0 {
                     return Ok(());
                 }

@@ -91,10 +91,7 @@ async fn count(output: Output, queues: &[Queue], filter: &RedriveFilter) -> anyh
     for queue in queues {
         number += queue.dlq_count(filter).await?;
     }
-    match output.is_json() {
-        true => output.json(&json!({"letters": number}))?,
-        false => output.line(&letters(number))?,
-    }
+    output.result(&letters(number), &json!({"letters": number}))?;
     Ok(if number == 0 { Exit::Nothing } else { Exit::Done })
 }
 

@@ -9,6 +9,7 @@ use crate::args::dlq::PurgeArgs;
 use crate::cmd::by_filter::at_most;
 use crate::cmd::by_id::{Wording, each};
 use crate::cmd::locate;
+use crate::cmd::metrics::EXACT_COUNT_LIMIT;
 use crate::cmd::summary::print_summary;
 use crate::cmd::undo::{hint, is_undo_unavailable};
 use crate::exit::Exit;
@@ -17,8 +18,6 @@ use crate::output::{Output, ask, letters};
 
 /// The most that one call removes.
 const BATCH: u16 = 10_000;
-/// Up to here dead letters are counted one by one; see `sql/dead_letters/list.sql`.
-const EXACT_COUNT_LIMIT: u64 = 5000;
 
 pub(super) async fn run(
     global: &Global,
@@ -49,7 +48,7 @@ async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Resu
     let words = Wording {
         done: "purged",
         not: "not among the dead letters",
-        place: "live",
+        place: locate::LIVE,
         instead: "a live message is removed with `vtq cancel {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| {
@@ -127,9 +126,7 @@ async fn purge(
     while !interrupt.is_requested() && number < limit {
         let qty = at_most(BATCH, limit - number);
         let Some(removed) = interrupt.with_grace(queue.dlq_purge_all(filter, qty, undo)).await else { break };
-        let removed = removed
-            .map_err(anyhow::Error::new)
-            .with_context(|| format!("{} purged before this happened", letters(number)))?;
+        let removed = removed.with_context(|| format!("{} purged before this happened", letters(number)))?;
         if removed == 0 {
             break;
         }

@@ -27,7 +27,7 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let words = Wording {
         done: "sent back",
         not: "not among the dead letters",
-        place: "live",
+        place: locate::LIVE,
         instead: "a live message is made due now with `vtq retry {}`, and `vtq explain` tells what it waits for",
     };
     let names = name::messages(&args.names.words)?;
@@ -125,7 +125,6 @@ pub(super) async fn all(
                 Ok(taken) => stayed = taken,
                 Err(error) => errors
                     .keep(error)
-                    .map_err(anyhow::Error::new)
                     .with_context(|| format!("{} {done} before this happened", letters(total + number)))?,
             }
         }

@@ -11,7 +11,7 @@ use crate::args::dlq::ShowArgs;
 use crate::cmd::locate::is_at;
 use crate::cmd::{attempts, locate};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, clean, instant};
+use crate::output::{Cell, Output, Table, clean, instant, unquoted};
 
 /// The parts of the block in the order in which somebody asks for them.
 const PARTS: [&str; 16] = [
@@ -53,7 +53,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> any
     let (name, id) = locate::resolve(global, &args.words, locate::DEAD).await?;
     let queue = global.connect().await?.queue(&name)?;
     let Some(letter) = queue.dlq_show(id).await? else {
-        let instead = match is_at(&queue, id, "live").await {
+        let instead = match is_at(&queue, id, locate::LIVE).await {
             true => format!("; it is live: `vtq explain {name}/{id}` tells what it waits for"),
             false => String::new(),
         };
@@ -100,7 +100,7 @@ fn text(
     table.row([Cell::text("message"), Cell::text(format!("{name}/{}", letter.id))]);
     for part in PARTS {
         if let Some(value) = block.get(part) {
-            table.row([Cell::text(part), Cell::text(shown(value))]);
+            table.row([Cell::text(part), Cell::text(unquoted(value))]);
         }
     }
     if block.is_empty() {
@@ -127,12 +127,5 @@ fn block(letter: &DeadLetterDetail) -> Map<String, Value> {
     match headers.get("vtq_dead_letter") {
         Some(Value::Object(block)) => block.clone(),
         _ => Map::new(),
-    }
-}
-
-fn shown(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
     }
 }

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use vtq::{Metrics, Throughput};
 
+use crate::cmd::metrics::EXACT_COUNT_LIMIT;
 use crate::output::{Cell, Table, Tone, brief, instant};
-
-/// Counts up to this one are never estimates; see `sql/metrics.sql`.
-const EXACT_COUNT_LIMIT: u64 = 5000;
 
 /// A queue, and what it got done within the last minute where that is known.
 pub(super) struct Row {

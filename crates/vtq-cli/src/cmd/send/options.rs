@@ -6,14 +6,11 @@ use crate::args::header::header;
 use crate::args::send::{self, KeyArgs, OptionArgs};
 use crate::cmd::pause::from_now;
 
-pub(super) fn headers(args: &OptionArgs) -> anyhow::Result<Vec<(&str, &str)>> {
-    args.header.iter().map(|word| header(word)).collect()
-}
-
 /// Takes from the options what needs no database.
 pub(super) fn options(args: &OptionArgs) -> anyhow::Result<SendOptions> {
     let mut options = SendOptions::new();
-    for (name, value) in headers(args)? {
+    for word in &args.header {
+        let (name, value) = header(word)?;
         options = options.header(name, value);
     }
     if let Some(delay) = args.delay {

@@ -3,7 +3,7 @@
 use vtq::{CancelCause, Ending, Stopped, WorkerEvent};
 
 use super::log::{Level, Line, Log};
-use crate::output::instant;
+use crate::output::{instant, millis};
 
 /// How many messages a line names.
 const SHOWN_IDS: usize = 10;
@@ -108,7 +108,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
                 _ => Level::Warn,
             };
             let because = why.as_ref().map_or_else(String::new, |why| format!("{why}, "));
-            let ran_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
+            let ran_ms = millis(*ran);
             let text = format!("{queue}/{} attempt {attempt}: {because}{ending} (ran {ran_ms} ms)", lease.id);
             let line = Line::new(level, "settled", text)
                 .with("queue", queue.as_str())
@@ -143,7 +143,7 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
             Line::new(Level::Warn, "connection_cut", text).with("part", *part).with("error", error.as_str())
         }
         WorkerEvent::DatabaseBack { part, after } => {
-            let away_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+            let away_ms = millis(*after);
             Line::new(
                 Level::Info,
                 "database_back",
@@ -202,7 +202,7 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
         }
         WorkerEvent::QueueGoesOn { queue, after, .. } => {
             let text = format!("queue {queue} goes on after {} s: a message succeeded", after.as_secs());
-            let rested_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+            let rested_ms = millis(*after);
             Line::new(Level::Info, "queue_goes_on", text)
                 .with("queue", queue.as_str())
                 .with("rested_ms", rested_ms)

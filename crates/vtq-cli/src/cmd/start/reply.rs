@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use vtq::{Context, Message, MessageId, Outcome};
 
 use super::ending::{ErrorInfo, RunResult};
+use crate::output::unquoted;
 
 /// What a reply may say that became of the message.
 const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
@@ -169,7 +170,7 @@ impl Reply {
             None | Some(Value::Null) => ErrorInfo::default(),
             Some(Value::String(text)) => ErrorInfo { message: Some(text.clone()), ..ErrorInfo::default() },
             Some(Value::Object(fields)) => {
-                let text = |name| fields.get(name).filter(|value| !value.is_null()).map(text_of);
+                let text = |name| fields.get(name).filter(|value| !value.is_null()).map(unquoted);
                 ErrorInfo {
                     class: text("class"),
                     code: text("code"),
@@ -182,10 +183,6 @@ impl Reply {
         let message = error_info.message.or_else(|| self.reason.clone());
         Ok(ErrorInfo { message, ..error_info })
     }
-}
-
-fn text_of(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 fn wait(field: &str, seconds: Option<f64>) -> Result<Option<Duration>, String> {

@@ -4,7 +4,6 @@ mod answer;
 mod retry_after;
 mod secrets;
 
-use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
@@ -16,7 +15,9 @@ use vtq::{Context, Failure, Message};
 use self::answer::Answer;
 use self::secrets::Secrets;
 use super::ending::{self, RunResult};
-use crate::args::start::{Address, FinalStatuses};
+use crate::args::secret::Secret;
+use crate::args::start::FinalStatuses;
+use crate::output::escape;
 use crate::traceparent;
 
 /// How long connecting may take, TLS included. What comes after is limited by the run's own timeout.
@@ -43,7 +44,7 @@ impl fmt::Debug for Post {
 
 impl Post {
     /// Checks the address. The proxy variables of the environment (`HTTPS_PROXY`, `NO_PROXY` and so on) are heeded.
-    pub(super) fn new(address: &Address, finals: FinalStatuses) -> anyhow::Result<Self> {
+    pub(super) fn new(address: &Secret, finals: FinalStatuses) -> anyhow::Result<Self> {
         // Not quoted in the errors: a mistyped address has its secrets too.
         let url = Url::parse(address.as_str()).context("--url is no address such as https://host/path")?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -94,14 +95,12 @@ impl Post {
             ("no response", "http-no-response")
         };
         let mut text = format!("{class}: {}", self.origin());
-        let mut source = error.source();
-        while let Some(cause) = source {
+        for cause in anyhow::Chain::new(error).skip(1) {
             // The client's own word for the step that failed, which the class says.
             let cause_text = cause.to_string();
             if !cause_text.starts_with("client error (") {
                 text.push_str(&format!(": {cause_text}"));
             }
-            source = cause.source();
         }
         RunResult::failed(class, Failure::new(ending::tail(&text)).class(class).code(code))
     }
@@ -153,9 +152,7 @@ fn ascii(json: &str) -> String {
             out.push(character);
         } else {
             // Outside of ASCII JSON has characters in its strings only, where this is what they are written as.
-            for unit in character.encode_utf16(&mut [0; 2]) {
-                out.push_str(&format!("\\u{unit:04x}"));
-            }
+            escape(character, &mut out);
         }
     }
     out
