@@ -1,23 +1,16 @@
 //! The options of a queue, between the command line and SQL.
 
 use anyhow::{Context, bail};
+use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
 use crate::args::length::{Limit, seconds};
 use crate::args::limits::{number_or_none, rate};
-use crate::args::queue::{BackoffArgs, GroupOnDead, OnAck, OnDeadline, OptionArgs};
+use crate::args::queue::{BackoffArgs, OptionArgs};
 
 /// Collects what was given, under the names that the options have in SQL. The database checks the values.
 pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
     let limit = |limit: Option<Limit>| limit.map(|Limit(length)| length.map_or(Value::Null, seconds));
-    let on_ack = args.on_ack.map(|on_ack| match on_ack {
-        OnAck::Archive => json!("archive"),
-        OnAck::Delete => json!("delete"),
-    });
-    let group_on_dead = args.group_on_dead.map(|what| match what {
-        GroupOnDead::Continue => json!("continue"),
-        GroupOnDead::Pause => json!("pause"),
-    });
     let on_dead = args.on_dead.as_ref().map(|queue| match (queue.as_str(), args.on_dead_every) {
         ("none", _) => Value::Null,
         (queue, Some(every)) => json!({ "queue": queue, "every": seconds(every) }),
@@ -27,10 +20,10 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
         ("max_attempts", args.max_attempts.map(|number| json!(number))),
         ("visibility_timeout", args.vt.map(seconds)),
         ("timeout", limit(args.timeout)),
-        ("on_ack", on_ack),
+        ("on_ack", args.on_ack.and_then(choice)),
         ("priorities", args.priorities.as_ref().map(|levels| json!(levels))),
         ("exclusive_limit", args.exclusive_limit.map(|number| json!(number))),
-        ("group_on_dead", group_on_dead),
+        ("group_on_dead", args.group_on_dead.and_then(choice)),
         ("on_dead", on_dead),
         ("max_in_flight", args.max_in_flight.map(|number| json!(number.0))),
         ("rate", args.rate.as_ref().map(|rate| rate.0.clone())),
@@ -136,10 +129,6 @@ fn backoff(args: &BackoffArgs) -> anyhow::Result<Option<Value>> {
         let whole = serde_json::from_str(text).context("--backoff is not JSON")?;
         return Ok(Some(whole));
     }
-    let on_deadline = args.on_deadline.map(|choice| match choice {
-        OnDeadline::Dead => json!("dead"),
-        OnDeadline::Clamp => json!("clamp"),
-    });
     let jitter =
         args.jitter.as_deref().map(|text| serde_json::from_str(text).unwrap_or_else(|_| json!(text)));
     let parts = [
@@ -147,11 +136,16 @@ fn backoff(args: &BackoffArgs) -> anyhow::Result<Option<Value>> {
         ("base", args.backoff_base.map(seconds)),
         ("max", args.backoff_max.map(seconds)),
         ("jitter", jitter),
-        ("on_deadline", on_deadline),
+        ("on_deadline", args.on_deadline.and_then(choice)),
     ];
     let parts: Map<String, Value> =
         parts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     Ok((!parts.is_empty()).then_some(Value::Object(parts)))
+}
+
+/// Returns the name of a flag's value, which is also its name in SQL.
+fn choice(value: impl ValueEnum) -> Option<Value> {
+    Some(value.to_possible_value()?.get_name().into())
 }
 
 #[cfg(test)]
