@@ -1,4 +1,4 @@
-//! The command line: what can be given, and the help that says so. No type of it reaches the library.
+//! Defines and parses the command line. The doc comments of the argument types are the `--help` text.
 
 pub(crate) mod bench;
 pub(crate) mod demo;
@@ -201,7 +201,7 @@ pub(crate) fn parse() -> Result<Args, Usage> {
     let words: Vec<_> = std::env::args_os().collect();
     let refuse = |error: clap::Error| Usage::of(&command(), &error, &words);
     let matches = without_blank_variables(command()).try_get_matches_from(&words).map_err(|error| {
-        // The help names every variable, whatever is in it.
+        // Render the help from the unmodified command, so that it lists blank variables too.
         let help = || command().try_get_matches_from(&words).err();
         refuse(if error.kind() == ErrorKind::DisplayHelp { help().unwrap_or(error) } else { error })
     })?;

@@ -1,4 +1,4 @@
-//! The commands, a file each.
+//! The commands, one module each, and the modules that several of them share.
 
 mod attempts;
 mod backoff;
@@ -49,10 +49,10 @@ use crate::interrupt::Interrupt;
 use crate::output::{BrokenPipe, Output, stdout_closed};
 use crate::traceparent;
 
-/// Runs a command to its end, or until Ctrl-C and its like. What the server does for it then is cancelled.
+/// Runs a command until it ends or is interrupted. An interrupt also cancels its running statements.
 pub(crate) async fn run(global: &Global, command: Command) -> anyhow::Result<Exit> {
     let interrupt = match command {
-        // These two have ways of their own to stop.
+        // These two commands handle signals themselves.
         Command::Start(_) | Command::Demo(_) => Interrupt::never(),
         _ => Interrupt::listen(),
     };
@@ -65,8 +65,7 @@ pub(crate) async fn run(global: &Global, command: Command) -> anyhow::Result<Exi
     }
 }
 
-/// Tells whether a command is worth nothing when nobody reads what it prints. The others do what they were asked all the
-/// same.
+/// Tells whether a command only prints, and so can stop when standard output is closed.
 fn is_read_only(command: &Command) -> bool {
     match command {
         Command::Peek(_)

@@ -8,7 +8,7 @@ macro_rules! exits {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Exit {
             $($(#[$about])+ $exit,)+
-            /// As another process that did the work.
+            /// The exit code of a child process.
             As(u8),
         }
 

@@ -1,4 +1,4 @@
-//! The wish to stop: the first asks a command to stop where it can stop cleanly, the second ends it.
+//! Counts termination signals. The first asks a command to stop cleanly, and the second aborts it.
 
 use std::future::Future;
 use std::time::Duration;
@@ -7,18 +7,18 @@ use tokio::sync::watch;
 
 use vtq::signals::Signals;
 
-/// How long the step that is under way may take after the first wish.
+/// How long the current step may continue after the first signal.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// How often the user, or whoever started the program, has asked it to stop. Cheap to clone.
+/// The number of termination signals received. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Interrupt(watch::Receiver<u32>);
 
 impl Interrupt {
-    /// Starts to listen; from here on no signal that asks for an end kills the process.
+    /// Installs the signal handlers. From then on, termination signals do not kill the process.
     pub(crate) fn listen() -> Self {
         let (sender, receiver) = watch::channel(0);
-        // Where signals cannot be caught, they kill as ever: nobody must be told that one came.
+        // If the handlers cannot be installed, signals keep their default action and none is counted.
         let signals = Signals::catch().ok();
         tokio::spawn(async move {
             if let Some(mut signals) = signals {
@@ -32,17 +32,17 @@ impl Interrupt {
         Self(receiver)
     }
 
-    /// Leaves the signals to somebody else.
+    /// Returns a handle that never fires, for commands that handle signals themselves.
     pub(crate) fn never() -> Self {
         Self(watch::channel(0).1)
     }
 
-    /// Tells whether somebody has asked to stop.
+    /// Tells whether a signal has arrived.
     pub(crate) fn is_requested(&self) -> bool {
         *self.0.borrow() > 0
     }
 
-    /// Waits until somebody has asked this many times.
+    /// Waits until this many signals have arrived.
     pub(crate) async fn requested(&self, times: u32) {
         let mut receiver = self.0.clone();
         if receiver.wait_for(|seen| *seen >= times).await.is_err() {
@@ -50,8 +50,7 @@ impl Interrupt {
         }
     }
 
-    /// Waits for a step of longer work. Once somebody has asked to stop, it has little time left to come to its end, and is
-    /// then given up: `None`.
+    /// Awaits `step`. Returns `None` if it does not finish within the grace period after a signal.
     pub(crate) async fn with_grace<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         let too_late = async {
             self.requested(1).await;

@@ -1,4 +1,4 @@
-//! Logging: to standard error, and never a message.
+//! Sets up logging to standard error. Message bodies are never logged.
 
 use std::io::{self, IsTerminal};
 
@@ -13,12 +13,12 @@ use crate::output::{clean, is_coloured, print_error};
 
 /// Starts to log.
 ///
-/// What other crates log through `log` is not collected at all, and of what they trace only the important: a driver
-/// or a client that traces its work shows statements, parameters and headers, and those hold secrets.
+/// Records of the `log` crate are dropped, and other crates' `tracing` events are limited to INFO and above. Their
+/// debug output includes statements, parameters and headers, which may hold secrets.
 pub(crate) fn start(global: &Global) {
     let default = match (global.quiet, global.verbose) {
         (true, 0) => "error",
-        // What somebody does on the page, or looks at, is written down.
+        // The web page's audit log is on by default.
         (_, 0) => "warn,vtq_web=info",
         (_, 1) => "warn,vtq=info,vtq_web=info",
         (_, 2) => "info,vtq=debug",
@@ -34,11 +34,11 @@ pub(crate) fn start(global: &Global) {
     });
     let filter = wanted.unwrap_or_else(|| default.parse().expect("the defaults are filters"));
     let discreet = filter_fn(|event| match event.target() {
-        // What a worker does is told by `vtq start` itself, in lines of its own and without the texts of errors.
+        // `vtq start` logs worker events itself, without the error texts.
         "vtq::worker" => false,
         target => target.starts_with("vtq") || *event.level() <= LevelFilter::INFO,
     });
-    // An event quotes what a server or a file says.
+    // Fields may quote untrusted text, so escape control characters.
     let fields = format::debug_fn(|writer, field, value| {
         let value = clean(&format!("{value:?}"));
         match field.name() {

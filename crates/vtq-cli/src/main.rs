@@ -52,7 +52,7 @@ fn start() -> Exit {
 fn print_usage(usage: &Usage) -> Exit {
     match usage {
         Usage::Text(text) => {
-            // Help that nobody reads to its end has been read.
+            // A broken pipe, as in `vtq --help | head`, is not an error.
             let _ = print(text);
             Exit::Done
         }
@@ -75,7 +75,7 @@ fn eprint_all(text: &str) {
 async fn run(args: Args) -> Exit {
     let Args { global, command } = args;
     let result = cmd::run(&global, command).await;
-    // What was given up would go on in the server, and be done all the same.
+    // Wait until abandoned statements are cancelled. The server would otherwise still complete them.
     Vtq::all_cancelled().await;
     match result {
         Ok(exit) => exit,

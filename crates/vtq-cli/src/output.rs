@@ -70,7 +70,7 @@ impl Output {
         }
     }
 
-    /// Prints a table. Its cells are clean; what is left is its own colours.
+    /// Prints a table. Its cells are already escaped, and its colour codes must not be.
     pub(crate) fn table(self, table: Table) -> anyhow::Result<()> {
         print_raw(&format!("{}\n", table.render(self.is_coloured)))
     }
@@ -128,7 +128,7 @@ impl Output {
         Progress::start(what, total, self.shows_progress())
     }
 
-    /// Tells whether there is a terminal to show progress on, and somebody who wants to see it.
+    /// Tells whether to show progress: on a terminal, unless `--quiet` is given.
     pub(crate) fn shows_progress(self) -> bool {
         !self.is_quiet && io::stderr().is_terminal()
     }

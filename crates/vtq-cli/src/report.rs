@@ -7,13 +7,13 @@ use vtq::{Error, ErrorKind, Exact};
 use crate::args::{CHOOSE_ONE, Global, ONE_SHARD};
 use crate::output::clean;
 
-/// A hint is worth this long a wait, and no longer.
+/// The timeout for looking up a similar queue name.
 const HINT_LIMIT: Duration = Duration::from_secs(3);
 
 /// The SQLSTATE of a statement that gave up waiting for a lock.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 
-/// Words an error: each cause once, and the way out where there is a known one.
+/// Formats an error with its causes, and adds a hint if there is one.
 pub(crate) async fn sentence(global: &Global, error: &anyhow::Error) -> String {
     let mut text = chain(error);
     if let Some(hint) = hint(global, error).await {
@@ -84,7 +84,7 @@ async fn similar(global: &Global, name: &str) -> Option<String> {
         .min_by_key(|other| distance(name, other))
 }
 
-/// How many letters to put in, take out, change or swap with their neighbour make one name of the other.
+/// Returns the edit distance, counting a swap of neighbours as one edit (optimal string alignment).
 fn distance(one: &str, other: &str) -> usize {
     let (one, other) = (one.as_bytes(), other.as_bytes());
     let mut before: Vec<usize> = Vec::new();

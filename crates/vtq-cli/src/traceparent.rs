@@ -1,4 +1,4 @@
-//! The W3C trace context: between the environment, the headers of messages, and whoever runs in between.
+//! Propagates the W3C trace context between the environment, message headers and handlers.
 
 use std::collections::HashMap;
 use std::env;
@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 /// The names in the headers of a message or of a request. In an environment they are written in capitals.
 pub(crate) const NAMES: [&str; 2] = ["traceparent", "tracestate"];
 
-/// Reads the span that this process was started in. What is no such thing is none, as the specification asks.
+/// Reads the parent span from the environment. Invalid values are ignored, as the specification requires.
 pub(crate) fn of_environment() -> Context {
     let set = |name: &str| Some((name.to_owned(), env::var(name.to_uppercase()).ok()?));
     let found: HashMap<String, String> = NAMES.into_iter().filter_map(set).collect();

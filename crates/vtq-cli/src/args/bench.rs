@@ -9,11 +9,11 @@ use super::length::length;
 use super::number::whole;
 use super::queue::OnAck;
 
-/// The fewest bytes of a message: what says whose it is and when it was sent.
+/// The smallest payload that still holds the run's id and the batch number.
 pub(crate) const MIN_PAYLOAD: u32 = 80;
 /// The most bytes of a message, and of a batch.
 const MAX_PAYLOAD: u32 = 10 * 1024 * 1024;
-/// How long messages are sent if nothing is said.
+/// The default of `--duration`.
 const DURATION: Duration = Duration::from_secs(10);
 const MAX_BATCH_BYTES: u64 = 32 * 1024 * 1024;
 

@@ -185,7 +185,7 @@ impl DeadFilterArgs {
         Ok(if self.common.older_than.is_none() { filter.dead_before(now) } else { filter })
     }
 
-    /// Says that there are none, or none that fit.
+    /// The remark to print when no dead letter was found.
     pub(crate) fn no_match(&self) -> &'static str {
         match self.is_given() {
             true => "there are no dead letters that fit",
@@ -203,7 +203,7 @@ fn dead_letter_help(arg: clap::Arg) -> clap::Arg {
     }
 }
 
-/// The instant that lies as far before `now` as an option says.
+/// Returns `now - age`. The error names `option`.
 fn ago(now: DateTime<Utc>, option: &str, age: Duration) -> anyhow::Result<DateTime<Utc>> {
     let then = TimeDelta::from_std(age).ok().and_then(|age| now.checked_sub_signed(age));
     then.with_context(|| format!("{option} {age:?} is longer than any calendar"))

@@ -11,7 +11,7 @@ use vtq::{ConnectOptions, Vtq};
 
 use super::secret::Secret;
 
-/// How the library refuses a verb that knows of no shards, and the way out.
+/// The library's error for an operation that does not support shards, and the hint that we add to it.
 pub(crate) const ONE_SHARD: &str = "this works on one shard at a time";
 pub(crate) const CHOOSE_ONE: &str = "say which, as with --shard 0";
 
@@ -132,17 +132,17 @@ impl Global {
         Vtq::sharded(self.shard_urls().into_iter().map(shard).collect::<vtq::Result<Vec<_>>>()?)
     }
 
-    /// Makes the handle for a command that runs on, and waits for a database that is away.
+    /// Creates the handle for a long-running command, which must start even while the database is down.
     pub(crate) fn lazy_for_service(&self) -> vtq::Result<Vtq> {
         if self.shard_urls().is_empty() {
-            // A handle of its own, so that the connection does not stay.
+            // The check uses a separate handle, so that its connection is closed afterwards.
             let vtq = self.lazy(identity)?;
             tokio::spawn(async move { warn_of_other_shards(&vtq).await });
         }
         self.lazy(identity)
     }
 
-    /// Makes sure that a single database answers. Shards are asked when they are needed, since one may be away.
+    /// Pings a single database. Shards are not pinged, because a command may succeed while one is down.
     async fn checked(&self, vtq: Vtq) -> vtq::Result<Vtq> {
         if !self.has_shards() {
             vtq.ping().await?;

@@ -1,11 +1,11 @@
-//! Headers, as people write them.
+//! Parses `--header` values.
 
 use anyhow::{Context, bail};
 use serde_json::{Map, Value};
 
 /// Reads a header: `NAME=VALUE`, or `NAME: VALUE` as curl and HTTP have it.
 ///
-/// No refusal quotes the header: it may carry credentials.
+/// Errors never quote the header, because it may carry credentials.
 pub(crate) fn header(word: &str) -> anyhow::Result<(&str, &str)> {
     let is_blank = |text: &str| text.starts_with([' ', '\t']);
     let by_colon = word.split_once(':');

@@ -1,4 +1,4 @@
-//! The help of `vtq` itself: the commands in groups, as somebody meets them.
+//! The top-level help, which lists the commands in groups.
 
 use std::fmt::Write;
 

@@ -1,16 +1,15 @@
-//! Words that people bring from other queues, and what to type here.
+//! Suggests vtq's equivalent when a command or flag of another queue system is typed.
 
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use vtq::QueueName;
 
-/// The word says neither which messages are meant nor whether the queue is to stay.
+/// "Purge" is ambiguous, so the hint lists all three commands.
 const PURGE: &str = "`vtq queue purge QUEUE` for its live messages, `vtq dlq purge QUEUE --all` for the dead letters, \
     `vtq queue drop QUEUE` for a queue with all in it";
 
-/// Under which command, the words, and what to type. A test makes sure that each names a command of ours, and that no
-/// word is one.
+/// Each entry is (parent command, unknown subcommands, suggestion). A test checks that the suggestions exist.
 const COMMANDS: [(&str, &[&str], &str); 50] = [
     ("vtq", &["work", "worker", "run", "consume"], "`vtq start --queues QUEUE --exec COMMAND`"),
     (
@@ -92,7 +91,7 @@ const COMMANDS: [(&str, &[&str], &str); 50] = [
     ),
 ];
 
-/// Under which command, the options, and what to do instead.
+/// Each entry is (command, unknown flags, suggestion).
 const OPTIONS: [(&str, &[&str], &str); 7] = [
     (
         "vtq start",
@@ -115,10 +114,10 @@ const OPTIONS: [(&str, &[&str], &str); 7] = [
 const CONCURRENCY: [&str; 6] =
     ["--concurrency", "--workers", "--threads", "--processes", "--max-workers", "-c"];
 
-/// What others call those who read.
+/// What other benchmarks call `--workers`.
 const CONSUMERS: [&str; 4] = ["--consumers", "--consumer", "--readers", "--pollers"];
 
-/// Words a refusal for somebody who knows another queue; `None` where clap says all there is to say.
+/// Returns a hint for a parse error, or `None` if clap's own message is enough.
 pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -151,7 +150,7 @@ pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) 
                 _ => None,
             }
         }
-        // It is no option of one queue that is missing, but which queue, or the word for all.
+        // clap would only report the missing queue, and not mention `--all-queues`.
         ErrorKind::MissingRequiredArgument if command_in(root, words) == "vtq dlq retry-all" => {
             Some("whose dead letters? Type `vtq dlq retry-all QUEUE`, or --all-queues".into())
         }
@@ -164,7 +163,7 @@ pub(super) fn command_in(root: &clap::Command, words: &[OsString]) -> String {
     find(root, words).0
 }
 
-/// The same, with the command itself.
+/// Returns the full name and the definition of the subcommand that a command line names.
 fn find(root: &clap::Command, words: &[OsString]) -> (String, clap::Command) {
     let mut command = root.clone();
     let mut name = command.get_name().to_owned();
@@ -177,7 +176,7 @@ fn find(root: &clap::Command, words: &[OsString]) -> (String, clap::Command) {
     (name, command)
 }
 
-/// What `vtq start` does not take.
+/// Returns a hint for an unknown argument of `vtq start`.
 fn start(root: &clap::Command, word: &str, words: &[OsString]) -> Option<String> {
     let place = words.iter().position(|given| given.to_string_lossy().starts_with(word))?;
     if CONCURRENCY.contains(&word) {

@@ -1,4 +1,4 @@
-//! Lengths of time and instants, as people write them.
+//! Parses durations and timestamps.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const SHORT_CLOCK: &str = "it may be hours and minutes, or minutes and seconds: 
 const MICROSECOND: u128 = 1_000;
 const SECOND: u128 = 1_000_000 * MICROSECOND;
 const DAY: u128 = 86_400 * SECOND;
-/// Past every range that vtq has, and still a time that clocks can be asked for.
+/// The longest duration accepted. It exceeds every limit in vtq, but can be added to a clock without overflow.
 const LONGEST: Duration = Duration::from_secs(1_000_000_000_000);
 
 /// Units by the names that people give them, with their nanoseconds. `vtq._length` reads the same in SQL.
@@ -24,7 +24,7 @@ const UNITS: [(&[&str], u128); 10] = [
     (&["h", "hr", "hrs", "hour", "hours"], 3_600 * SECOND),
     (&["d", "day", "days"], DAY),
     (&["w", "week", "weeks"], 7 * DAY),
-    // PostgreSQL's own lengths of what the calendar leaves open.
+    // Months and years have the lengths that PostgreSQL gives them.
     (&["mon", "mons", "month", "months"], 30 * DAY),
     (&["y", "yr", "yrs", "year", "years"], 365 * DAY + DAY / 4),
     (&["decade", "decades"], 3_652 * DAY + DAY / 2),
@@ -71,7 +71,7 @@ pub(crate) fn seconds(length: Duration) -> Value {
     Value::Number(text.parse::<Number>().expect("digits are a number"))
 }
 
-/// Reads the whole of a text; what is past every number counts as the longest.
+/// Parses a duration into nanoseconds, saturating on overflow.
 fn nanoseconds(text: &str) -> Result<u128, &'static str> {
     let text = text.trim_matches([' ', '\t', '\r', '\n']);
     let text = text.strip_prefix('+').unwrap_or(text);
@@ -97,7 +97,7 @@ fn nanoseconds(text: &str) -> Result<u128, &'static str> {
         sum = sum.saturating_add(times(number, *factor));
         rest = tail.trim_start_matches(' ');
     }
-    // Beside hours or seconds it is minutes.
+    // A capital `M` is ambiguous, except next to hours or seconds, where it means minutes.
     if has_capital && !has_time { Err(CAPITAL_M) } else { Ok(sum) }
 }
 
@@ -145,10 +145,10 @@ fn number(text: &str) -> Option<(Digits<'_>, &str)> {
     (!fraction.is_empty()).then_some(((whole, fraction), rest))
 }
 
-/// A number times a factor, by whole numbers, so that 0.1 is a tenth.
+/// Multiplies in integer arithmetic, so that a decimal such as 0.1 is exact.
 fn times((whole, fraction): Digits<'_>, factor: u128) -> u128 {
     let digits = |text: &str| if text.is_empty() { 0 } else { text.parse().unwrap_or(u128::MAX) };
-    // A day has 14 digits in nanoseconds: what comes behind as many says nothing.
+    // A day is a 14-digit number of nanoseconds, so further decimals are insignificant.
     let fraction = &fraction[..fraction.len().min(15)];
     let scale = 10_u128.pow(u32::try_from(fraction.len()).expect("15 fits"));
     digits(whole).saturating_mul(factor).saturating_add(digits(fraction) * factor / scale)

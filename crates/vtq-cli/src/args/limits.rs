@@ -1,4 +1,4 @@
-//! Limits of a queue, as people write them.
+//! Parses rates and limits.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(crate) fn rate(text: &str) -> Result<RateOrNone, String> {
     Ok(RateOrNone(json!({"limit": number, "interval": seconds(per)})))
 }
 
-/// So many in a length of time.
+/// A number of messages per interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pace {
     pub(crate) number: u32,

@@ -1,4 +1,4 @@
-//! The commands about single messages: reading, settling, cancelling, hurrying, looking back.
+//! The commands that read, settle, cancel, retry, move and explain messages.
 
 use std::time::Duration;
 

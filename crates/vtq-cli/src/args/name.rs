@@ -55,7 +55,7 @@ fn by_queue<T: PartialEq>(
         };
         let value = read(text)?;
         match found.iter_mut().find(|(name, _)| *name == queue) {
-            // Named twice is named.
+            // Duplicates are ignored.
             Some((_, values)) if values.contains(&value) => {}
             Some((_, values)) => values.push(value),
             None => found.push((queue, vec![value])),

@@ -1,4 +1,4 @@
-//! Whole numbers, as people write them.
+//! Parses integers within a range.
 
 use std::fmt::Display;
 

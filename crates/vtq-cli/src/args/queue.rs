@@ -206,7 +206,7 @@ pub(crate) struct BackoffArgs {
     pub(crate) backoff: Option<String>,
 }
 
-/// The kinds of backoff that go by what other flags say.
+/// The backoff kinds that flags can configure. A list of delays needs `--backoff`.
 fn backoff_kinds() -> PossibleValuesParser {
     let kinds = Backoff::KINDS.iter().filter(|(_, words)| !words.contains("{delays}"));
     kinds.map(|(name, words)| PossibleValue::new(*name).help(words.replace(['{', '}'], ""))).into()

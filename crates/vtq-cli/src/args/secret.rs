@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An address as it was given. It may hold a password or a token, so nothing shows it.
+/// An argument that may contain a password or a token. `Debug` does not show it.
 #[derive(Clone)]
 pub(crate) struct Secret(String);
 

@@ -64,7 +64,7 @@ pub(crate) enum ReadRight {
     Read,
 }
 
-/// An address that somebody may give as a link.
+/// Parses a socket address, also in the form of an `http://` URL.
 fn address_or_url(text: &str) -> Result<SocketAddr, AddrParseError> {
     let host = text.trim_start_matches("http://").split('/').next().unwrap_or_default();
     host.replacen("localhost", "127.0.0.1", 1).parse()

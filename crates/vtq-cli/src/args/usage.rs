@@ -1,4 +1,4 @@
-//! What is wrong with a command line, in one sentence.
+//! Turns clap's errors into help text or a one-line usage error.
 
 use std::ffi::OsString;
 
@@ -6,7 +6,7 @@ use clap::error::ErrorKind;
 
 use super::hint::{self, command_in};
 
-/// Why there is nothing to run.
+/// What to print instead of running a command.
 #[derive(Debug)]
 pub(crate) enum Usage {
     /// Help or version was asked for.
@@ -18,12 +18,12 @@ pub(crate) enum Usage {
 }
 
 impl Usage {
-    /// Words what clap says, without any of the given words that may hold a password.
+    /// Converts a clap error, and redacts arguments that may contain a password.
     pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Self {
         let text = error.render().to_string();
         match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Self::Text(text),
-            // What most programs answer to, besides the option.
+            // Accept `vtq version` as well as `vtq --version`.
             ErrorKind::InvalidSubcommand if words.len() == 2 && words[1] == "version" => {
                 Self::Text(root.render_version())
             }
@@ -47,7 +47,7 @@ fn sentence(root: &clap::Command, text: &str, words: &[OsString]) -> String {
     format!("{}; see `{} --help`", without_secrets(&body, words), command_in(root, words))
 }
 
-/// One line, which may quote any of the given words, but for what may hold a password.
+/// Joins a text into one line, and redacts arguments that may contain a password.
 fn without_secrets(text: &str, words: &[OsString]) -> String {
     let mut line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for secret in words.iter().filter_map(|word| secret_in(&word.to_string_lossy())) {

@@ -42,7 +42,7 @@ pub(super) async fn run(
         bail!(why);
     }
     if let Some(path) = &args.plot {
-        // Better known now than after the run.
+        // Fail before the run, so that its results are not lost.
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         if folder.is_some_and(|folder| !folder.is_dir()) {
             bail!("--plot {}: there is no such folder", path.display());
@@ -57,14 +57,14 @@ pub(super) async fn run(
         global.options()?.application_name("vtq bench").statement_limit(STATEMENT_TIMEOUT).connect().await?;
     let bench_queue = BenchQueue::make(&vtq, &name, args.on_ack).await?;
     let measured = measure(global, output, &args, interrupt, &bench_queue, &mark).await;
-    // Whatever has happened, the queue goes.
+    // Drop the queue even if the run failed.
     let removed = if args.keep { Ok(()) } else { bench_queue.remove().await };
     if measured.is_err() && removed.is_err() {
         return measured.map(|_| Exit::Failed).context(format!("queue `{name}` is left behind"));
     }
     let mut printed = Ok(());
     if let Some(report) = measured? {
-        // Whoever reads the table may have had enough of it before its end. All else is done nevertheless.
+        // A broken pipe is returned last, so that the plot is still written.
         printed = print(&report, output);
         if let Some(path) = &args.plot {
             plot::write(path, &report)?;
@@ -80,7 +80,7 @@ pub(super) async fn run(
     Ok(if interrupt.is_requested() { Exit::Interrupted } else { Exit::Done })
 }
 
-/// Fills the queue and runs the run; `None`: interrupted before it began.
+/// Fills the queue and runs the benchmark. Returns `None` if it is interrupted while filling.
 async fn measure(
     global: &Global,
     output: Output,
@@ -112,7 +112,7 @@ fn print(report: &Report, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What tells this run from all others: when it began and which process it is.
+/// Returns a unique id for this run, made of the start time and the process id.
 fn mark() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("{:x}-{}", since.as_millis(), std::process::id())

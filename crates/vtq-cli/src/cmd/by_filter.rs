@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, messages};
 
-/// One transaction each: long enough to be quick, short enough to be in nobody's way.
+/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
 const BATCH: u16 = 1000;
 
 /// What a command does to messages.
@@ -55,7 +55,7 @@ impl Verb<'_> {
         })
     }
 
-    /// Does it to the next messages.
+    /// Applies the verb to the next batch.
     async fn batch(
         self,
         queue: &Queue,
@@ -72,17 +72,17 @@ impl Verb<'_> {
     }
 }
 
-/// What is to be done, and what somebody has agreed to beforehand.
+/// A bulk operation and its flags.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) verb: Verb<'a>,
-    /// That it is done to all messages.
+    /// Whether `--all` may proceed without a prompt.
     pub(super) is_confirmed: bool,
-    /// That it cannot be taken back.
+    /// Whether to keep no copy for `vtq undo`.
     pub(super) no_undo: bool,
 }
 
-/// How far a command came.
+/// The totals over all batches.
 #[derive(Default)]
 struct Sum {
     done: u64,
@@ -156,7 +156,7 @@ async fn confirm(queue: &Queue, filter: &MessageFilter) -> anyhow::Result<bool> 
     }
 }
 
-/// Goes on until nothing is left, the limit is reached, or somebody asks to stop.
+/// Runs batches until done, at the limit, or interrupted.
 async fn work(
     verb: Verb<'_>,
     output: Output,

@@ -14,13 +14,13 @@ use crate::output::Output;
 pub(super) struct Wording {
     pub(super) done: &'static str,
     pub(super) not: &'static str,
-    /// Where somebody may have thought that the message is, as `vtq explain` names it.
+    /// Where to look for an unmatched message: `locate::LIVE` or `locate::DEAD`.
     pub(super) place: &'static str,
-    /// What to type there; `{}` stands for the messages.
+    /// The hint for messages that are found there. `{}` is replaced with their names.
     pub(super) instead: &'static str,
 }
 
-/// Does something with each message that is named; those that are not there do not keep it from the others.
+/// Applies `verb` to each named message. A missing message does not stop the others.
 pub(super) async fn each(
     global: &Global,
     output: Output,
@@ -32,7 +32,7 @@ pub(super) async fn each(
     each_of(&global.connect().await?, output, names, words, verb).await
 }
 
-/// The same on a connection that is there, for messages whose names were read.
+/// Like [`each`], with an open connection and parsed names.
 pub(super) async fn each_of(
     vtq: &Vtq,
     output: Output,

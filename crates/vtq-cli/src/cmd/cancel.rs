@@ -1,4 +1,4 @@
-//! `vtq cancel`, `vtq retry` and `vtq move`: a person's verbs on live messages.
+//! `vtq cancel`, `vtq retry` and `vtq move`: an operator's commands for live messages.
 
 use anyhow::bail;
 use vtq::{MessageFilter, MessageId, Queue, Undo};
@@ -52,7 +52,7 @@ pub(super) async fn empty(
     by_filter::run(global, output, &[args.name.to_string()], &many, request, interrupt).await
 }
 
-/// Cancels a message so that it can be taken back. Where that cannot be, it is cancelled all the same.
+/// Cancels a message, and keeps a copy for `vtq undo` if that is possible.
 async fn cancel_one(queue: &Queue, id: MessageId) -> vtq::Result<bool> {
     match queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Alone).await {
         Ok(batch) if batch.locked == 0 => Ok(batch.done > 0),
@@ -107,7 +107,7 @@ pub(super) async fn move_to(
     .await
 }
 
-/// Refuses what only makes sense for all messages that fit, and a queue without a filter.
+/// Rejects flags that need a filter, and a queue name without ids.
 fn check_single(names: &NameArgs, many: &ManyArgs) -> anyhow::Result<()> {
     if many.dry_run || many.limit.is_some() {
         bail!("--dry-run and --limit go with --all or a filter such as --state");

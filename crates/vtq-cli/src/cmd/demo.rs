@@ -40,7 +40,7 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
     if let Some(pace) = args.worker_child {
         return handler::work(global, Duration::from_millis(pace)).await;
     }
-    // From here on Ctrl-C ends nothing by itself: whatever was begun is cleaned up.
+    // Catch signals first, so that Ctrl-C still cleans up.
     let mut signals = Signals::catch()?;
     let progress = Progress::new(global);
     let messages = sample::load(args.file.as_deref())?;
@@ -70,7 +70,7 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
         let ended = tokio::select! {
             _ = signals.next() => Ok(()),
             ended = page.run() => ended,
-            // Whatever is sent back runs.
+            // Keep a worker running for messages that the user redrives.
             error = supervisor.keep_running() => Err(error),
         };
         supervisor.stop().await;
@@ -89,7 +89,7 @@ async fn serve(database: &Database) -> anyhow::Result<PageServer> {
     let usual = SocketAddr::from(([127, 0, 0, 1], 7979));
     match PageServer::bind(&database.vtq, usual, &page).await {
         Ok(served) => Ok(served),
-        // Somebody else has that port.
+        // The port is taken, so use any free one.
         Err(_) => PageServer::bind(&database.vtq, SocketAddr::from(([127, 0, 0, 1], 0)), &page).await,
     }
 }
@@ -115,7 +115,7 @@ fn pace(messages: usize) -> Duration {
     PACE.min(ALL_HANDLED_IN * handler::SLOTS / messages)
 }
 
-/// Tells the story, and fails if it does not add up.
+/// Prints the report, and fails if the counts do not add up.
 fn print(facts: &Facts, sent: usize, output: Output) -> anyhow::Result<()> {
     if output.is_json() {
         output.json(facts)?;

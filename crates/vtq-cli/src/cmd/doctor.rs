@@ -1,4 +1,4 @@
-//! `vtq doctor`: what is wrong, and what mends it.
+//! `vtq doctor`: lists problems and their remedies.
 
 mod command;
 
@@ -34,7 +34,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
     Ok(if needs_attention { Exit::Nothing } else { Exit::Done })
 }
 
-/// Two lines for each: what is wrong, and below it what mends it, alone on its line to be copied.
+/// Shows each problem with its remedy on a separate line, so that the remedy can be copied.
 fn table(found: &[Diagnosis]) -> Table {
     let mut table = Table::new([]);
     for diagnosis in found {

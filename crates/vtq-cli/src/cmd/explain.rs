@@ -9,7 +9,7 @@ use crate::cmd::{attempts, locate};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean};
 
-/// The plain facts in the order in which somebody asks for them.
+/// The top-level fields, in display order.
 const FACTS: [&str; 12] = [
     "where",
     "state",
@@ -24,7 +24,7 @@ const FACTS: [&str; 12] = [
     "expires_at",
     "retry_until",
 ];
-/// What is told of whoever holds it.
+/// The fields that describe the lease holder.
 const HOLDER: [&str; 7] = ["kind", "worker_id", "host", "pid", "heartbeat_age_s", "since", "until"];
 
 pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> anyhow::Result<Exit> {

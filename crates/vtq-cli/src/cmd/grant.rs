@@ -18,7 +18,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> an
         names = vtq.queue_names().await?;
     }
     let mut statements = vtq.grant_many(&names, &args.role, purpose(args.to), args.dry_run).await?;
-    // What queues share is missing for each of them, as long as nothing is granted.
+    // Grants on shared objects can be listed once per queue, so remove the duplicates.
     let mut seen = HashSet::new();
     statements.retain(|statement| seen.insert(statement.clone()));
     if output.is_json() {

@@ -9,12 +9,12 @@ use crate::args::serve::HealthArgs;
 use crate::exit::Exit;
 use crate::output::Output;
 
-/// Whoever restarts containers has given up by then.
+/// The timeout of the probe.
 const LIMIT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(output: Output, args: &HealthArgs) -> anyhow::Result<Exit> {
     let path = if args.live { "livez" } else { "readyz" };
-    // An address that stands for all of this machine's is asked here.
+    // A wildcard address is reached over loopback.
     let address = match args.http.ip().is_unspecified() {
         true => format!("127.0.0.1:{}", args.http.port()),
         false => args.http.to_string(),

@@ -1,4 +1,4 @@
-//! `vtq lint`: what the settings of queues say against each other.
+//! `vtq lint`: finds conflicting queue settings.
 
 use serde::Serialize;
 use vtq::{Finding, Severity, TimeToDeadLetter};

@@ -1,4 +1,4 @@
-//! A file goes into a queue, all of it or nothing: `vtq send --file`, `vtq dlq import`.
+//! Loads a file into a queue in one transaction, for `vtq send --file` and `vtq dlq import`.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
@@ -17,17 +17,17 @@ use crate::input::source::Source;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
 
-/// A large file takes its time, and a pipe may rest, whatever limits the role has.
+/// Lifts the role's timeouts, because a large file is slow and a pipe can be idle.
 const NO_LIMITS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
 
-/// What a command does with what a file holds, and how it says so.
+/// The command-specific part of loading a file.
 pub(super) trait Loader {
-    /// `sent`
+    /// The past participle for status lines, such as `sent`.
     const DONE: &'static str;
-    /// `message`
+    /// The name of one item, such as `message`.
     const NOUN: &'static str;
 
-    /// Takes from the database what it needs first, and returns the one that the file goes into.
+    /// Runs before the transaction begins, and returns the shard to load into.
     async fn prepare(&mut self, vtq: Vtq) -> anyhow::Result<Vtq> {
         Ok(vtq)
     }
@@ -42,7 +42,7 @@ pub(super) trait Loader {
     fn print_summary(&self, output: Output, queue: &Queue, number: u64) -> anyhow::Result<()>;
 }
 
-/// Where a file is, where it goes, and how many of it at once.
+/// The source file, the target queue and the batch size.
 #[derive(Clone, Copy)]
 pub(super) struct Load<'a> {
     pub(super) queue: &'a QueueName,
@@ -64,13 +64,13 @@ pub(super) async fn load_file<I: Loader>(
     let stopped = async {
         interrupt.requested(1).await;
         if is_committing.get() {
-            // Only the server can say now whether the messages are in.
+            // Do not abandon a commit in progress, because its outcome would be unknown.
             std::future::pending::<()>().await;
         }
     };
     let connection = RefCell::new(None);
     let sent = async {
-        // A pipe cannot be read again: a command that names it would find nothing.
+        // A pipe cannot be read twice, so suggested commands must not name it.
         let source = Source::new(Some(path).filter(|path| !is_pipe(path)), load.queue.as_str());
         let nothing_sent = || format!("nothing of {} was {}", path.display(), I::DONE);
         let total = match is_pipe(path) {
@@ -94,9 +94,9 @@ pub(super) async fn load_file<I: Loader>(
         let tx = begun.await.map_err(|error: tokio_postgres::Error| {
             cannot("begin", error.as_db_error().map(|e| e.message()))
         })?;
-        // What is to be said of a file that was checked has been said.
+        // A regular file's remarks were already printed during the check.
         let remarks = total.is_none().then_some(output);
-        // A named pipe opens when somebody writes to it. Signals are to be heard meanwhile.
+        // Opening a FIFO blocks until it has a writer, and signals must be handled meanwhile.
         let named = path.to_owned();
         let file = tokio::task::spawn_blocking(move || open_file(&named)).await??;
         let ahead = ReadAhead::spawn(file, reader_options, source);
@@ -124,8 +124,8 @@ pub(super) async fn load_file<I: Loader>(
     Ok(Exit::Interrupted)
 }
 
-/// Whether a file can be read only once. Its messages are looked at as they are sent, in the transaction that a bad one
-/// undoes. Not by opening it: whoever writes into a named pipe would meet a reader that leaves.
+/// Tells whether a file can be read only once, and so must be validated inside the transaction. It does not open the
+/// file, because closing a FIFO again would break its writer.
 fn is_pipe(path: &Path) -> bool {
     path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
 }
@@ -177,7 +177,7 @@ async fn put_all<I: Loader>(
                         output.remark(text);
                     }
                 }
-                // Whoever writes into a pipe is waited for.
+                // Keep waiting for more input.
                 Some(Entry::Waiting) => {}
                 Some(Entry::Stop(stop)) => return Err(stop_error(stop)),
             }
@@ -197,7 +197,7 @@ async fn put_all<I: Loader>(
     Ok(sent)
 }
 
-/// Of what the server answers, only the first sentence: the others may quote a row.
+/// Builds a transaction error from the server's primary message. The detail is left out, because it may quote a row.
 fn cannot(what: &str, answer: Option<&str>) -> anyhow::Error {
     anyhow!("cannot {what} the transaction: {}", answer.unwrap_or("the connection broke"))
 }

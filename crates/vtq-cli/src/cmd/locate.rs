@@ -1,5 +1,4 @@
-//! A message by its number alone, as in queue systems that keep all messages in one table. Here each queue counts by
-//! itself, so that several may have it.
+//! Finds the queue of a message that is given by id alone. Ids are per queue, so several queues may match.
 
 use anyhow::bail;
 use serde_json::Value;
@@ -26,8 +25,8 @@ pub(crate) async fn resolve(
     }
 }
 
-/// Refuses a number alone where something is to be changed, and names what may have been meant. Without a database the
-/// command's own refusal follows.
+/// Rejects a bare id for a command that changes messages, and suggests `QUEUE/ID`. If the lookup fails, the command
+/// reports its own error.
 pub(crate) async fn reject_bare_id(global: &Global, words: &[String], place: &str) -> anyhow::Result<()> {
     let Some(id) = number(words) else { return Ok(()) };
     let Ok(vtq) = global.connect().await else { return Ok(()) };
@@ -51,7 +50,7 @@ fn named(queues: &[String], id: MessageId) -> String {
 async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
     for metrics in vtq.metrics_all(Exact::No).await? {
-        // A queue that this role may not see, or that is broken, keeps nobody from the others.
+        // Skip queues that are broken or that this role may not read.
         let Some(at) = location(&vtq.queue(&metrics.queue)?, id).await else { continue };
         if at == place || (place == ANYWHERE && at != "gone") {
             found.push(metrics.queue);
@@ -60,7 +59,7 @@ async fn queues_with(vtq: &Vtq, id: MessageId, place: &str) -> anyhow::Result<Ve
     Ok(found)
 }
 
-/// Tells whether a message is at a place, as `vtq explain` names it. Where that cannot be told, nobody is sent there.
+/// Tells whether a message is at `place`. Returns false if the lookup fails.
 pub(super) async fn is_at(queue: &Queue, id: MessageId, place: &str) -> bool {
     location(queue, id).await.is_some_and(|at| at == place)
 }

@@ -22,7 +22,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
             }
         };
         if !output.is_json() {
-            // Whoever reads this may have had enough; the other queues are maintained nevertheless.
+            // A broken pipe is returned last, so that the remaining queues are still maintained.
             printed = printed.and(output.line(&sentence(name, &done)));
         }
         done.insert("queue".into(), name.as_str().into());

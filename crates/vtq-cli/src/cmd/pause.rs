@@ -32,7 +32,7 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
         let name = queue.name();
         let document = json!({"queue": name.as_str(), "paused": false, "was_paused": was_paused});
         if !was_paused && !args.all {
-            // It runs, which is what was wanted.
+            // Resuming a running queue is not an error.
             output.done_or_remark(false, "", &format!("queue `{name}` was not paused"), &document)?;
             return Ok(Exit::Done);
         }

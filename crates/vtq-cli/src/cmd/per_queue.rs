@@ -1,4 +1,4 @@
-//! A broken queue keeps a command for many from none of the others.
+//! Support for commands that work on several queues and continue when one of them fails.
 
 use vtq::{Error, ErrorKind, Exact, Queue, QueueName, Vtq};
 
@@ -10,7 +10,7 @@ use crate::report;
 /// The remark for a database without queues.
 pub(super) const NO_QUEUES: &str = "there are no queues: create one with: vtq queue create NAME";
 
-/// What kept a command from some of its queues.
+/// The errors of individual queues, to be reported at the end.
 #[derive(Debug)]
 pub(super) struct QueueErrors {
     has_others: bool,
@@ -18,7 +18,7 @@ pub(super) struct QueueErrors {
 }
 
 impl QueueErrors {
-    /// Of a command for this many queues.
+    /// Creates an empty list for a command that works on this many queues.
     pub(super) fn new(queues: usize) -> Self {
         Self { has_others: queues > 1, errors: Vec::new() }
     }
@@ -36,7 +36,7 @@ impl QueueErrors {
 
     /// Says what went wrong, a line for each queue, and returns what to exit with; `None` if nothing did.
     ///
-    /// Not while progress is shown: the lines would run into it.
+    /// Finish any progress bar first, or the output would be garbled.
     pub(super) async fn report(self, global: &Global) -> Option<Exit> {
         let exit = (!self.errors.is_empty()).then_some(Exit::Failed);
         for sentence in self.sentences(global).await {

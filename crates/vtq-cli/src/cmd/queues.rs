@@ -16,7 +16,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{Output, millis, print_error};
 use crate::report;
 
-/// How often `--watch` looks.
+/// How often `--watch` refreshes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A queue, in JSON. Counts are null for a queue that cannot be read.
@@ -77,7 +77,7 @@ pub(super) async fn run(
     Ok(if queues.is_empty() { Exit::Nothing } else { Exit::Done })
 }
 
-/// Looks again and again. What fails at the first look fails for good; later the database may be away for a while.
+/// Refreshes the table forever. An error in the first query is fatal, but later outages are tolerated.
 async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) -> anyhow::Result<Exit> {
     let place = output.live_table();
     let mut seen: Option<Vec<Row>> = None;
@@ -101,7 +101,7 @@ async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) ->
         } else if is_new {
             output.json_line(&queues.iter().map(document).collect::<Vec<_>>())?;
         }
-        // A terminal has it below the table.
+        // On a terminal the remark is already shown below the table.
         if remark != said && !place.is_in_place() {
             remark.lines().for_each(print_error);
         }
@@ -110,14 +110,14 @@ async fn watch(global: &Global, output: Output, args: &QueuesArgs, vtq: &Vtq) ->
     }
 }
 
-/// Looks at the queues that are asked for.
+/// Fetches the metrics and throughput of the requested queues.
 async fn fetch(vtq: &Vtq, args: &QueuesArgs, errors: &mut QueueErrors) -> vtq::Result<Vec<Row>> {
     let exact = if args.exact { Exact::Yes } else { Exact::No };
     let mut all = Vec::new();
     for name in &args.queues {
         match vtq.queue(name)?.metrics(exact).await {
             Ok(metrics) => all.push(metrics),
-            // A slip of the pen, to be mended before anything is shown.
+            // An unknown queue is probably a typo, so fail before printing anything.
             Err(error) if error.kind() == ErrorKind::QueueNotFound => return Err(error),
             Err(error) => errors.keep(error)?,
         }
@@ -125,7 +125,7 @@ async fn fetch(vtq: &Vtq, args: &QueuesArgs, errors: &mut QueueErrors) -> vtq::R
     if args.queues.is_empty() {
         all = vtq.metrics_all(exact).await?;
     }
-    // The counts stand without it: a role may be allowed to read no more.
+    // Errors are ignored, because a role may be allowed to read the counts but not the throughput.
     let throughput = vtq.throughput().await.unwrap_or_default();
     let row = |metrics: Metrics| {
         let throughput = throughput.iter().find(|known| known.queue == metrics.queue).cloned();

@@ -10,7 +10,7 @@ use crate::args::message::{PeekArgs, ReadArgs};
 use crate::exit::Exit;
 use crate::output::{Output, millis, print};
 
-/// A message, in JSON. What somebody sent stands there as the database has it, with every digit.
+/// A message, in JSON. The body is passed through unparsed, so that numbers keep all their digits.
 #[derive(Serialize)]
 struct Document<'a> {
     queue: &'a str,

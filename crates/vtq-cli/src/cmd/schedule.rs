@@ -42,7 +42,7 @@ async fn add(global: &Global, output: Output, args: AddArgs) -> anyhow::Result<E
     let verb = if is_new { "added" } else { "changed" };
     let mut text = format!("schedule `{name}` {verb}: {next}");
     let mut was = Map::new();
-    // What is not given takes its default again, which nobody must find out from the next tick.
+    // Omitted flags reset to their defaults, so report each change.
     for (fact, before, now) in before.iter().zip(&info).flat_map(|(before, now)| changes(before, now)) {
         text.push_str(&format!("; {fact} was {before} and is {now}"));
         was.insert(fact.into(), before.into());

@@ -83,7 +83,7 @@ async fn one(
 pub(super) fn message(text: &str) -> anyhow::Result<Outgoing> {
     match Outgoing::from_json(text) {
         Ok(message) => Ok(message),
-        // A word without quotes around it is what people try first.
+        // An unquoted string is the most common mistake.
         Err(error) if serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() => {
             bail!("{error}; a text is written with quotes of its own: '\"hello\"'")
         }

@@ -1,4 +1,4 @@
-//! `vtq serve`: the page, alone.
+//! `vtq serve` and `vtq mcp`.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> any
     Ok(Exit::Done)
 }
 
-/// `vtq mcp`: the same questions for an assistant, until it leaves.
+/// Serves MCP on standard input and output until the client disconnects.
 pub(super) async fn mcp(global: &Global, args: &McpArgs) -> anyhow::Result<Exit> {
     let rights = Rights { may_read: args.allow.is_some(), may_act: false };
     vtq_web::serve_assistant(&global.lazy_for_service()?, rights)
@@ -30,7 +30,7 @@ pub(super) async fn mcp(global: &Global, args: &McpArgs) -> anyhow::Result<Exit>
     Ok(Exit::Done)
 }
 
-/// The page, ready to answer.
+/// The web page with its bound socket.
 pub(crate) struct PageServer {
     listener: TcpListener,
     page: Page,
@@ -40,7 +40,7 @@ pub(crate) struct PageServer {
 }
 
 impl PageServer {
-    /// Takes the address. Anywhere but on this machine alone, nothing is shown without the token.
+    /// Binds the address. Unless it is a loopback address, the page requires the token.
     pub(crate) async fn bind(vtq: &Vtq, listen: SocketAddr, args: &PageArgs) -> anyhow::Result<Self> {
         let listener =
             TcpListener::bind(listen).await.with_context(|| format!("cannot listen at {listen}"))?;
@@ -65,7 +65,7 @@ impl PageServer {
         Ok(Self { listener, page, address, link })
     }
 
-    /// Has the probes speak of the worker in this process.
+    /// Makes the health probes report on this worker.
     pub(crate) fn of_worker(mut self, worker: WorkerHealth) -> Self {
         self.page = self.page.worker(worker);
         self

@@ -99,7 +99,7 @@ async fn each(
 
 /// What became of the leases of a command.
 struct Report {
-    /// What a message is called that went the usual way.
+    /// The label for a successful call, such as `acked`.
     usual: &'static str,
     lines: Vec<String>,
     documents: Vec<Value>,

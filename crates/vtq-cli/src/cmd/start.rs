@@ -36,10 +36,10 @@ use crate::cmd::serve::PageServer;
 use crate::exit::Exit;
 use vtq::signals::Signals;
 
-/// How long a worker that leaves at once may take to say so to the database.
+/// How long deregistering may take after a second signal.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A command has this much longer than its grace before the engine gives it up, so that its end can still be seen.
+/// The engine's grace period is this much longer than the command's, which leaves time to reap it.
 const REAP_MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit> {
@@ -74,7 +74,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     };
     let ended = tokio::select! {
         ended = life => Some(ended),
-        // It answers until the worker has ended, which may take as long as its last messages.
+        // HTTP is served until the worker has drained.
         Err(error) = answer(page) => return Err(error),
         () = handle_signals(signals, stop, &log) => {
             groups.kill_all();
@@ -82,7 +82,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
             None
         }
     };
-    // The engine has ended by now, and signs on no more.
+    // The engine has stopped, so it cannot register the worker again.
     let Some(ended) = ended else {
         if let Some(name) = name.get() {
             let _ = timeout(DEREGISTER_TIMEOUT, vtq.worker_left(name)).await;
@@ -90,7 +90,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
         log.flush();
         return Ok(Exit::Interrupted);
     };
-    // Nothing is left of them by now; if something were, it must not outlive us.
+    // No command should be running by now, but none may outlive the worker.
     groups.kill_all();
     let stopped = ended.inspect_err(|_| log.flush())?;
     log.emit(events::summary(&stopped));

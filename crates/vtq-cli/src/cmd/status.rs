@@ -10,7 +10,7 @@ use crate::args::{Global, StatusArgs};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, Tone, ago, instant, millis};
 
-/// Longer than the heartbeats and the naps of a healthy worker, idle or busy.
+/// Ages above this are highlighted. A healthy worker reports and polls more often.
 const SUSPICIOUS: Duration = Duration::from_secs(90);
 
 /// A worker, in JSON.
@@ -34,7 +34,7 @@ struct Document<'a> {
 pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     for name in &args.queues {
-        // Nobody serves a queue that does not exist, and that is no trouble of the workers.
+        // Report an unknown queue as an error, not as a queue without workers.
         vtq.queue(name)?.options().await?;
     }
     let mut workers = vtq.workers().await?;

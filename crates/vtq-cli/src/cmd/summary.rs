@@ -1,4 +1,4 @@
-//! The end of a command that acts on all that fit.
+//! The final line of commands that process many messages.
 
 use serde::Serialize;
 use serde_json::json;
@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, messages};
 
-/// Prints what a command did with all that fit, and tells whether it came to its end.
+/// Prints the result of a bulk command, and returns its exit code.
 pub(super) fn print_summary(
     output: Output,
     interrupt: &Interrupt,
@@ -18,7 +18,7 @@ pub(super) fn print_summary(
     document: &impl Serialize,
 ) -> anyhow::Result<Exit> {
     match is_dry_run {
-        // The number is what was asked for, so that --quiet does not silence it.
+        // The count is the result of a dry run, so `--quiet` does not suppress it.
         true => output.result(text, document)?,
         false => output.done(text, document)?,
     }

@@ -16,7 +16,7 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, instant, messages};
 
-/// One transaction each: long enough to be quick, short enough to be in nobody's way.
+/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
 const BATCH: u16 = 1000;
 
 /// An act, in JSON.
@@ -169,7 +169,7 @@ fn table(acts: &[(QueueName, Act)]) -> Table {
     table
 }
 
-/// The filter as somebody gave it: the commands add that nothing is meant which came after they were started.
+/// Formats the filter as the user gave it, without the start-time bound that the commands add.
 fn chosen_by(act: &Act) -> String {
     let mut filter = act.filter.as_object().cloned().unwrap_or_default();
     filter.retain(|key, value| {
@@ -192,7 +192,7 @@ fn document((queue, act): &(QueueName, Act)) -> Document<'_> {
     }
 }
 
-/// Tells whether nothing can be kept: the table for it is missing, or the role may not write there.
+/// Tells whether the undo table is missing, or this role may not use it.
 pub(super) fn is_undo_unavailable(error: &vtq::Error) -> bool {
     matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::TableMissing)
 }

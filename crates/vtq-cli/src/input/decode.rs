@@ -1,4 +1,4 @@
-//! Any file as UTF-8 text: what is compressed is unpacked, and UTF-16 and UTF-32 are written anew.
+//! Decodes input to UTF-8: decompresses gzip, and transcodes UTF-16 and UTF-32.
 
 use std::io::{self, BufReader, Cursor, Read};
 
@@ -6,11 +6,11 @@ use flate2::bufread::MultiGzDecoder;
 
 use super::sniff::{self, Encoding, Kind, Unsupported};
 
-/// As much as is looked at to tell what a file is, where it has no line that ends before.
+/// How many bytes to read for format detection, unless a line ends earlier.
 const HEAD: usize = 4096;
-/// A file that was compressed again and again is somebody's trap, not an export.
+/// Limits nested compression, as a guard against gzip bombs.
 const MAX_LAYERS: usize = 3;
-/// A byte that UTF-8 never holds: it stands for what could not be read, so that its line is told.
+/// Marks undecodable input. It is invalid in UTF-8, so the reader reports an error at its position.
 const UNREADABLE: u8 = 0xFF;
 
 /// The text of a file, or what it is instead.
@@ -43,7 +43,7 @@ pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
     Err(io::Error::other(format!("it is compressed more than {MAX_LAYERS} times")))
 }
 
-/// Reads as far as the first line that is not blank, and no further: whoever types it waits for an answer.
+/// Reads only until the first non-blank line is complete, so that interactive input does not block.
 fn head(input: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     let mut chunk = [0; HEAD];

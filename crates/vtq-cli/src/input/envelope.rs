@@ -23,19 +23,19 @@ fn given<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawVa
     <&RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// What a JSON text is to a queue.
+/// Whether a JSON value is a plain message or wraps one.
 pub(super) enum Envelope<'a> {
     /// A message, as it is.
     None,
     /// A row with a message in it, and the headers that it was sent with.
     Row { message: &'a str, headers: Map<String, Value> },
-    /// A row without its message, or one whose message is to be taken out by hand, and how.
+    /// An envelope that cannot be unwrapped here, with advice for the user.
     Unsupported(&'static str),
 }
 
 /// Looks whether a message is the row of a queue.
 pub(super) fn of(text: &str) -> Envelope<'_> {
-    // Nearly every message is told by a glance.
+    // Substring checks avoid parsing ordinary messages.
     if text.contains("\"msg_id\"") && text.contains("\"read_ct\"") {
         return row(text).unwrap_or(Envelope::None);
     }

@@ -1,4 +1,4 @@
-//! A file as text, whatever it was saved as, for commands that read something else than messages.
+//! Reads whole files synchronously.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -68,7 +68,7 @@ pub(crate) fn open_file(path: &Path) -> anyhow::Result<File> {
     Ok(file)
 }
 
-/// Why reading ended.
+/// Converts the reason why reading stopped into an error.
 pub(crate) fn stop_error(stop: Stop) -> anyhow::Error {
     match stop {
         Stop::Bad(why) => anyhow!("{why}"),

@@ -1,10 +1,10 @@
-//! Places in an input, as sentences and options name them.
+//! Positions in the input, for error messages and for `--from-line` and `--from-message`.
 
 use std::fmt;
 
 use super::values::Layout;
 
-/// What a message is called.
+/// How an error refers to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Name {
     Line(u64),

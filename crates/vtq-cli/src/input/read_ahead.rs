@@ -15,10 +15,10 @@ use super::source::Source;
 /// Messages read ahead, and the bytes that they may have together.
 const MAX_AHEAD: usize = 1000;
 const MAX_BYTES_AHEAD: usize = 4 * 1024 * 1024;
-/// A batch is held several times on its way: as messages, as a statement, and as what waits for the socket.
+/// The byte limit of a batch. It is in memory three times: as messages, as a statement and in the socket buffer.
 const MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// Reads on a thread of its own: nothing else can wait for standard input and for the clock at once.
+/// Reads on a separate thread, so that the caller can wait for input with a timeout.
 pub(crate) struct ReadAhead(mpsc::Receiver<(Entry, Option<OwnedSemaphorePermit>)>);
 
 impl ReadAhead {
@@ -36,14 +36,14 @@ impl ReadAhead {
             while let Some(entry) = reader.next() {
                 let permit = match &entry {
                     Entry::Message(item) => {
-                        // A message that is longer than all the space has it to itself.
+                        // A message larger than the whole budget takes all of it.
                         let bytes = item.bytes.min(MAX_BYTES_AHEAD) as u32;
                         runtime.block_on(Arc::clone(&space).acquire_many_owned(bytes)).ok()
                     }
                     _ => None,
                 };
                 let is_last = matches!(entry, Entry::Stop(_));
-                // Nobody listens any more once the command has failed.
+                // The receiver is dropped when the command fails.
                 if sender.blocking_send((entry, permit)).is_err() || is_last {
                     return;
                 }

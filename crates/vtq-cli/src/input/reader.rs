@@ -51,7 +51,7 @@ impl ReaderOptions {
 #[derive(Debug)]
 pub(crate) enum Entry {
     Message(Item),
-    /// What is to be said before the messages that follow are sent.
+    /// A remark to print before the following messages are sent.
     Remark(&'static str),
     /// The first line is an array, and nothing tells yet whether it is one message of many.
     Waiting,
@@ -87,7 +87,7 @@ pub(crate) struct Reader {
     /// The value before was on the same line.
     has_neighbour_before: bool,
     has_rows: bool,
-    /// What was held up by a remark, or is one.
+    /// An entry to return before reading further.
     pending: Option<Entry>,
 }
 
@@ -99,7 +99,7 @@ const ROWS: &str = "the input holds rows of a queue: the message of each is sent
                     line as it is)";
 
 impl Reader {
-    /// Finds out what an input is. What holds no messages is the answer in place of a reader.
+    /// Detects the input's encoding and layout. Fails for unsupported formats.
     ///
     /// Calls `wait` when it has one array, and reads on to learn whether something follows.
     pub(crate) fn open(
@@ -203,7 +203,7 @@ impl Reader {
                 Err(error) => {
                     let why = match serde_json::from_str::<IgnoredAny>(text) {
                         Err(error) => not_json(&error, text, &piece, &self.source),
-                        // The library speaks of a message, which has a name here.
+                        // The position in the input replaces the library's leading "message".
                         Ok(_) => error.to_string().trim_start_matches("message ").to_owned(),
                     };
                     return Some(bad(format!("{name} {why}")));
@@ -230,7 +230,7 @@ fn outgoing(
 ) -> vtq::Result<Outgoing> {
     let message = Outgoing::from_json(body)?;
     match own {
-        // Without any of its own it has those of all.
+        // A message without headers of its own gets the common ones from the send options.
         Some(mut headers) if !headers.is_empty() => {
             headers.extend(of_all.clone());
             message.headers(&headers)
@@ -239,7 +239,7 @@ fn outgoing(
     }
 }
 
-/// Says what a text is that is no JSON, or else where it stops being any.
+/// Describes invalid JSON: its likely format, or else the position of the syntax error.
 fn not_json(error: &serde_json::Error, text: &str, piece: &Piece<'_>, source: &Source) -> String {
     let ahead = String::from_utf8_lossy(&piece.ahead[..piece.ahead.len().min(4096)]);
     let mut lines = text.lines().chain(ahead.trim_start_matches('\n').lines());

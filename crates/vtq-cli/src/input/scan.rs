@@ -47,7 +47,7 @@ pub(super) enum Found {
 }
 
 impl Scan {
-    /// Looks on, at the same text and what has been read behind it.
+    /// Resumes the scan. `text` is the text of the previous call, plus any newly read bytes.
     pub(super) fn on(&mut self, text: &[u8]) -> Found {
         while self.at < text.len() {
             if self.is_in_string {

@@ -1,4 +1,4 @@
-//! What a file is, as its first bytes tell, and what a line is that is no JSON.
+//! Detects file formats from magic bytes, and guesses the format of lines that are not JSON.
 
 /// What is to be done with a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ macro_rules! unsupported {
 
 const WORKBOOK: &Unsupported = unsupported!("a document of Excel or LibreOffice: save it as CSV first");
 
-/// The first that fits counts. None of them can begin a text that holds JSON.
+/// The first match wins. No signature is a prefix of valid JSON.
 ///
 /// The numbers are those of the formats' own specifications, as `file` knows them too.
 const SIGNATURES: &[Signature] = &[
@@ -103,10 +103,10 @@ const SIGNATURES: &[Signature] = &[
     magic(b"\x7FELF", unsupported!("a program")),
 ];
 
-/// Tells what a file is that begins so.
+/// Detects the format of a file from its first bytes.
 pub(super) fn of(head: &[u8]) -> Kind {
     let fits = |one: &&Signature| {
-        // Further on, the same letters may stand in a text, which holds no zero bytes.
+        // A signature at an offset could also occur in text, so require a zero byte before it.
         let is_binary = one.at == 0 || head.iter().take(one.at).any(|byte| *byte == 0);
         is_binary && head.get(one.at..).is_some_and(|rest| rest.starts_with(one.bytes))
     };
@@ -139,7 +139,7 @@ impl Encoding {
     }
 }
 
-/// Tells what a line is that is no JSON, with the help of the line after it, which may be empty.
+/// Guesses the format of a line that is not JSON. `next` is the following line, and may be empty.
 pub(super) fn of_text(line: &str, next: &str) -> Option<&'static Unsupported> {
     let start: String = line.chars().take(20).collect::<String>().to_ascii_lowercase();
     let begins = |words: &[&str]| words.iter().any(|word| start.starts_with(word));

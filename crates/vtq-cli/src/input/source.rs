@@ -1,4 +1,4 @@
-//! Where an input comes from, for the commands that sentences offer.
+//! Builds the conversion commands that error messages suggest for unsupported input.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ impl Source {
         }
     }
 
-    /// Says what keeps a piece from being text.
+    /// Describes an encoding error.
     pub(super) fn undecodable(&self, text: &[u8], place: Location) -> String {
         let start = std::str::from_utf8(text).map_or_else(|error| error.valid_up_to(), str::len);
         let column = place.column as usize + String::from_utf8_lossy(&text[..start]).chars().count() + 1;

@@ -1,12 +1,12 @@
 //! Cuts text into the JSON values that it holds, wherever its lines end.
 //!
-//! It looks at brackets, quotes and line ends only; whether a piece is JSON is for others to say.
+//! Only brackets, quotes and line ends are examined. The reader validates the JSON.
 
 use std::io::{self, Read};
 
 use super::scan::{Found, LINE_ENDS, RECORD_SEPARATOR, Scan, find, is_blank, is_line_end};
 
-/// As much as is read at once.
+/// The size of one read.
 const CHUNK: usize = 64 * 1024;
 /// A line that is too long is measured up to here, for the sentence that says so.
 const MAX_MEASURED: u64 = 1 << 30;
@@ -70,7 +70,7 @@ pub(super) enum Array {
     No,
     /// The array is all there is.
     Alone,
-    /// So it is, and it holds objects or arrays beside simple values, as a message that is an array would.
+    /// The input is one array that mixes scalars with objects or arrays, so it may be a single message.
     Mixed,
 }
 
@@ -139,7 +139,7 @@ impl<R: Read> Values<R> {
             match self.skip_blank()? {
                 Some(b'[') => self.consume(1),
                 Some(_) => return Ok(false),
-                // Nothing has no elements either.
+                // Empty input is accepted.
                 None => self.layout = Layout::Values,
             }
         }
@@ -240,7 +240,7 @@ impl<R: Read> Values<R> {
     fn bracketed(&mut self, scan: &mut Scan) -> io::Result<Option<Found>> {
         loop {
             let rest = self.text.rest();
-            // No more than may count, so that the answer does not depend on how much has been read.
+            // Scan only up to the limit, so that the result does not depend on the size of reads.
             let seen = rest.len().min(self.limit);
             match scan.on(&rest[..seen]) {
                 Found::Nothing if rest.len() > self.limit => return Ok(None),
@@ -310,7 +310,7 @@ impl<R: Read> Values<R> {
                     self.consume(length);
                     self.place.column = 0;
                 }
-                // The others of its bytes may be in the next read.
+                // The rest of the byte order mark may be in the next read.
                 Some(_) if is_mark && self.text.fill()? => {}
                 Some(byte) => return Ok(Some(byte)),
                 None if self.text.fill()? => {}
@@ -353,7 +353,7 @@ impl<R: Read> Values<R> {
     }
 }
 
-/// What has been read and is not used up.
+/// The input with a buffer of unconsumed bytes.
 struct Text<R> {
     input: R,
     bytes: Vec<u8>,
@@ -370,7 +370,7 @@ impl<R: Read> Text<R> {
     fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..self.start);
         self.start = 0;
-        // What one long value needed is not kept for all that follow.
+        // Release the memory that a large value needed.
         self.bytes.shrink_to(4 * (self.bytes.len() + CHUNK));
         loop {
             match self.input.read(&mut self.chunk) {

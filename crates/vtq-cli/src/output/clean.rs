@@ -1,13 +1,13 @@
-//! The one way out for text: whatever a terminal, a table or a log is to show has passed [`clean`] or [`clean_lines`].
+//! Escapes untrusted text. Everything shown in a terminal, table or log passes [`clean`] or [`clean_lines`].
 //!
 //! A terminal obeys what it is sent. An escape sequence in an error's text may clear the screen or write into the title;
 //! a right-to-left override turns the columns behind it around; a zero-width character makes two names look like one. Such
 //! characters are written as JSON writes them, `\u001b`, so that they are seen and do nothing. JSON that has passed
 //! is the same JSON, for it has them in its strings alone.
 //!
-//! What they are is Unicode's to say: controls, line separators, and what is `Default_Ignorable_Code_Point`. Some of the
-//! latter belong to ordinary words, and stay where they can do their work: the joiners of Persian, Hindi and emoji,
-//! the selectors that make a heart red, the tags in the flag of Scotland.
+//! The escaped characters are controls, line separators and Unicode's `Default_Ignorable_Code_Point`. Some of the
+//! latter are kept where ordinary text needs them: joiners in Persian, Hindi and emoji, variation selectors, and tags
+//! in flags.
 
 use std::ops::RangeInclusive;
 
@@ -36,7 +36,7 @@ fn show(text: &str, place: Mode) -> String {
     let mut rest = text.chars();
     while let Some(character) = rest.next() {
         match (character, place) {
-            // Half of a line break of Windows.
+            // Treat CRLF as LF.
             ('\r', _) if rest.as_str().starts_with('\n') => continue,
             ('\n' | '\t', Mode::Line) => shown.push(' '),
             ('\n' | '\t', Mode::Lines) => shown.push(character),
@@ -63,7 +63,7 @@ pub(crate) fn escape(character: char, shown: &mut String) {
 
 /// Whether a terminal would obey this character, or show nothing for it.
 fn is_invisible(character: char) -> bool {
-    // Most text.
+    // Printable ASCII is the common case.
     if matches!(character, ' '..='~') {
         return false;
     }
@@ -87,7 +87,7 @@ fn modifies_previous(character: char, before: Option<char>, rest: &str) -> bool 
     const MAX_TAGS: usize = 6;
     let Some(before) = before else { return false };
     match character {
-        // One joiner or selector after a letter or picture: a row of them would be a text of its own that nobody sees.
+        // Allow only one joiner or selector after a visible character, because a run of them could hide data.
         '\u{200c}' | '\u{200d}' => is_joined(before),
         '\u{fe00}'..='\u{fe0f}' | '\u{180b}'..='\u{180d}' | '\u{180f}' | '\u{e0100}'..='\u{e01ef}' => {
             !before.is_whitespace() && !is_invisible(before)

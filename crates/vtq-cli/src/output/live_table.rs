@@ -24,7 +24,7 @@ impl LiveTable {
         Self { is_coloured, place }
     }
 
-    /// Tells whether there is such a place, and remarks are shown there.
+    /// Tells whether tables are redrawn in place, with remarks below them.
     pub(crate) fn is_in_place(&self) -> bool {
         self.place.is_some()
     }
@@ -42,7 +42,7 @@ impl LiveTable {
     }
 }
 
-/// The last one stays.
+/// Leaves the last table on the screen.
 impl Drop for LiveTable {
     fn drop(&mut self) {
         if let Some(place) = &self.place {

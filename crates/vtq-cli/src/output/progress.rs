@@ -29,7 +29,7 @@ impl Progress {
         Self(bar)
     }
 
-    /// Counts on.
+    /// Advances the progress by `number`.
     pub(crate) fn add(&self, number: u64) {
         self.0.inc(number);
     }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::clean::{clean, clean_lines};
 
-/// Whoever reads our output has had enough, as `head` has. That is a success.
+/// Standard output was closed by its reader, such as `head`. The command then exits successfully.
 #[derive(Debug)]
 pub(crate) struct BrokenPipe;
 
@@ -27,7 +27,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     print_raw(&clean_lines(text))
 }
 
-/// Prints what holds nothing from elsewhere.
+/// Prints without escaping control characters.
 pub(super) fn print_raw(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -37,10 +37,10 @@ pub(super) fn print_raw(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Waits until whoever reads standard output has gone, as `head` does. A file and a terminal have no such reader.
+/// Waits until the reader of standard output, such as `head`, closes the pipe.
 pub(crate) async fn stdout_closed() {
     let (gone, is_gone) = oneshot::channel();
-    // Nothing is asked for: errors are told all the same, and the end of the reader is one.
+    // `poll` reports errors and hangups even with an empty event mask.
     thread::spawn(move || {
         let stdout = io::stdout();
         let ended = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::NONE);
@@ -53,9 +53,9 @@ pub(crate) async fn stdout_closed() {
     }
 }
 
-/// Prints one line to standard error, as this program.
+/// Prints one line to standard error, with the prefix `vtq:`.
 pub(crate) fn print_error(text: &str) {
-    // There is nobody left to tell that it cannot be told.
+    // Write errors are ignored, because there is nowhere to report them.
     let _ = writeln!(io::stderr().lock(), "vtq: {}", clean(text));
 }
 

@@ -21,16 +21,16 @@ const INDENT: &str = "    ";
 /// Stands for a text that is never folded. No other text has it, since [`clean`] replaces it.
 const WHOLE: &str = "\u{1}";
 
-/// A table in the making.
+/// A table to be printed.
 #[derive(Debug)]
 pub(crate) struct Table {
     heads: Vec<&'static str>,
     rows: Vec<Vec<Cell>>,
-    /// Columns that a narrow terminal can do without, the first one first.
+    /// Columns to drop on a narrow terminal, in this order.
     spare: Vec<&'static str>,
 }
 
-/// What stands in a place of a table.
+/// A table cell.
 #[derive(Debug, Clone)]
 pub(crate) struct Cell {
     text: String,
@@ -39,7 +39,7 @@ pub(crate) struct Cell {
     tone: Tone,
 }
 
-/// What a cell says by its colour; never the only way it says it.
+/// The colour of a cell. The text must carry the same information.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,

@@ -1,4 +1,4 @@
-//! Command lines as they are given: what could never run is refused before it fails each message.
+//! Validates handler commands at startup, so that a typo does not fail every message.
 
 use std::env;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +17,7 @@ pub(crate) fn command(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Whether a shell would look for this program in vain. Of a word that the shell has yet to work out nothing is known.
+/// Tells whether the shell would fail to find a program. A word that needs shell expansion is assumed to exist.
 fn is_missing(program: &str) -> bool {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-+/".contains(letter);
     if !program.chars().all(is_plain) {
@@ -35,7 +35,7 @@ fn may_run(path: &Path) -> bool {
     path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 
-/// Whether it is a word of the shell's own, such as `cd` or `if`. Where the shell cannot be asked, it may be.
+/// Tells whether a word is a shell builtin or keyword, such as `cd` or `if`. Assumes so if the shell cannot be run.
 fn is_known_to_the_shell(word: &str) -> bool {
     let mut ask = Command::new("sh");
     ask.args(["-c", "command -v \"$1\"", "sh", word])

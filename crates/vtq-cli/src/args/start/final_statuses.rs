@@ -1,10 +1,10 @@
-//! Which responses are final: those that say that this very message will never be accepted.
+//! `--final`: the HTTP statuses that count as a permanent failure.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// The statuses that may be chosen: below are those that mean done, and those that are no answer yet.
+/// The statuses that can be final: 2xx is success, and 1xx is informational.
 const CHOOSABLE: RangeInclusive<u16> = 300..=999;
 
 /// Statuses after which a message goes to the dead letters without another try.

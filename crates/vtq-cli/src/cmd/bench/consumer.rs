@@ -1,4 +1,4 @@
-//! Workers: the library's own, with a handler that takes note of the time and sleeps.
+//! The benchmark's workers. Their handler records the latency and sleeps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use vtq::{Capsule, Ending, Outcome, QueueName, Vtq, Worker, WorkerEvent, handler
 use super::counters::Counters;
 use super::payload::{self, Origin};
 
-/// A message of somebody else's that lands in the queue is put off for this long, and left alone.
+/// A message that this benchmark did not send is deferred by this long instead of being acked.
 const FOREIGN_DELAY: Duration = Duration::from_secs(24 * 3600);
 
 /// What a worker needs to know.
@@ -33,14 +33,14 @@ impl Consumer {
     ) -> anyhow::Result<()> {
         let counters = self.counters.clone();
         let worker = Worker::builder(&self.vtq)
-            // Whatever runs has had its time by now, which is --drain-timeout, and has nothing to clean up.
+            // The benchmark has already waited for `--drain-timeout`, and the handlers need no cleanup.
             .drain_timeout(Duration::ZERO)
             .grace(Duration::ZERO)
             .on_event(move |event| note(&counters, event, &started))
             .capsule(self.capsule())
             .build()?;
         let shutdown = async move {
-            // Its sender is gone: so is the run.
+            // A closed channel also means that the benchmark has ended.
             let _ = stop.wait_for(|stops| *stops).await;
         };
         worker.run(shutdown).await.context("a worker of the bench came to an end")?;
@@ -72,7 +72,7 @@ impl Consumer {
 
 fn note(counters: &Counters, event: &WorkerEvent, started: &mpsc::UnboundedSender<()>) {
     match event {
-        // Nobody may be waiting for it any more.
+        // The receiver may already have been dropped.
         WorkerEvent::Started { .. } => drop(started.send(())),
         WorkerEvent::RunStarted { lease, .. } if lease.read_ct > 1 => {
             super::counters::add(&counters.redelivered)

@@ -14,7 +14,7 @@ pub(super) struct Counters {
     pub(super) sent: AtomicU64,
     /// Handled, and recorded as such by the database.
     pub(super) handled: AtomicU64,
-    /// Ended otherwise than as handled: the lease was lost, or the answer.
+    /// Deliveries whose lease was lost or whose outcome is unknown.
     pub(super) unsure: AtomicU64,
     /// Deliveries after the first.
     pub(super) redelivered: AtomicU64,
@@ -61,7 +61,7 @@ impl Counters {
 
     /// Takes note that the handler of a message of a batch starts now.
     ///
-    /// A handler may start before the sender has been told that its batch is committed: that is a wait of nothing.
+    /// A handler can start before the sender learns of the commit. That counts as zero latency.
     pub(super) fn handler_started(&self, batch: usize) {
         let now = self.now();
         let committed = self.committed.read().unwrap_or_else(PoisonError::into_inner);

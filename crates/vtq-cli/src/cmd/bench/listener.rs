@@ -1,4 +1,4 @@
-//! Counts the notifications of a queue, by hearing them itself.
+//! Counts a queue's notifications on a listening connection.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -24,7 +24,7 @@ pub(super) struct Listener {
 impl Listener {
     /// Begins to listen; `None` where nothing is heard: a transaction pooler accepts LISTEN, and then is silent.
     ///
-    /// The proof comes from another connection: what a session tells itself passes any pooler.
+    /// The probe is sent from another connection, because a session gets its own notifications even behind a pooler.
     pub(super) async fn open(vtq: &Vtq, queue: &QueueName, other: &Client) -> anyhow::Result<Option<Self>> {
         let (client, mut notifications) = vtq.dedicated().await?.spawn();
         let what = "listen to the queue of the bench";

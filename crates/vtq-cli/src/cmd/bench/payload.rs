@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use vtq::{Message, Outgoing};
 
-/// The key that every message of every bench has. Whoever has no such key is somebody else's.
+/// The JSON key that identifies a benchmark message.
 pub(super) const MARK: &str = "vtq_bench";
 
 /// How far the padding of one message begins after that of the one before.

@@ -83,7 +83,7 @@ fn at(second: &Second) -> f64 {
     second.at_ms as f64 / 1e3
 }
 
-/// A number on an axis: sums of tenths are seldom tenths.
+/// Formats an axis label, rounding away floating-point error.
 fn short(number: &f64) -> String {
     ((number * 1e6).round() / 1e6).to_string()
 }

@@ -60,8 +60,8 @@ impl Producer {
                 _ = stop.wait_for(|stops| *stops) => return Ok(()),
                 tick = ticks.tick() => tick,
             };
-            // One that has fallen behind catches up, by full batches. It goes by the instant for which the tick was set: by
-            // the clock, one that wakes a moment late would send a message more, in a batch of its own.
+            // A late sender catches up in full batches. The count uses the tick's scheduled time: with the actual time,
+            // a late wake-up would cause an extra batch of one message.
             let due = ((tick - began).as_secs_f64() * rate.per_second).round() as usize;
             while sent < due && !*stop.borrow() {
                 let number = self.batch.min(due - sent);

@@ -25,7 +25,8 @@ const A_DAY: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct BenchQueue {
     pub(super) queue: Queue,
     control: Client,
-    /// Its transaction holds the lock that keeps other benches away; it has no snapshot, so it is in nobody's way.
+    /// Holds the advisory lock that excludes other benchmarks. Its transaction has no snapshot, so it does not block
+    /// vacuum.
     _guard: Client,
 }
 
@@ -70,7 +71,7 @@ impl BenchQueue {
         Ok(bench_queue)
     }
 
-    /// Puts in messages before the clock starts, or as many as there is time for until the user has had enough.
+    /// Fills the queue before the measurement starts. Stops early on an interrupt.
     pub(super) async fn fill(
         &self,
         mut writer: Writer,
@@ -102,7 +103,7 @@ impl BenchQueue {
     /// Drops the queue, unless there is a message in it that no bench has sent.
     pub(super) async fn remove(&self) -> anyhow::Result<()> {
         let name = self.queue.name();
-        // Under a lock, so that nobody sends between the look and the drop.
+        // Lock the tables, so that no message arrives between the check and the drop.
         let count = format!(
             "BEGIN; LOCK TABLE vtq.\"{name}\", vtq.\"{name}_dlq\" IN ACCESS EXCLUSIVE MODE; \
              SELECT count(*) FROM (

@@ -59,7 +59,7 @@ pub(super) struct Report {
     pub(super) total_bytes_max: Option<u64>,
     pub(super) notifications: Option<u64>,
     pub(super) compactions: Option<u64>,
-    /// Whether the server has let the snapshot be until the end; null: none was asked for.
+    /// Whether the snapshot survived until the end. Null without `--hold-snapshot`.
     pub(super) snapshot_held: Option<bool>,
     pub(super) series: Vec<Second>,
 }
@@ -100,7 +100,7 @@ pub(super) struct Quantiles {
     pub(super) max_us: u64,
 }
 
-/// What a run comes to, apart from what was counted while it lasted.
+/// The state at the end of a run.
 #[derive(Debug)]
 pub(super) struct Ending {
     pub(super) interrupted: bool,
@@ -162,7 +162,7 @@ impl Report {
         }
     }
 
-    /// What whoever reads the figures should know about them.
+    /// Returns the caveats to print with the results.
     pub(super) fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.interrupted {

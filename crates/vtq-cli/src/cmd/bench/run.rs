@@ -22,7 +22,7 @@ use crate::args::bench::BenchArgs;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 
-/// How often it is looked whether all is handled.
+/// How often to check whether all messages are handled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const FACTS: &str = "\
@@ -69,7 +69,7 @@ impl Run {
         Ok((Self { vtq, queue: queue.clone(), mark: mark.into(), counters, snapshot, server }, sampler))
     }
 
-    /// Runs it to its end, or until the user has had enough.
+    /// Runs the benchmark until it ends or is interrupted.
     pub(super) async fn measure(
         self,
         mut sampler: Sampler,
@@ -92,7 +92,7 @@ impl Run {
             self.start_workers(args, &mut workers, interrupt).await?;
         }
         let (sending, whole) = self.run_load(args, began, producers, &mut workers, interrupt).await?;
-        // While the connections of senders and workers are there to be looked at.
+        // Take the last sample before the workers disconnect, because it reads the CPU time of their backends.
         let _ = stop_sampling.send(true);
         let measurements = sampler.await.context("the sampler came to an end")?;
         workers.stop().await?;
@@ -101,7 +101,7 @@ impl Run {
         Ok(Report::new(self.queue.name().as_str(), args, &self.counters, measurements, ending))
     }
 
-    /// Lets them work. Answers how long was sent, and how long it took with what had to be handled afterwards.
+    /// Waits for sending and draining to finish. Returns the sending time and the total time.
     async fn run_load(
         &self,
         args: &BenchArgs,
@@ -169,7 +169,7 @@ impl Run {
         })
     }
 
-    /// Starts the workers, and waits until all have begun or the user has had enough.
+    /// Starts the workers, and waits until all are running or an interrupt arrives.
     async fn start_workers(
         &self,
         args: &BenchArgs,
@@ -222,7 +222,7 @@ impl TaskGroup {
         Self { tasks: JoinSet::new(), stop: watch::channel(false).0 }
     }
 
-    /// Waits until one ends that should not. Never, where there is none.
+    /// Returns an error when a task exits early. Never returns if the group is empty.
     async fn ended(&mut self) -> anyhow::Error {
         match self.tasks.join_next().await {
             None => std::future::pending().await,

@@ -1,4 +1,4 @@
-//! Looks at the server once a second: sizes, dead rows, WAL, CPU, notifications.
+//! Samples the server once a second: sizes, dead rows, WAL, CPU and notifications.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::live::Live;
 use super::series::{Sample, Series};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A server that takes longer than this to answer is looked at again the next time.
+/// A sample is skipped if its query takes longer than this.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The server's sessions tell of their dead rows once a second at the most.
@@ -33,7 +33,7 @@ const BACKEND: &str = "\
 SELECT a.pid, extract(epoch FROM a.backend_start)::float8
 FROM pg_stat_activity AS a WHERE a.pid = pg_backend_pid()";
 
-/// Who looks, and what was seen.
+/// Collects the server-side measurements of a run.
 #[derive(Debug)]
 pub(super) struct Sampler {
     client: Client,
@@ -74,7 +74,7 @@ pub(super) struct Measurements {
     pub(super) total_bytes_max: Option<u64>,
 }
 
-/// One look at the queue.
+/// One sample of the queue's table.
 struct Figures {
     table_bytes: u64,
     total_bytes: u64,
@@ -127,7 +127,7 @@ impl Sampler {
         self.first.insert(first).at
     }
 
-    /// Looks once a second, and a last time when it is told to stop.
+    /// Takes a sample every second, and a final one when it is stopped.
     pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>, live: Live) -> Measurements {
         let Some(first) = self.first else { return self.measurements };
         let mut ticks = interval(INTERVAL);
@@ -204,7 +204,7 @@ impl Sampler {
         })
     }
 
-    /// A look that fails is one look less: the run goes on.
+    /// Runs a query. A failure only skips this sample.
     async fn query(&self, sql: &str, params: &[(&(dyn ToSql + Sync), Type)]) -> Option<Row> {
         let rows = timeout(QUERY_TIMEOUT, self.client.query_typed(sql, params)).await.ok()?;
         rows.inspect_err(|error| tracing::debug!("a look at the server failed: {error}")).ok()?.pop()

@@ -34,14 +34,14 @@ pub(super) struct Second {
     pub(super) latency_p99_us: Option<u64>,
     pub(super) table_bytes: Option<u64>,
     pub(super) dead_rows: Option<u64>,
-    /// Sent or put in, and not handled; without the delayed.
+    /// The totals since the start, for the progress line.
     #[serde(skip)]
     pub(super) sent: u64,
     #[serde(skip)]
     pub(super) handled: u64,
 }
 
-/// Second after second.
+/// The time series of a run.
 #[derive(Debug, Default)]
 pub(super) struct Series {
     seconds: Vec<Second>,
@@ -88,7 +88,7 @@ impl Series {
     }
 }
 
-/// A tenth is as exact as a rate gets.
+/// Rounds a rate to one decimal.
 pub(super) fn round(rate: f64) -> f64 {
     (rate * 10.0).round() / 10.0
 }

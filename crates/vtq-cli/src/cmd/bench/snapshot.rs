@@ -19,7 +19,7 @@ impl Snapshot {
         Ok(Self(client))
     }
 
-    /// Tells whether the server has let it be until now.
+    /// Tells whether the snapshot's connection is still open.
     pub(super) fn is_held(&self) -> bool {
         !self.0.is_closed()
     }

@@ -119,12 +119,12 @@ impl Database {
 
 async fn start(progress: &Progress, signals: &mut Signals) -> anyhow::Result<Option<Cluster>> {
     progress.begin("starting a throwaway PostgreSQL");
-    // As a real server is: `vtq doctor` has nothing to say of it.
+    // Use durable settings, so that `vtq doctor` does not warn about them.
     let mut start = task::spawn_blocking(|| Cluster::builder().durable().start());
     let started = tokio::select! {
         started = &mut start => started,
         _ = signals.next() => {
-            // There is no stopping halfway: what has been started is removed.
+            // The startup cannot be cancelled. Wait for it, and drop the cluster to remove it.
             drop(start.await);
             return Ok(None);
         }

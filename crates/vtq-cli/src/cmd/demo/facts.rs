@@ -158,7 +158,7 @@ impl Facts {
     }
 }
 
-/// The one that says the most: it ran out of attempts and has an error; else the first there is.
+/// Picks the dead letter to show, preferably one that exhausted its attempts.
 async fn dead_letter(database: &Database, outcomes: &[Outcome]) -> anyhow::Result<Option<DeadLetter>> {
     let mut dead: Vec<&Outcome> = outcomes.iter().filter(|outcome| !outcome.is_handled).collect();
     dead.sort_by_key(|outcome| outcome.how != "attempts_exhausted");

@@ -1,6 +1,6 @@
 //! The demo's handler, and the process that it runs in.
 //!
-//! What becomes of a message hangs on its id alone, so that every run tells the same story.
+//! The outcome of a message depends only on its id, so that the demo is repeatable.
 
 use std::io::Read;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::database::QUEUE;
 use crate::args::Global;
 use crate::exit::Exit;
 
-/// How many messages are in hand at once.
+/// The worker's concurrency.
 pub(super) const SLOTS: u32 = 5;
 
 /// Kills its worker the first time.
@@ -24,8 +24,8 @@ const KILLS_ONCE: MessageId = 7;
 /// The one that kills its worker each time is this far from the end, where few others are left to be held up by it.
 const KILLER_FROM_END: MessageId = 3;
 
-/// A worker tells the database with its heartbeat which runs have started: one that dies before does not count as an
-/// attempt. So a killer lives for some heartbeats, and they are quick.
+/// A crash counts as an attempt only after a heartbeat has reported the run as started. So heartbeats are frequent, and
+/// the handler waits for a few before it kills its process.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const BEFORE_THE_KILL: Duration = Duration::from_millis(250);
 
@@ -89,7 +89,7 @@ async fn handle(message: Message, last: MessageId, pace: Duration) -> Result<Out
     let event = body.get("event").and_then(Value::as_str).unwrap_or("message").to_owned();
     // Half the pace to one and a half of it.
     tokio::time::sleep(pace.mul_f64(0.5 + f64::from(id.rem_euclid(8) as u8) / 7.0)).await;
-    // Whoever sends a dead letter back has waited until the tracker was there again.
+    // A redriven message succeeds, as if the outage were over.
     let is_redriven = message.header::<u32>("vtq_redrives").is_ok_and(|redrives| redrives.is_some());
     match Role::of(id, last) {
         Role::FailsAlways if is_redriven => Ok(Outcome::Done),

@@ -12,7 +12,7 @@ use crate::args::Global;
 use crate::cmd::metrics::live_count;
 use crate::output::{clean, clean_lines, is_coloured};
 
-/// Tells what happens.
+/// Prints the demo's progress.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// Hidden unless standard error is a terminal.
@@ -43,9 +43,9 @@ impl Progress {
         }
     }
 
-    /// Writes a line that stays, because it was asked for.
+    /// Prints a line even with `--quiet`.
     pub(super) fn print_always(&self, line: &str) {
-        // Nobody may be there to read it; that is no reason to stop.
+        // Write errors are ignored.
         self.write(&clean_lines(line));
     }
 
@@ -117,7 +117,7 @@ impl Progress {
 }
 
 impl Drop for Progress {
-    /// An error's line must not stand behind an unfinished step.
+    /// Clears the bar, so that an error message starts on a clean line.
     fn drop(&mut self) {
         self.clear();
     }

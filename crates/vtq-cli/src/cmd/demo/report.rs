@@ -27,7 +27,7 @@ const BLOCK_KEYS: [&str; 17] = [
     "backtrace",
 ];
 
-/// Prints the story.
+/// Prints the report.
 pub(super) fn print(facts: &Facts, output: Output) -> anyhow::Result<()> {
     title(&format!("What became of the {} messages", facts.sent), output)?;
     output.table(outcomes(&facts.outcomes))?;
@@ -146,7 +146,7 @@ fn block(letter: &DeadLetter) -> Table {
     table
 }
 
-/// A backtrace has many, anything else one.
+/// Splits a value, such as a backtrace, into lines.
 fn lines(value: &Value) -> Vec<String> {
     match value {
         Value::Array(lines) => lines.iter().flat_map(self::lines).collect(),

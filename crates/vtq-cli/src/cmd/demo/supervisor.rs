@@ -1,4 +1,4 @@
-//! The worker processes, one after the other: whoever is killed has a successor, as a service manager would do it.
+//! Runs the demo's worker process and restarts it when it is killed, as a service manager would.
 
 use std::env;
 use std::os::unix::process::ExitStatusExt;
@@ -15,13 +15,13 @@ use super::database::Database;
 /// How long a worker may take to stop before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// The worker process of the hour. Dropping it kills the process.
+/// Owns the current worker process, and kills it when dropped.
 #[derive(Debug)]
 pub(super) struct Supervisor {
     url: Option<String>,
     pace: Duration,
     child: Option<Child>,
-    /// The worker stops when this is closed. Not left in the child: waiting for that would close it.
+    /// Closing this stops the worker. It is stored separately because `Child::wait` would close it.
     stdin: Option<ChildStdin>,
     /// How many processes there have been.
     pub(super) size: u32,
@@ -37,14 +37,14 @@ impl Supervisor {
     pub(super) fn start(&mut self) -> anyhow::Result<u32> {
         let mut command = Command::new(program()?);
         match &self.url {
-            // What libpq's variables say is about another database.
+            // The `PG*` variables describe the user's database, not the temporary one.
             Some(url) => {
                 for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PG")) {
                     command.env_remove(name);
                 }
                 command.env("DATABASE_URL", url).arg("demo");
             }
-            // The same command line names the same database, and shows no more of it than it did.
+            // Reusing our arguments selects the same database and exposes nothing new in `ps`.
             None => {
                 command.args(env::args_os().skip(1));
             }
@@ -59,7 +59,7 @@ impl Supervisor {
             .args(["--worker-child", &pace])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            // Ctrl-C goes to the foreground group: it is the demo's to say when a worker stops.
+            // A separate process group keeps Ctrl-C from the worker, so that the demo decides when it stops.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
@@ -112,7 +112,7 @@ fn check(status: ExitStatus) -> anyhow::Result<()> {
     match (status.signal(), status.code()) {
         (Some(9), _) => Ok(()),
         (Some(signal), _) => bail!("the worker process ended by signal {signal}"),
-        // It has said why.
+        // The worker has already printed its error.
         (None, code) => bail!("the worker process ended with exit code {}", code.unwrap_or_default()),
     }
 }

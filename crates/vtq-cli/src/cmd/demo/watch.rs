@@ -1,4 +1,4 @@
-//! Watches the queue empty itself, and replaces the workers that die of it.
+//! Waits until the queue is empty, and restarts workers that crash.
 
 use std::time::{Duration, Instant};
 

@@ -61,7 +61,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     if found.len() == usize::from(args.limit) {
         output.remark(&format!("there may be more causes: -n {}", u32::from(args.limit) * 5));
     }
-    // With a filter, the command would be another one.
+    // The suggested command would not include the user's filter.
     if !args.filter.is_given() {
         output.remark(&match found.iter().find(|(_, cause)| !Reason::may_die_again(&cause.reason)) {
             Some((queue, cause)) => {

@@ -13,7 +13,7 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, letters};
 
-/// So many at once: their bodies are in memory.
+/// Dead letters per batch. Their bodies are held in memory.
 const BATCH: u16 = 100;
 
 pub(super) async fn run(
@@ -60,7 +60,7 @@ enum Target {
     Written(Draft),
 }
 
-/// A file that has its name only when it is whole.
+/// A temporary file that is renamed once it is complete.
 struct Draft {
     file: BufWriter<File>,
     draft: PathBuf,
@@ -104,7 +104,7 @@ impl Target {
     }
 }
 
-/// What did not become whole is removed.
+/// Removes an incomplete file.
 impl Drop for Draft {
     fn drop(&mut self) {
         if !self.is_whole {

@@ -14,7 +14,7 @@ use crate::input::reader::ReaderOptions;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, letters};
 
-/// So many at once: their bodies are in memory.
+/// Dead letters per batch. Their bodies are held in memory.
 const BATCH: u32 = 1000;
 
 pub(super) async fn run(
@@ -47,7 +47,7 @@ impl Loader for Import {
     }
 
     fn refused(name: &str, error: &vtq::Error) -> String {
-        // The library speaks of a letter, which has a name here.
+        // Replace the library's "letter N" with the position in the file.
         let text = error.to_string();
         let why = text.strip_prefix("letter ").map_or(&*text, |rest| {
             rest.trim_start_matches(|one: char| one.is_ascii_digit()).trim_start_matches([':', ' '])

@@ -1,4 +1,4 @@
-//! `vtq dlq retry-all --rate`: so many at a time that whoever handles them keeps up.
+//! The rate limiter of `vtq dlq retry-all --rate`.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use tokio::time::Instant;
 use crate::args::limits::Pace;
 use crate::interrupt::Interrupt;
 
-/// One transaction each: long enough to be quick, short enough to be in nobody's way.
+/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
 pub(super) const BATCH: u16 = 1000;
 
 /// A step is at least this long, so that a high rate is not one transaction for each message.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Tells how many may go, and when.
+/// A token bucket.
 pub(super) struct Pacer {
     per_second: f64,
-    /// How many may go now. What was not used up in a second is lost: after a standstill there is no rush.
+    /// The available tokens. They are capped at one second's worth, to avoid a burst after a stall.
     allowed: f64,
     counted_at: Instant,
 }
@@ -28,7 +28,7 @@ impl Pacer {
         Self { per_second, allowed: 1.0, counted_at: Instant::now() }
     }
 
-    /// Waits until some may go, and returns how many; none when somebody asks to stop.
+    /// Waits for tokens, and returns the size of the next batch, or 0 on an interrupt.
     pub(super) async fn next(&mut self, interrupt: &Interrupt) -> u16 {
         self.count();
         if self.allowed < 1.0 {
@@ -46,7 +46,7 @@ impl Pacer {
         whole
     }
 
-    /// Notes that so many have gone.
+    /// Consumes tokens.
     pub(super) fn gone(&mut self, number: u64) {
         self.allowed -= f64::from(u32::try_from(number).unwrap_or(u32::MAX));
     }

@@ -59,7 +59,7 @@ async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Resu
         match kept {
             Some(Ok(1)) => Ok(true),
             Some(Err(error)) if !is_undo_unavailable(&error) => Err(error),
-            // Nothing can be kept, or somebody has it locked and may yet leave it.
+            // Fall back to a plain purge if undo is unavailable, or if the row was skipped because it is locked.
             _ => Ok(queue.dlq_purge(Purge::One(id), 1).await? > 0),
         }
     })
@@ -112,7 +112,7 @@ async fn confirm(queue: &Queue, no_undo: bool) -> anyhow::Result<bool> {
     }
 }
 
-/// Purges what fits, batch by batch, until nothing is left, the limit is reached or somebody asks to stop. Returns how many.
+/// Purges in batches until done, at the limit, or interrupted. Returns the count.
 async fn purge(
     output: Output,
     queue: &Queue,

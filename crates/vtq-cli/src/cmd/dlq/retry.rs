@@ -65,7 +65,7 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     Ok(exit)
 }
 
-/// What was asked for about dead letters that go back.
+/// Builds the redrive options from `--patch` and `--to`.
 pub(super) fn changed(patch: &PatchArgs, to: Option<&QueueName>) -> RedriveOptions {
     let mut options = RedriveOptions::new();
     if let Some(patch) = &patch.patch {
@@ -89,7 +89,7 @@ pub(super) async fn all(
     let filter = args.filter.until(start)?;
     let options = changed(&args.patch, args.to.as_ref());
     let options = if args.no_undo { options.no_undo() } else { options.together(start) };
-    // The way back is named only where a body is lost without it, so that a redrive by cron stays silent.
+    // Mention `vtq undo` only when bodies are changed, so that a plain redrive from cron stays silent.
     let undo = if args.patch.patch.is_some() && !args.dry_run { Undo::Together(start) } else { Undo::Never };
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =
@@ -143,7 +143,7 @@ pub(super) async fn all(
         && total == 0
         && !output.is_json()
     {
-        // That there are none is not known.
+        // Do not print a count of zero, because the failed queues may have dead letters.
         return Ok(exit);
     }
     let key = if args.dry_run { dry_key } else { key };

@@ -13,7 +13,7 @@ use crate::cmd::{attempts, locate};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, instant, unquoted};
 
-/// The parts of the block in the order in which somebody asks for them.
+/// The fields of the dead-letter block, in display order.
 const PARTS: [&str; 16] = [
     "reason",
     "cause",
@@ -104,7 +104,7 @@ fn text(
         }
     }
     if block.is_empty() {
-        // Put there by hand: the row itself is all that is known.
+        // A row that was inserted by hand has no block.
         table.row([Cell::text("dead_lettered_at"), Cell::text(instant(letter.dead_lettered_at))]);
     }
     output.table(table)?;

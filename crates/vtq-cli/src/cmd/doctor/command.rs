@@ -1,4 +1,4 @@
-//! What mends it, for a shell: the database says it in SQL, and most of its functions have a command.
+//! Translates the SQL remedies of `vtq.doctor` into `vtq` commands.
 
 /// Writes a remedy as a command, if it is one call of a function that has one.
 pub(super) fn of(remedy: &str) -> Option<String> {

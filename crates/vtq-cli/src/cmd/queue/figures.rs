@@ -18,7 +18,7 @@ pub(super) type Spans = Vec<(&'static str, Option<Figures>)>;
 pub(super) async fn fetch(queue: &Queue) -> Spans {
     let mut spans = Vec::new();
     for (key, span) in SPANS {
-        // The options stand without it.
+        // Errors are ignored, because the options can be shown without the figures.
         let figures = queue.figures(span, span).await.unwrap_or_default();
         spans.push((key, figures.into_iter().next()));
     }

@@ -50,12 +50,12 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
     Ok(options)
 }
 
-/// Adds the options that are given back, by their names in SQL or those of their flags.
+/// Adds the options of `--unset`, which may use the SQL name or the flag name.
 pub(super) fn unset(options: &mut Map<String, Value>, names: &[String]) -> anyhow::Result<()> {
     for name in names {
         let name = name.trim().trim_start_matches("--").to_ascii_lowercase().replace('-', "_");
         let name = if name == "vt" { "visibility_timeout".to_owned() } else { name };
-        // A queue may be called default.
+        // `on_dead` is reset with null, because "default" is a valid queue name.
         let value = if name == "on_dead" { Value::Null } else { json!("default") };
         if options.insert(name.clone(), value).is_some() {
             bail!("option {name} is both set and given back");
@@ -69,7 +69,7 @@ pub(super) fn unset(options: &mut Map<String, Value>, names: &[String]) -> anyho
 fn loose(name: &str, text: &str) -> anyhow::Result<Value> {
     let refuse = |why| anyhow::anyhow!("option {name} {text:?}: {why}");
     match name {
-        // It gives the option back.
+        // "default" resets the option.
         "rate" | "key_rate" | "max_in_flight" | "priorities" if text == "default" => Ok(json!(text)),
         "rate" | "key_rate" => rate(text).map(|rate| rate.0).map_err(refuse),
         "max_in_flight" => number_or_none(text).map(|number| json!(number.0)).map_err(refuse),

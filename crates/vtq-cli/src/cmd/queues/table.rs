@@ -45,7 +45,7 @@ pub(super) fn of(queues: &[Row]) -> Table {
         row.push(state(queue));
         table.row(row);
     }
-    // What says least goes first where there is no room.
+    // On a narrow terminal, drop the least informative columns first.
     table.spare("last error");
     for (head, says_something) in [
         ("delayed", has(|queue| queue.delayed)),
@@ -74,7 +74,7 @@ fn done(throughput: Option<&Throughput>) -> [Cell; 3] {
     ]
 }
 
-/// Which counts of a queue are estimates: those of a side with more than is counted.
+/// Which groups of counts reached the counting limit, and so are estimates.
 struct Estimated {
     due: bool,
     later: bool,

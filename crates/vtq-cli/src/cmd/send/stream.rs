@@ -19,7 +19,7 @@ use crate::input::source::Source;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, Progress};
 
-/// Input that rests for this long is sent as far as it is.
+/// A partial batch is sent when the input is idle for this long.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Input that trickles on without a pause is sent at least this often.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let queue = vtq.queue(&args.queue)?;
-    // A queue that is not there is better known before anybody starts to type.
+    // Report a missing queue before the user starts typing.
     queue.options().await?;
     let mut stream = Stream {
         vtq,
@@ -138,7 +138,7 @@ impl Stream {
         Filled { batch, end: None }
     }
 
-    /// Waits for the first message of a batch. A line that is held back is told, for whoever waits for its message.
+    /// Waits for the first message of a batch, and prints a remark if a leading array delays it.
     async fn first(&mut self) -> Option<Entry> {
         let first = self.ahead.next().await;
         if !matches!(first, Some(Entry::Waiting)) {
@@ -177,12 +177,12 @@ impl Stream {
         }
     }
 
-    /// How far it has come when nobody knows what became of a batch.
+    /// Describes the progress when the outcome of a batch is unknown.
     fn unsure(&self, batch: &Batch) -> String {
         format!("{}, and {} from {} on may have been sent or not", self.so_far(), batch.len(), self.next)
     }
 
-    /// How far it has come, and how to go on.
+    /// Describes the progress, and how to resume.
     fn position(&self) -> String {
         let (so_far, next) = (self.so_far(), self.next);
         match self.sent {

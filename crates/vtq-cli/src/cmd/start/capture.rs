@@ -1,4 +1,4 @@
-//! What a command prints: passed on, and kept as far as it says how the run went.
+//! Forwards a command's output, and keeps the part that describes a failure.
 
 mod buffer;
 
@@ -14,8 +14,7 @@ use self::buffer::Buffer;
 use super::ending::ErrorInfo;
 use crate::output::clean_lines;
 
-/// How long the end of a stream may come after the end of the command. Only a process that has left the command's
-/// group can hold it open, and nobody can say for how long.
+/// How long to wait for EOF after the command exits. A process that left the group can keep the pipe open forever.
 const EOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest line that is held back until it is whole. Lines of commands that run at once stay apart that way.
@@ -57,7 +56,7 @@ impl Capture {
         }
     }
 
-    /// Returns what was said of an error: the line that says what happened, and the beginning and the end of the whole.
+    /// Returns the error found in the output, with the head and tail of the output as its detail.
     pub(super) fn error_info(&self) -> ErrorInfo {
         let mut buffer = lock(&self.buffer);
         let (cause, text) = (buffer.cause(), buffer.text());
@@ -66,7 +65,7 @@ impl Capture {
         ErrorInfo { class, code: None, message, detail }
     }
 
-    /// Returns the beginning and the end of what was said.
+    /// Returns the head and tail of the output.
     pub(super) fn text(&self) -> String {
         lock(&self.buffer).text()
     }
@@ -76,7 +75,7 @@ impl Capture {
         lock(&self.buffer).last_line().to_vec()
     }
 
-    /// Forgets what was said so far: it was about another message.
+    /// Discards the output of earlier messages.
     pub(super) fn clear(&self) {
         *lock(&self.buffer) = Buffer::default();
     }
@@ -121,7 +120,7 @@ fn end_of_lines(held: &[u8]) -> usize {
         // Not in the middle of a character.
         None => {
             let start = held.iter().rposition(|byte| byte & 0b1100_0000 != 0b1000_0000);
-            // What is further away than a character is long is no beginning of one.
+            // A UTF-8 character has at most four bytes, so an earlier lead byte cannot be incomplete.
             start.filter(|place| place + 4 > held.len()).unwrap_or(held.len())
         }
     }
@@ -136,7 +135,7 @@ async fn forward(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8], output: Outpu
             clean.as_bytes()
         }
     };
-    // Nobody may be there to read it; the command must not notice.
+    // Write errors are ignored, so that a closed output does not affect the command.
     let _ = to.write_all(bytes).await;
     let _ = to.flush().await;
 }

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::guard::Guard;
 use crate::traceparent;
 
-/// How often a group that was asked to end is looked at: the system tells of its leader's end only.
+/// How often to check whether a group has exited. The kernel only reports the exit of its leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// All groups that are alive, so that they can be ended at once.
@@ -51,7 +51,7 @@ impl Groups {
             return Err(io::Error::other("the worker is leaving"));
         }
         let Live { pids, guard, .. } = &mut *live;
-        // Before the command: a worker that is killed between the two leaves it running.
+        // Start the guard first. Otherwise a worker killed between the two would leave the command running.
         let guard = guard.get_or_insert_with(Guard::start);
         let child = command.spawn()?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
@@ -71,15 +71,14 @@ impl Groups {
 struct Group {
     pid: Pid,
     groups: Groups,
-    /// Set as soon as the leader was reaped and the group was seen empty or was killed: from then on its number may
-    /// be given to somebody else.
+    /// Set once the group is gone. Its id may then be reused, so it must not be signalled again.
     is_over: bool,
 }
 
 impl Group {
     fn signal(&self, signal: Signal) {
         if !self.is_over {
-            // It fails for a group that is gone, which is what was wanted.
+            // This fails if the group has already exited, which is fine.
             let _ = killpg(self.pid, signal);
         }
     }
@@ -129,7 +128,7 @@ impl Program {
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new("sh");
         command.arg("-c").arg(&self.line).process_group(0).kill_on_drop(true);
-        // What started the worker did not send its messages.
+        // The worker's own trace context is not the parent of its messages.
         for name in traceparent::NAMES {
             command.env_remove(name.to_uppercase());
         }
@@ -146,7 +145,7 @@ impl Program {
 /// A command that runs. Dropping it kills its whole group.
 #[derive(Debug)]
 pub(super) struct Child {
-    // Before the process: its number is the group's for as long as it is not reaped.
+    // This field must drop first: the group id is only reserved until the process is reaped.
     group: Group,
     process: tokio::process::Child,
     grace: Duration,

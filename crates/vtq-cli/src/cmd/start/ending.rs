@@ -1,4 +1,4 @@
-//! How a run ended, in the words of the database and in those of the log.
+//! The result of a run: its outcome for the database, and a label for the log.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -10,17 +10,17 @@ use vtq::{CancelCause, Context, Failure, Outcome};
 
 /// The most characters that a dead letter keeps of an error's message.
 pub(super) const MAX_MESSAGE_CHARS: usize = 1000;
-/// How long a message is put off whose command could not be started, and how long its slot is kept before that.
+/// After a failed spawn, the message is deferred by the first duration, and its slot stays busy for the second.
 const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(10);
 const SPAWN_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a handler says, and the word for it in the log.
+/// A handler's outcome, with a label for the log.
 #[derive(Debug)]
 pub(super) struct RunResult {
     pub(super) outcome: Outcome,
     /// Names the kind of the failure. It never quotes an error's text, which may quote the message.
     pub(super) why: Option<String>,
-    /// Something is wrong that is not the message's fault.
+    /// Whether the command could not be started.
     pub(super) is_spawn_error: bool,
 }
 
@@ -39,22 +39,21 @@ impl RunResult {
 
     /// A run that was told to end.
     ///
-    /// Whatever the command said afterwards does not count: many exit with 0 when they are asked to stop, which does
-    /// not mean that the message was handled. It may run twice, but it is never lost. Its last words may tell where it
-    /// hung, and become the detail of a run that went past its time.
+    /// The exit status is ignored, because many programs exit with 0 on SIGTERM without finishing their work. The
+    /// output may show where the command hung, so it is recorded on a timeout.
     pub(super) fn cancelled(cause: CancelCause, output: &str) -> Self {
-        // As a failure: the engine knows these causes, and gives back or records as timed out by itself.
+        // The engine knows why it cancelled the run, and turns these failures into a release or a timeout.
         match cause {
             CancelCause::Shutdown => Self::failed("interrupted", Failure::new("interrupted by shutdown")),
             CancelCause::TimedOut => Self::failed("timed out", Failure::new(output)),
-            // No failure, which would be written down as one that came late: it ended because we ended it.
+            // A failure would be recorded as a late one, although the command only ended because we stopped it.
             _ => Self::other("lease lost", Outcome::Released { reason: Some("lease lost".to_owned()) }),
         }
     }
 
     /// A command that could not be started is no fault of the message, so this does not count as an attempt.
     ///
-    /// It keeps its slot for a moment: else a machine that is out of processes would see its whole backlog fly by.
+    /// The slot stays busy briefly. Otherwise a machine that is out of processes would spin through the whole backlog.
     pub(super) async fn not_started(error: &std::io::Error, context: &Context) -> Self {
         let reason = format!("the command cannot be started: {error}");
         let _ = timeout(SPAWN_PAUSE, context.until_cancelled()).await;
@@ -63,7 +62,7 @@ impl RunResult {
     }
 }
 
-/// What is known of a failure, from whoever knows it.
+/// The details of a failure, gathered from the reply, standard error and the exit status.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct ErrorInfo {
     pub(super) class: Option<String>,
@@ -73,7 +72,7 @@ pub(super) struct ErrorInfo {
 }
 
 impl ErrorInfo {
-    /// Fills what is missing with what somebody else knows.
+    /// Fills missing fields from `other`.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
             class: self.class.or(other.class),
@@ -93,7 +92,7 @@ impl ErrorInfo {
         self.fill(Failure::undecodable(self.text()))
     }
 
-    /// Returns the message, which no failure is without.
+    /// Returns the error message, or a placeholder.
     pub(super) fn text(&self) -> &str {
         self.message.as_deref().unwrap_or("the command gave no reason")
     }
@@ -111,7 +110,7 @@ impl ErrorInfo {
         failure
     }
 
-    /// The word for the log: the class if it looks like one, for it might be anything.
+    /// Returns the label for the log. The class is arbitrary text, so it is used only if it looks like a type name.
     pub(super) fn word(&self, otherwise: &str) -> String {
         let is_plain = |class: &&str| {
             (1..=100).contains(&class.len())
@@ -140,8 +139,7 @@ pub(super) fn ended_by_itself(status: ExitStatus) -> bool {
 
 /// Returns the end of a text that is too long for a message.
 ///
-/// The last words are the ones that matter (a traceback ends with its error), and a dead letter keeps only the
-/// beginning of a message.
+/// A traceback ends with its error, but the database keeps only the beginning of a long message.
 pub(super) fn tail(text: &str) -> String {
     let length = text.chars().count();
     if length <= MAX_MESSAGE_CHARS {

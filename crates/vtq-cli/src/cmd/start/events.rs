@@ -8,14 +8,14 @@ use crate::output::{instant, millis};
 /// How many messages a line names.
 const SHOWN_IDS: usize = 10;
 
-/// Tells an event, at the level that it deserves.
+/// Logs a worker event.
 pub(super) fn emit(log: &Log, event: &WorkerEvent, served: &str) {
     if let Some(line) = line(log, event, served) {
         log.emit(line);
     }
 }
 
-/// Sums up a worker's life.
+/// Returns the final log line, with the worker's totals.
 pub(super) fn summary(stopped: &Stopped) -> Line {
     let Stopped { done, retried, given_back, dead, lost, late, interrupted, unrecorded, .. } = *stopped;
     let untold = match unrecorded {
@@ -51,7 +51,7 @@ fn line(log: &Log, event: &WorkerEvent, served: &str) -> Option<Line> {
             let text = format!("{queue}/{id}: the lease is lost; delivered again, dead or cancelled");
             Line::new(Level::Warn, "lease_lost", text).with("queue", queue.as_str()).with("msg_id", *id)
         }
-        // Its end has a line with the class of the error. The text stays with the attempt.
+        // The `settled` line logs the error class. The error text is only stored with the attempt.
         WorkerEvent::Failed { .. } => return None,
         // A lost lease has its line already.
         WorkerEvent::Cancelled { cause: CancelCause::LeaseLost, .. } => return None,

@@ -50,7 +50,7 @@ impl Exec {
         };
         let mut out = Capture::follow(stdout, Stream::Out, self.output);
         let mut err = Capture::follow(stderr, Stream::Err, self.output);
-        // Dropped, and with it ended, when the command has ended: nobody is left to read.
+        // Dropping the set aborts the write once the command has exited.
         let mut feed = JoinSet::new();
         if let Some(stdin) = child.stdin() {
             feed.spawn(write(stdin, message.body));
@@ -86,15 +86,15 @@ impl Exec {
         self.program.start(&mut command)
     }
 
-    /// The exit code says what becomes of the message. Where it only says that the command failed, a reply in the last
-    /// line may say more; why and for how long it may say in any case.
+    /// Decides the outcome. A special exit code takes precedence over a reply in the last line of output. The error
+    /// details and the delay of a reply are used in either case.
     fn classify(&self, status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> RunResult {
         if status.success() {
             return RunResult::done();
         }
         let reply = Reply::in_last_line(&out.last_line(), id)
             .or_else(|| Reply::in_last_line(&err.last_line(), id))
-            // One that says that all went well is refuted by the exit code.
+            // A nonzero exit code overrides a `done` reply.
             .filter(|reply| reply.outcome() != "done")
             .unwrap_or_else(Reply::to_retry);
         let outcome = match status.code() {
@@ -118,7 +118,7 @@ fn known(status: ExitStatus, err: &Capture) -> ErrorInfo {
     let text = format!("the command ended with {name} and wrote nothing to stderr");
     let mut error_info = err.error_info();
     if !ending::ended_by_itself(status) {
-        // It was killed. An error that it reported before was not its end.
+        // The command was killed, so an error that it printed earlier is not the cause.
         error_info.class = None;
     }
     error_info.or(ErrorInfo { class: Some(name), code: Some(code), message: Some(text), detail: None })

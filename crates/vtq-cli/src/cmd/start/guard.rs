@@ -1,9 +1,8 @@
-//! What ends the commands of a worker that was killed with SIGKILL, or by the system for want of memory.
+//! Kills the running commands when the worker dies of SIGKILL or the OOM killer.
 //!
-//! A shell of its own hears which process groups begin and end. When the worker is gone, so is the other end of the pipe,
-//! and the shell kills the groups that are left. The kernel could do it (PR_SET_PDEATHSIG), but on Linux alone, for the
-//! leader of a group alone, when the thread ends that started it, and through unsafe code. The shell takes 20 us a
-//! message, a small part of what starting a command does.
+//! A separate shell reads from a pipe which process groups start and end. When the worker dies the pipe closes, and the
+//! shell kills the remaining groups. PR_SET_PDEATHSIG would not do: it is Linux-only, reaches only the group leader,
+//! fires when the spawning thread exits, and needs unsafe code. The shell costs about 20 us per message.
 
 use std::collections::HashSet;
 use std::io::{self, PipeWriter, Write};
@@ -13,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::Pid;
 
-/// It outlives what ends the worker, whoever is meant by it, and ends with the pipe.
+/// The script ignores termination signals, and exits when the pipe closes.
 const SCRIPT: &str = r#"
 trap '' HUP INT TERM
 groups=' '
@@ -26,7 +25,7 @@ done
 for group in $groups; do kill -s KILL -- "-$group"; done
 "#;
 
-/// Hears of every group, so that none is left when the worker is killed. Where it cannot run, commands run without it.
+/// Tracks the process groups in the guard shell. If the shell cannot start, commands run without it.
 #[derive(Debug)]
 pub(super) struct Guard {
     shell: Option<(Child, PipeWriter)>,
@@ -51,7 +50,7 @@ impl Guard {
     fn emit(&mut self, line: &str) {
         let Some((shell, pipe)) = &mut self.shell else { return };
         if pipe.write_all(line.as_bytes()).is_err() {
-            // It has been stopped or killed. With half the news it would kill the wrong ones.
+            // The shell was stopped or killed. Replace it, because with missed updates it would kill the wrong groups.
             let _ = shell.kill();
             let _ = shell.wait();
             self.shell = start().ok().filter(|(_, pipe)| emit_all(pipe, &self.groups).is_ok());
@@ -67,7 +66,7 @@ fn emit_all(mut pipe: &PipeWriter, groups: &HashSet<Pid>) -> io::Result<()> {
 
 fn start() -> io::Result<(Child, PipeWriter)> {
     let (reader, pipe) = io::pipe()?;
-    // Nothing here may wait for a shell that does not read.
+    // Writes must not block if the shell stops reading.
     fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
     let mut shell = Command::new("sh");
     shell.args(["-c", SCRIPT, "vtq-guard"]).process_group(0);

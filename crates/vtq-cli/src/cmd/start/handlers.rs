@@ -1,4 +1,4 @@
-//! The handlers of a worker, a capsule each.
+//! Builds a handler for each capsule from `--exec`, `--pipe` or `--url`.
 
 use vtq::{Capsule, Context, Handler, Message, Outcome};
 
@@ -30,7 +30,7 @@ impl Handlers {
         let mut handlers = Self { name, served: served.join("; "), capsules: vec![], pipes: vec![] };
         for spec in specs {
             let runner = match &runner {
-                // Children are for the slots of one capsule.
+                // Each capsule has its own pool of child processes.
                 Runner::Pipe(pipe) => Runner::Pipe(pipe.sibling()),
                 other => other.clone(),
             };

@@ -1,8 +1,8 @@
 //! The worker in a container, where vtq is process 1.
 //!
-//! Process 1 inherits each process whose parent has ended, and must take note of its end: until then a command that was
-//! killed still counts as alive, and fills the table of processes. A worker cannot do that, for it would take the ends of
-//! its own commands from whoever waits for them. So process 1 starts the worker as its child, and does nothing else.
+//! Process 1 inherits orphans and must reap them, or zombies fill the process table. The worker cannot do that, because
+//! waiting for any child would steal the exit statuses of its own commands. So process 1 runs the worker as a child,
+//! and only reaps processes and forwards signals.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -25,7 +25,7 @@ pub(super) fn is_needed() -> bool {
 
 /// Runs this very command once more, as a child, and ends as it does. What is left then, the system kills.
 pub(super) async fn run() -> anyhow::Result<Exit> {
-    // All before the child begins: what comes meanwhile waits here.
+    // Install the signal handlers before the child starts, so that no signal is missed.
     let caught = |kind| catch(kind).context("cannot catch signals");
     let mut ends = signal(SignalKind::child()).context("cannot catch signals")?;
     let mut term = caught(SignalKind::terminate())?;
@@ -44,7 +44,7 @@ pub(super) async fn run() -> anyhow::Result<Exit> {
             () = given(&mut hup) => Signal::SIGHUP,
             () = given(&mut quit) => Signal::SIGQUIT,
         };
-        // It fails for a worker that has just ended, which is what was wanted.
+        // This fails if the worker has just exited, which is fine.
         let _ = kill(worker, signal);
     }
 }
@@ -61,9 +61,9 @@ fn start() -> io::Result<Pid> {
     i32::try_from(child.id()).map(Pid::from_raw).map_err(io::Error::other)
 }
 
-/// Takes note of every process that has ended; of the worker's end it returns what to exit with.
+/// Reaps exited processes. Returns the exit code if the worker is among them.
 ///
-/// Of several ends the system may tell by one signal.
+/// One SIGCHLD can stand for several exits.
 fn reap(worker: Pid) -> Option<Exit> {
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
@@ -71,7 +71,7 @@ fn reap(worker: Pid) -> Option<Exit> {
             Ok(WaitStatus::Signaled(pid, signal, _)) if pid == worker => {
                 return Some(exit(128 + signal as i32));
             }
-            // Killed by a signal that has no name, and not said who it was.
+            // nix returns EINVAL without a pid for an unknown signal, so check whether the worker is gone.
             Err(Errno::EINVAL) if kill(worker, None).is_err() => return Some(Exit::Failed),
             Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return None,
             _ => {}

@@ -1,4 +1,4 @@
-//! What `vtq start` tells on standard error: a line a state change, and one for each run that did not end well.
+//! The log of `vtq start`, on standard error: one line per state change and per unsuccessful run.
 //!
 //! Ids and the class of an error, never its text: that may quote the message. It is kept with the attempt.
 
@@ -19,7 +19,7 @@ use crate::output::{clean, clean_lines};
 
 /// The lines that may wait to be written; the next ones are counted and left out.
 const MAX_PENDING_LINES: usize = 10_000;
-/// The runs whose ends may wait to be told.
+/// The most failure labels kept for runs that are not settled yet.
 const MAX_NOTES: usize = 20_000;
 /// How long the last lines may take to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl Line {
         Self { level, event, text: text.into(), fields: Map::new() }
     }
 
-    /// Adds what a program would want to have apart.
+    /// Adds a field to the JSON form of the line.
     pub(super) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.fields.insert(name.to_owned(), value.into());
         self
@@ -74,7 +74,7 @@ impl Line {
     }
 }
 
-/// Where lines go. Cheap to clone. Telling never waits: it happens on the engine's thread, which keeps the leases.
+/// A handle to the log, cheap to clone. Logging never blocks, because it runs on the thread that renews leases.
 #[derive(Debug, Clone)]
 pub(super) struct Log {
     min_level: Level,
@@ -105,7 +105,7 @@ impl Log {
         }
     }
 
-    /// Waits until all is written that was told, but not for ever: nobody may be reading.
+    /// Waits until pending lines are written, with a timeout in case standard error is blocked.
     pub(super) fn flush(&self) {
         let (written, wait) = sync_channel(1);
         if self.lines.try_send(Request::Flush(written)).is_ok() {
@@ -116,7 +116,7 @@ impl Log {
     /// Keeps why a run did not end well, until the engine says what became of the message.
     pub(super) fn note(&self, queue: QueueName, lease: Lease, why: String) {
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
-        // Of a lost lease nothing more is told. So few are lost that this is seldom done.
+        // Notes of lost leases are never taken, so clear the map when it is full. This is rare.
         if notes.len() >= MAX_NOTES {
             notes.clear();
         }
@@ -131,7 +131,7 @@ impl Log {
 
 fn write(requests: &Receiver<Request>, format: Format, lost: &AtomicU64) {
     while let Ok(request) = requests.recv() {
-        // An error is for nobody to hear: this is where errors go.
+        // Write errors are ignored, because there is nowhere to report them.
         match request {
             Request::Write(line) => {
                 let _ = std::io::stderr().write_all(line.render(format).as_bytes());

@@ -23,7 +23,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// How long the last spans may take at the worker's end.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What sends the spans. `None` where nobody asked for it.
+/// The span exporter, or `None` if tracing is not configured.
 #[derive(Debug)]
 pub(super) struct Traces(Option<SdkTracerProvider>);
 
@@ -63,7 +63,7 @@ impl Traces {
     /// Sends what has not been sent yet.
     pub(super) async fn end(self) {
         if let Some(traces) = self.0 {
-            // It waits for the exporter's thread, which needs this runtime. That it failed has been told.
+            // Shutdown blocks on the exporter's thread, which needs this runtime. Failures are already logged.
             let _ = tokio::task::spawn_blocking(move || traces.shutdown_with_timeout(FLUSH_TIMEOUT)).await;
         }
     }
@@ -75,7 +75,7 @@ fn variable(of_traces: &str, of_all: &str) -> Option<String> {
     read(of_traces).or_else(|| read(of_all))
 }
 
-/// The way to the collector. The exporter has a thread of its own, without the runtime that the client needs.
+/// The exporter's HTTP client. It runs requests on our runtime, because the exporter's thread has none.
 #[derive(Debug)]
 struct Collector {
     client: reqwest::Client,
@@ -114,7 +114,7 @@ impl Collector {
 #[async_trait]
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        // Without what may be secret in the address.
+        // Log only the host and port, because the rest of the URL may hold credentials.
         let place = request.uri().authority().map_or("", |authority| authority.as_str());
         let place = place.rsplit('@').next().unwrap_or_default().to_owned();
         let client = self.client.clone();

@@ -16,7 +16,7 @@ use super::pipe_child::{IdleState, PipeChild, ReplyError};
 use super::reply;
 use crate::args::start::Output;
 
-/// The wait before a new child when the last one died without a single good reply; it doubles, up to the second.
+/// The delay before a restart when a child dies without any valid reply. It doubles up to `MAX_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
@@ -37,7 +37,7 @@ struct Idle {
     /// Children in a row that died without a good reply.
     deaths: u32,
     start_at: Option<Instant>,
-    /// Whether the log has it that they print what is no reply.
+    /// Whether the warning about stray output has been logged.
     has_warned_of_stray_output: bool,
 }
 
@@ -99,7 +99,7 @@ impl Pipe {
             let Some(mut child) = self.idle().children.pop() else { break };
             match child.idle_state().await {
                 IdleState::Waiting => return Ok(child),
-                // Its end did no harm to a message.
+                // The child exited while idle, so no message is affected.
                 IdleState::Gone => {}
                 IdleState::UnexpectedOutput => self.log.emit(Line::new(
                     Level::Warn,

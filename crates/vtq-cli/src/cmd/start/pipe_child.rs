@@ -1,4 +1,4 @@
-//! A long-lived child, and the talk with it.
+//! One child process of `--pipe`, and the request-reply exchange with it.
 
 use std::io;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::args::start::Output;
 
 /// The longest reply, in bytes: a child that prints something else must not fill the memory.
 const MAX_REPLY: u64 = 1024 * 1024;
-/// How long the reply may come after a line that is none.
+/// How long to wait for the reply after a line of stray output.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the process of a child that has closed its output may take to end.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A child with both its ends. Dropping it kills its group.
+/// A child process with its pipes. Dropping it kills its group.
 #[derive(Debug)]
 pub(super) struct PipeChild {
     child: Child,
@@ -38,17 +38,17 @@ pub(super) struct PipeChild {
 pub(super) enum ReplyError {
     /// It closed its input or its output: it has ended, or is about to.
     Gone,
-    /// What it said is no reply.
+    /// It printed an invalid reply.
     Bad(String),
 }
 
-/// What a child is like that has nothing to do.
+/// The state of an idle child.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum IdleState {
     Waiting,
     /// It has ended.
     Gone,
-    /// It has said more than it was asked, which would be taken for its next reply.
+    /// It printed extra output, which would be mistaken for its next reply.
     UnexpectedOutput,
 }
 
@@ -70,7 +70,7 @@ impl PipeChild {
 
     /// Writes a line and reads the reply, which may begin before all is written, so both go on at once.
     ///
-    /// A line that is no object of JSON is somebody's `print`, and not the reply, if that follows soon enough.
+    /// Lines that are not JSON objects are skipped as stray output, if the reply follows in time.
     pub(super) async fn ask(&mut self, line: &[u8]) -> Result<Vec<u8>, ReplyError> {
         let mut reply = self.exchange(line).await?;
         while !reply.trim_ascii_start().starts_with(b"{") {
@@ -93,9 +93,9 @@ impl PipeChild {
         tokio::try_join!(write, read_line(stdout)).map(|((), reply)| reply)
     }
 
-    /// Looks whether it can be asked.
+    /// Checks whether the child can take a message.
     pub(super) async fn idle_state(&mut self) -> IdleState {
-        // Zero: what is there already, and nothing that is still to come.
+        // A zero timeout reads only output that is already there.
         match timeout(Duration::ZERO, self.stdout.fill_buf()).await {
             Ok(Ok(said)) if !said.is_empty() => IdleState::UnexpectedOutput,
             Ok(_) => IdleState::Gone,
@@ -104,20 +104,20 @@ impl PipeChild {
         }
     }
 
-    /// Ends it in the middle of what it does: its reply would be taken for that to the next message. Returns what it has
-    /// written to standard error since it was asked.
+    /// Stops a busy child, whose late reply would be mistaken for the next one. Returns its standard error for this
+    /// message.
     pub(super) async fn stop(mut self) -> String {
         let _ = self.child.stop().await;
         self.stderr.end().await;
         self.stderr.text()
     }
 
-    /// Ends it by the end of its input; if it does not heed that, by signals.
+    /// Closes the child's input, and signals it if it does not exit.
     pub(super) async fn close(self) -> io::Result<std::process::ExitStatus> {
         self.end().await.0
     }
 
-    /// The same, with what it has written to standard error since it was asked.
+    /// Closes the child, and returns its exit status and standard error.
     async fn end(self) -> (io::Result<std::process::ExitStatus>, Capture) {
         let Self { mut child, stdin, stdout, mut stderr, .. } = self;
         drop(stdin);
@@ -125,14 +125,14 @@ impl PipeChild {
             Ok(status) => status,
             Err(_) => child.stop().await,
         };
-        // Not before: it may have last words, and would die of a closed pipe.
+        // Close standard output only now. A child that prints while it exits would otherwise die of SIGPIPE.
         drop(stdout);
         stderr.end().await;
         (status, stderr)
     }
 
-    /// Ends it after it gave no reply. `None` if it had left by itself, with exit code 0, between two messages, as a
-    /// child does that takes only so many: then another one may be asked.
+    /// Ends a child that did not reply, and returns the failure. Returns `None` if it exited with 0 between messages,
+    /// as a child with a message limit does. The caller then tries another child.
     pub(super) async fn fail(self, fault: ReplyError) -> Option<RunResult> {
         let has_replied = self.has_replied;
         if let ReplyError::Bad(text) = fault {

@@ -56,7 +56,7 @@ pub(super) struct Reply {
     error: Option<Value>,
 }
 
-/// Python writes what is no UTF-8, such as the name of a file, with halves of surrogate pairs, which no text can hold.
+/// Replaces escaped lone surrogates, which Python emits for non-UTF-8 file names and serde_json rejects.
 fn without_lone_surrogates(line: &[u8]) -> Vec<u8> {
     const REPLACEMENT: &[u8] = br"\ufffd";
     let unit = |at: usize| {
@@ -81,7 +81,7 @@ fn without_lone_surrogates(line: &[u8]) -> Vec<u8> {
 }
 
 fn parse(line: &[u8]) -> serde_json::Result<Reply> {
-    // An error that quotes what is no text is an error all the same.
+    // Invalid Unicode in an error text must not invalidate the reply.
     serde_json::from_slice(line).or_else(|_| {
         serde_json::from_slice(&without_lone_surrogates(String::from_utf8_lossy(line).as_bytes()))
     })

@@ -1,4 +1,4 @@
-//! The line that says what happened, found in what a command wrote to standard error.
+//! Finds the error class and message in a command's standard error.
 //!
 //! Each language reports an error in its own way: Python last, Java first and its cause further down, Go before a page of
 //! goroutines. So the lines are looked at one by one as they come, and what is found is kept, however much follows.
@@ -11,7 +11,7 @@ use self::languages::{
 };
 use super::ending::MAX_MESSAGE_CHARS;
 
-/// Looks at lines until there are no more. It keeps a few of them, so that its size is bounded.
+/// Scans output line by line, in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct Finder {
     /// The last error that was reported in a known shape.
@@ -26,7 +26,7 @@ pub(super) struct Finder {
     last: Option<String>,
 }
 
-/// What the lines before have announced.
+/// What the previous lines lead the parser to expect.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Awaited {
     #[default]
@@ -46,7 +46,7 @@ impl Finder {
     /// Takes the next line, without its end.
     pub(super) fn line(&mut self, line: &str) {
         let line = without_frame(line.trim_end());
-        // A reply says itself what happened.
+        // Replies are parsed separately.
         if line.is_empty() || line.starts_with('{') && line.contains("\"outcome\"") {
             return;
         }

@@ -35,7 +35,7 @@ pub(super) struct Post {
     finals: FinalStatuses,
 }
 
-// By hand, for the address may hold a secret.
+// `Debug` is not derived, because the URL may contain a secret.
 impl fmt::Debug for Post {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Post").field("origin", &self.origin()).finish_non_exhaustive()
@@ -87,7 +87,7 @@ impl Post {
         }
     }
 
-    /// Nobody was reached, or nobody answered. The causes hold the host's address at most.
+    /// Builds the failure for a request without a response. The causes reveal no more of the URL than the host.
     fn no_answer(&self, error: &reqwest::Error) -> RunResult {
         let (class, code) = if error.is_connect() {
             ("cannot connect", "http-connect")
@@ -96,7 +96,7 @@ impl Post {
         };
         let mut text = format!("{class}: {}", self.origin());
         for cause in anyhow::Chain::new(error).skip(1) {
-            // The client's own word for the step that failed, which the class says.
+            // Skip the HTTP client's generic cause, which only repeats the class.
             let cause_text = cause.to_string();
             if !cause_text.starts_with("client error (") {
                 text.push_str(&format!(": {cause_text}"));
@@ -106,9 +106,9 @@ impl Post {
     }
 }
 
-/// Begins an HTTP client, for addresses without TLS alone or for any.
+/// Returns an HTTP client builder. With `is_plain` it loads no root certificates.
 pub(super) fn client(is_plain: bool) -> ClientBuilder {
-    // Fails if there is one already, which is as good.
+    // This fails if a provider is already installed, which is fine.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut builder = Client::builder();
     if is_plain {
@@ -117,8 +117,8 @@ pub(super) fn client(is_plain: bool) -> ClientBuilder {
     }
     builder
         .user_agent(concat!("vtq/", env!("CARGO_PKG_VERSION")))
-        // A POST that is sent on becomes a GET without its body (301, 302, 303), and might carry a message to
-        // a host that nobody named.
+        // A redirect (301, 302, 303) turns a POST into a GET without a body, and could send a message to an unintended
+        // host.
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_LIMIT)
         .pool_idle_timeout(IDLE)
@@ -151,7 +151,7 @@ fn ascii(json: &str) -> String {
         if matches!(character, ' '..='~') {
             out.push(character);
         } else {
-            // Outside of ASCII JSON has characters in its strings only, where this is what they are written as.
+            // Non-ASCII characters only occur inside JSON strings, so they can be escaped.
             escape(character, &mut out);
         }
     }

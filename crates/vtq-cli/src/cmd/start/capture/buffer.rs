@@ -1,4 +1,4 @@
-//! What is kept of a stream, however long it is.
+//! A bounded buffer for a command's output.
 
 use super::super::ending::char_start;
 use super::super::stack_trace::{Cause, Finder};
@@ -91,9 +91,9 @@ fn last(bytes: &[u8], most: usize) -> String {
     text[start..].trim().to_owned()
 }
 
-/// What is no UTF-8 takes three times its place, so that the text may have to be cut where the bytes were not.
+/// Decodes lossily. A replacement character takes three bytes, so the result can be longer than the input.
 fn text(bytes: &[u8]) -> String {
-    // The database stores none, and would have it replaced later.
+    // PostgreSQL cannot store NUL. Replacing it here lets the length limit account for it.
     String::from_utf8_lossy(bytes).replace('\0', "\u{FFFD}")
 }
 

@@ -1,6 +1,6 @@
-//! The shapes in which languages report an error, line by line.
+//! Recognizes the error and stack trace formats of common languages.
 
-/// What happened.
+/// An error found in a command's output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cause {
     /// The type of the exception, if there is one.

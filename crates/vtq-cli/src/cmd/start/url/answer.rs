@@ -46,7 +46,7 @@ impl Answer {
             }
             false
         };
-        // One that takes its time has said with its status what became of the message.
+        // A slow body is not an error: the status decides the outcome.
         let is_broken = timeout(READ_LIMIT, read).await.unwrap_or(false);
         let text = secrets.hide(String::from_utf8_lossy(&kept).trim());
         Self { status, retry_after, text: text[..char_start(&text, KEPT)].trim_end().to_owned(), is_broken }
@@ -84,7 +84,7 @@ impl Answer {
     }
 }
 
-/// The title of a web page, which proxies and frameworks answer with: it says what the markup around it hides.
+/// Returns the title of an HTML error page, as sent by proxies and frameworks.
 fn title(text: &str) -> Option<&str> {
     let lower = text.to_ascii_lowercase();
     let start = lower.find("<title")?;

@@ -1,12 +1,11 @@
-//! `Retry-After`: how long a receiver asks to be left alone.
+//! Parses the `Retry-After` header.
 
 use std::time::{Duration, SystemTime};
 
 use chrono::DateTime;
 use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 
-/// The longest wait that a receiver may ask for. One that says more means a far day or has miscounted; to ask it once a
-/// day costs nothing, and a message that sleeps for a year is as good as lost.
+/// The cap on `Retry-After`. A daily retry is cheap, while a message delayed for a year is as good as lost.
 const LONGEST: Duration = Duration::from_secs(86_400);
 
 /// Reads the header: seconds, or a date. What cannot be read counts as not given. So does no wait at all, or a date that

@@ -1,4 +1,4 @@
-//! What an address may hold that nobody is to read.
+//! Redacts the secrets of the `--url` from response texts.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use reqwest::header::HeaderValue;
 
-/// A shorter piece is no secret worth the name, and would be found in the middle of words.
+/// Shorter strings are not redacted, because they would match inside ordinary words.
 const SHORTEST: usize = 4;
 
 /// A part of a path that is as long as this may be a key; shorter ones are words.
@@ -16,7 +16,7 @@ const KEY: usize = 16;
 #[derive(Clone)]
 pub(super) struct Secrets(Vec<String>);
 
-// By hand, for it holds nothing else.
+// `Debug` is not derived, because it would print the secrets.
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secrets")
@@ -28,7 +28,7 @@ impl Secrets {
     pub(super) fn of(url: &Url, authorization: Option<&HeaderValue>) -> Self {
         let (path, query) = (url.path(), url.query().unwrap_or_default());
         let whole = format!("{path}?{query}");
-        // A name without a password is a key.
+        // A user name without a password is usually an API key.
         let password = url.password().unwrap_or(url.username());
         let as_given = [&whole, path, query, password];
         let mut pieces: Vec<String> = as_given.map(str::to_owned).into();
