@@ -71,7 +71,7 @@ COMMENT ON FUNCTION vtq._reasons() IS 'Internal: why the holder of a message may
 --   source           worker · sweep · operator
 --   writes   vtq.<queue>, vtq.<queue>_dlq, in one statement
 --   says     in a NOTICE what a sweep has moved, for no run has ended that would tell. Workers read its fields (see
---            crates/vtq/src/worker/found.rs): the first 100 ids for each reason
+--            crates/vtq/src/worker/notice.rs): the first 100 ids for each reason
 --   index    primary keys
 --   raises   VT004 when vtq.<queue>_dlq is missing or refuses the row, for a reason that lasts: the messages stay where
 --            they are
