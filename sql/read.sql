@@ -7,7 +7,7 @@
 --   visibility_timeout  how long to hide them, 1 ms to 12 hours; default the queue's
 --   qty                 how many at the most, 1 to 10000
 --   after_ready_at, after_msg_id
---                       read positions, for workers only: start behind this place in the line. One element per priority
+--                       read positions, for workers only: start after this place in the line. One element per priority
 --                       level, in the order of the queue's levels; null: from the start of the line. If an element has a msg_id and
 --                       other workers have been further, the read starts there; without a msg_id it starts at
 --                       after_ready_at in any case
@@ -72,16 +72,17 @@ COMMENT ON FUNCTION vtq.read(text, interval, integer, timestamptz[], bigint[], i
 --   writes   the function vtq."_<queue>.read"; its arguments and its answer are those of vtq.read, and has_lane:
 --            whether other messages may wait for the end of this one, and max_attempts: the limit for attempt
 -- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
--- Begin at the template after BEGIN. Its long statements stand before it, each with a name. A read
+-- The long statements stand below the template, each with its name. A read
 -- 1. looks up the queue's settings, admits messages to their lanes, and asks the limits how many it may hand out;
 -- 2. for each level, picks rows (next_in_line, FOR UPDATE SKIP LOCKED) and leases them (lease_any);
--- 3. tidies up, if it began at the start of the line.
+-- 3. sweeps, if it began at the start of the line.
 -- A worker's quick claim (vtq._as_worker) takes two short cuts in step 2:
--- * It leases messages that were never delivered by the smaller lease_new, and leaves it to the worker to sort them.
--- * Behind read positions it first picks without row locks, because each is written to the WAL. An advisory lock lets
+-- * It leases messages that were never delivered by a smaller statement, and leaves it to the worker to sort them.
+-- * With read positions it first picks without row locks, because each is written to the WAL. An advisory lock lets
 --   one worker at a time do so. It leases only rows that no other session has touched (xmax = 0), and picks again with
 --   locks if any are left. A row that is locked between that check and the update is waited for, which is why a quick
 --   claim has a short lock_timeout. After one that gave up, the worker makes a plain read.
+-- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
 -- The lease is written into each row. One record for the whole batch would be less work, but every other function
 -- would have to look there too, and vtq.<queue> would show running messages as ready.
 CREATE OR REPLACE FUNCTION vtq._create_read(queue text)
@@ -93,155 +94,7 @@ DECLARE
     older text := to_regprocedure(
         vtq._own_function(queue, 'read') || '(interval, integer, timestamptz[], bigint[], integer)'
     )::text;
-
-    -- What is next in a level.
-    next_in_line text := $sql$
-        SELECT m.ctid AS tid, m.ready_at
-        FROM {queue} AS m
-        WHERE m.priority = level
-            AND m.ready_at <= due_by
-            AND (m.ready_at, m.msg_id) > (after_at, after_id)
-            AND m.vt <= started
-            AND {is_ready}
-        ORDER BY m.ready_at, m.msg_id
-        LIMIT wanted
-    $sql$;
-
-    -- The columns that a read answers, whichever of its statements leased the message.
-    answer text := $sql$
-        m.msg_id, m.read_ct, m.read_ct - m.refunded_ct AS attempt, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,
-        m.headers, m.message, m.priority,
-        CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._own_timeout(m.policy, setting.timeout) END AS timeout,
-        m.is_suspect, m.lane IS NOT NULL AS has_lane, coalesce(m.max_attempts, setting.max_attempts)::integer AS max_attempts
-    $sql$;
-
-    -- In a queue of several levels, a level whose first message has been ready longer than the queue's aging is read before
-    -- the others; of several such levels, the one with the oldest first message. Within a level the order stays the same,
-    -- so a reader needs only one read position for each.
-    find_aged text := $sql$
-        IF cardinality(setting.priorities) > 1 AND setting.aging IS NOT NULL THEN
-            aged := ARRAY(
-                SELECT l.place::integer
-                FROM unnest(setting.priorities) WITH ORDINALITY AS l (level, place)
-                CROSS JOIN LATERAL (
-                    SELECT m.ready_at
-                    FROM {queue} AS m
-                    WHERE m.priority = l.level
-                        AND m.ready_at <= started - setting.aging
-                        AND (m.ready_at, m.msg_id)
-                            > (coalesce(after_ready_at[l.place], '-infinity'), coalesce(after_msg_id[l.place], 0))
-                        AND m.vt <= started
-                    ORDER BY m.ready_at, m.msg_id
-                    LIMIT 1
-                ) AS first
-                ORDER BY first.ready_at, l.place
-            );
-            aged_ct := cardinality(aged);
-        END IF;
-    $sql$;
-
-    -- Tells the other workers how far the line is handed out: see vtq._create_front. A queue has one front, so only a queue
-    -- of one level uses it. It moves in steps of 10 ms, so that a small read need not write it. Two readers may move it back
-    -- a little, which does no harm.
-    move_front text := $sql$
-        IF setting.has_front AND picked.last_at > 'epoch' AND (front IS NULL OR picked.last_at >= front + interval '10 ms') THEN
-            ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
-        END IF;
-    $sql$;
-
-    count_leased text := 'GET DIAGNOSTICS got = ROW_COUNT; wanted := wanted - got;';
-
-    -- Leases those of the picked messages that were never delivered, which most are.
-    lease_new text := $sql$
-        UPDATE {queue} AS m
-        SET vt = hidden_until, last_read_at = started, read_ct = 1, holder = reader
-        WHERE m.ctid = ANY (picked.tids) AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
-    $sql$;
-
-    -- Leases the picked messages that are left, which must be locked, and records the leases that had lapsed among them.
-    lease_any text := $sql$
-        WITH before AS MATERIALIZED (
-            SELECT m.msg_id, m.read_ct, m.refunded_ct, m.last_read_at, m.vt, m.started_read_ct
-            FROM {queue} AS m
-            WHERE m.ctid = ANY (picked.tids) AND m.read_ct > 0 AND m.vt <> m.ready_at
-        ),
-        leased AS (
-            UPDATE {queue} AS m
-            SET vt = hidden_until,
-                read_ct = m.read_ct + 1,
-                last_read_at = started,
-                holder = reader,
-                started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
-                -- A delivery that lapsed before its run had started is no attempt, and is counted in
-                -- unstarted_ct.
-                refunded_ct = m.refunded_ct + {is_unstarted}::integer,
-                unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
-                is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
-                -- If this changes nothing, the update touches no index (HOT).
-                is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
-            WHERE m.ctid = ANY (picked.tids)
-            RETURNING {answer}
-        ),
-        recorded AS MATERIALIZED (
-            -- These leases lapsed and were not settled: the worker died or stalled.
-            SELECT vtq._record_lapsed(
-                {name}, array_agg(b.msg_id), array_agg(b.read_ct), array_agg(b.read_ct - b.refunded_ct),
-                array_agg(CASE WHEN b.started_read_ct < b.read_ct THEN 'never_started' ELSE 'abandoned' END),
-                array_agg(b.last_read_at), array_agg(b.vt), array_agg(started)
-            )
-            FROM before AS b
-            HAVING count(*) > 0
-        )
-        SELECT l.msg_id, l.read_ct, l.attempt, l.ready_at, l.enqueued_at, l.last_read_at, l.vt, l.headers,
-            l.message, l.priority, l.timeout, l.is_suspect, l.has_lane, l.max_attempts
-        FROM leased AS l
-        -- Nothing of it is needed here, but a SELECT that nothing refers to is not run.
-        LEFT JOIN recorded ON true
-        ORDER BY l.ready_at, l.msg_id
-    $sql$;
-
-    -- With read positions, the line is walked once from there. A read from the start that finds less than it asked for also
-    -- sweeps, or looks for lanes that stand still: where no worker runs, nothing else would move exhausted messages to the
-    -- dead letters. If the reader is no worker, one in twenty of its full reads sweeps as well: an exhausted message holds up
-    -- its lane.
-    tidy text := $sql$
-        IF wanted > 0 AND after_ready_at IS NULL AND EXISTS (
-            -- Messages that are due and visible, but not ready.
-            SELECT FROM {queue} AS m
-            WHERE m.priority = ANY (setting.priorities) AND m.ready_at <= started AND m.vt <= started
-                AND NOT {is_ready}
-        ) THEN
-            PERFORM vtq.sweep({name}, 100);
-        ELSIF wanted > 0 AND after_ready_at IS NULL THEN
-            IF {queue.free}(100) > 0 THEN
-                -- A lane stood still, and its messages are read now. The empty read positions keep this second read
-                -- from looking for more such lanes: each one that is freed keeps a lock until the commit.
-                RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
-            END IF;
-        ELSIF reader IS NULL AND after_ready_at IS NULL AND random() < 0.05 THEN
-            -- If reads always come back full, nothing else looks for messages with no attempt left, which hold up
-            -- their lanes. Reads pass them over, so they lie at the start of the line.
-            IF EXISTS (
-                SELECT FROM unnest(setting.priorities) AS l (level)
-                CROSS JOIN LATERAL (
-                    SELECT f.* FROM {queue} AS f
-                    WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
-                    ORDER BY f.ready_at, f.msg_id
-                    LIMIT 100
-                ) AS m
-                WHERE m.lane IS NOT NULL AND NOT {is_ready}
-            ) THEN
-                PERFORM vtq.sweep({name}, 100);
-            END IF;
-            PERFORM {queue.free}(100);
-        END IF;
-    $sql$;
-BEGIN
-    -- CREATE OR REPLACE cannot add columns to what a function answers, so an older function is dropped first.
-    IF pg_get_function_result(older::regprocedure) NOT LIKE '%max_attempts%' THEN
-        EXECUTE 'DROP FUNCTION ' || older;
-    END IF;
-    PERFORM vtq._build_own(queue, $template$
+    template text := $template$
         CREATE OR REPLACE FUNCTION {queue.read}(
             visibility_timeout interval,
             qty integer,
@@ -345,7 +198,10 @@ BEGIN
                 allowed := wanted;
             END IF;
 
-            {find_aged}
+            IF cardinality(setting.priorities) > 1 AND setting.aging IS NOT NULL THEN
+                aged := ARRAY({aged_levels});
+                aged_ct := cardinality(aged);
+            END IF;
 
             -- One pass for the aged messages of each level that has some, then one for each level.
             FOR pass IN 1..aged_ct + cardinality(setting.priorities) LOOP
@@ -370,8 +226,12 @@ BEGIN
                     SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked FROM ({next_in_line}) AS p;
                     CONTINUE WHEN picked.tids IS NULL;
                     {move_front}
-                    RETURN QUERY {lease_new} AND m.xmax = 0 AND m.vt <= started RETURNING {answer};
-                    {count_leased}
+                    RETURN QUERY
+                    UPDATE {queue} AS m SET {first_lease}
+                    WHERE m.ctid = ANY (picked.tids) AND {is_new} AND m.xmax = 0 AND m.vt <= started
+                    RETURNING {answer};
+                    GET DIAGNOSTICS got = ROW_COUNT;
+                    wanted := wanted - got;
                     CONTINUE WHEN got = cardinality(picked.tids);
                 END IF;
 
@@ -380,23 +240,161 @@ BEGIN
                 CONTINUE WHEN picked.tids IS NULL;
                 {move_front}
                 IF is_quick THEN
-                    RETURN QUERY {lease_new} RETURNING {answer};
-                    {count_leased}
+                    RETURN QUERY
+                    UPDATE {queue} AS m SET {first_lease} WHERE m.ctid = ANY (picked.tids) AND {is_new} RETURNING {answer};
+                    GET DIAGNOSTICS got = ROW_COUNT;
+                    wanted := wanted - got;
                     CONTINUE WHEN got = cardinality(picked.tids);
                 END IF;
                 RETURN QUERY {lease_any};
-                {count_leased}
+                GET DIAGNOSTICS got = ROW_COUNT;
+                wanted := wanted - got;
             END LOOP;
 
             IF setting.is_limited THEN
                 PERFORM vtq._limit_use({name}, q, allowed - wanted, started) FROM vtq._queue AS q WHERE q.queue = {name};
             END IF;
-            {tidy}
+
+            -- Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
+            -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
+            IF after_ready_at IS NOT NULL THEN
+                RETURN;
+            ELSIF wanted > 0 THEN
+                IF EXISTS ({unrunnable}) THEN
+                    PERFORM vtq.sweep({name}, 100);
+                ELSIF {queue.free}(100) > 0 THEN
+                    -- A lane stood still, and its messages are read now. The empty read positions keep this second read
+                    -- from looking for more such lanes: each one that is freed keeps a lock until the commit.
+                    RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
+                END IF;
+            ELSIF reader IS NULL AND random() < 0.05 THEN
+                IF EXISTS ({unrunnable_in_lanes}) THEN
+                    PERFORM vtq.sweep({name}, 100);
+                END IF;
+                PERFORM {queue.free}(100);
+            END IF;
         END;
         $body$
-    $template$, jsonb_build_object(
-        'next_in_line', next_in_line, 'answer', answer, 'find_aged', find_aged, 'lease_new', lease_new, 'lease_any', lease_any,
-        'move_front', move_front, 'count_leased', count_leased, 'tidy', tidy
+    $template$;
+BEGIN
+    -- CREATE OR REPLACE cannot add columns to what a function answers, so an older function is dropped first.
+    IF pg_get_function_result(older::regprocedure) NOT LIKE '%max_attempts%' THEN
+        EXECUTE 'DROP FUNCTION ' || older;
+    END IF;
+    PERFORM vtq._build_own(queue, template, jsonb_build_object(
+        -- What is next in a level.
+        'next_in_line', $sql$
+            SELECT m.ctid AS tid, m.ready_at
+            FROM {queue} AS m
+            WHERE m.priority = level
+                AND m.ready_at <= due_by
+                AND (m.ready_at, m.msg_id) > (after_at, after_id)
+                AND m.vt <= started
+                AND {is_ready}
+            ORDER BY m.ready_at, m.msg_id
+            LIMIT wanted
+        $sql$,
+
+        -- The columns that a read answers, whichever of its statements leased the message.
+        'answer', $sql$
+            m.msg_id, m.read_ct, m.read_ct - m.refunded_ct AS attempt, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,
+            m.headers, m.message, m.priority,
+            CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._own_timeout(m.policy, setting.timeout) END AS timeout,
+            m.is_suspect, m.lane IS NOT NULL AS has_lane, coalesce(m.max_attempts, setting.max_attempts)::integer AS max_attempts
+        $sql$,
+
+        -- In a queue of several levels, a level whose first message has been ready longer than the queue's aging is read before
+        -- the others; of several such levels, the one with the oldest first message. Within a level the order stays the same,
+        -- so a reader needs only one read position for each.
+        'aged_levels', $sql$
+            SELECT l.place::integer
+            FROM unnest(setting.priorities) WITH ORDINALITY AS l (level, place)
+            CROSS JOIN LATERAL (
+                SELECT m.ready_at
+                FROM {queue} AS m
+                WHERE m.priority = l.level
+                    AND m.ready_at <= started - setting.aging
+                    AND (m.ready_at, m.msg_id)
+                        > (coalesce(after_ready_at[l.place], '-infinity'), coalesce(after_msg_id[l.place], 0))
+                    AND m.vt <= started
+                ORDER BY m.ready_at, m.msg_id
+                LIMIT 1
+            ) AS first
+            ORDER BY first.ready_at, l.place
+        $sql$,
+
+        -- Tells the other workers how far the line is handed out: see vtq._create_front. A queue has one front, so only a queue
+        -- of one level uses it. It moves in steps of 10 ms, so that a small read need not write it. Two readers may move it back
+        -- a little, which does no harm.
+        'move_front', $sql$
+            IF setting.has_front AND picked.last_at > 'epoch' AND (front IS NULL OR picked.last_at >= front + interval '10 ms') THEN
+                ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
+            END IF;
+        $sql$,
+
+        -- Most messages were never delivered, and their lease takes few columns.
+        'is_new', $sql$m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'$sql$,
+        'first_lease', 'vt = hidden_until, last_read_at = started, read_ct = 1, holder = reader',
+
+        -- Leases the picked messages that are left, which must be locked, and records the leases that had lapsed among them.
+        'lease_any', $sql$
+            WITH before AS MATERIALIZED (
+                SELECT m.msg_id, m.read_ct, m.refunded_ct, m.last_read_at, m.vt, m.started_read_ct
+                FROM {queue} AS m
+                WHERE m.ctid = ANY (picked.tids) AND m.read_ct > 0 AND m.vt <> m.ready_at
+            ),
+            leased AS (
+                UPDATE {queue} AS m
+                SET vt = hidden_until,
+                    read_ct = m.read_ct + 1,
+                    last_read_at = started,
+                    holder = reader,
+                    started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
+                    -- A delivery that lapsed before its run had started is no attempt, and is counted in
+                    -- unstarted_ct.
+                    refunded_ct = m.refunded_ct + {is_unstarted}::integer,
+                    unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
+                    is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
+                    -- If this changes nothing, the update touches no index (HOT).
+                    is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
+                WHERE m.ctid = ANY (picked.tids)
+                RETURNING {answer}
+            ),
+            recorded AS MATERIALIZED (
+                -- These leases lapsed and were not settled: the worker died or stalled.
+                SELECT vtq._record_lapsed(
+                    {name}, array_agg(b.msg_id), array_agg(b.read_ct), array_agg(b.read_ct - b.refunded_ct),
+                    array_agg(CASE WHEN b.started_read_ct < b.read_ct THEN 'never_started' ELSE 'abandoned' END),
+                    array_agg(b.last_read_at), array_agg(b.vt), array_agg(started)
+                )
+                FROM before AS b
+                HAVING count(*) > 0
+            )
+            SELECT l.msg_id, l.read_ct, l.attempt, l.ready_at, l.enqueued_at, l.last_read_at, l.vt, l.headers,
+                l.message, l.priority, l.timeout, l.is_suspect, l.has_lane, l.max_attempts
+            FROM leased AS l
+            -- Nothing of it is needed here, but a SELECT that nothing refers to is not run.
+            LEFT JOIN recorded ON true
+            ORDER BY l.ready_at, l.msg_id
+        $sql$,
+
+        -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded.
+        'unrunnable', $sql$
+            SELECT FROM {queue} AS m
+            WHERE m.priority = ANY (setting.priorities) AND m.ready_at <= started AND m.vt <= started AND NOT {is_ready}
+        $sql$,
+
+        -- Those of them that hold up a lane. Reads pass them over, so they lie at the start of the line.
+        'unrunnable_in_lanes', $sql$
+            SELECT FROM unnest(setting.priorities) AS l (level)
+            CROSS JOIN LATERAL (
+                SELECT f.* FROM {queue} AS f
+                WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
+                ORDER BY f.ready_at, f.msg_id
+                LIMIT 100
+            ) AS m
+            WHERE m.lane IS NOT NULL AND NOT {is_ready}
+        $sql$
     ));
 END;
 $$;

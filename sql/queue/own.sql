@@ -4,7 +4,7 @@
 -- The verbs that run all the time, and what they call, are a function for each queue: vtq."_orders.read" and so on.
 -- Their statements name their table, so a session plans them once. One that is put together at each call is planned at
 -- each call, which costs several times what it does. Each is one text for all queues, beside the verb that hands over
--- to it: vtq._create_read and the others that vtq._create_verbs lists.
+-- to it: vtq._create_read and the others that vtq._create_verbs lists. psql shows what was built: \sf vtq."_orders.read"
 
 -- vtq._create_verbs: builds a queue's own functions, or builds them anew, and what they share.
 --   queue    queue name; its four tables are there
@@ -135,7 +135,7 @@ COMMENT ON FUNCTION vtq._own_functions(text) IS 'Internal: the names of all func
 -- vtq._create_front: builds the sequence by which the workers of a queue know how far its line is handed out.
 --   queue    queue name, checked; without its table nothing is built
 --   writes   the sequence vtq."_<queue>_front", which goes with the queue's table
--- A worker starts behind the last message that it was given itself. Without this sequence, each worker would walk past
+-- A worker starts after the last message that it was given itself. Without this sequence, each worker would walk past
 -- all messages that the others were given meanwhile, and past the rows that they have locked right now. Other sessions
 -- see a sequence change without waiting for a commit, and it leaves no dead row behind.
 -- A role that may read messages may also move the front. A role that has no right on the sequence reads without it.

@@ -72,59 +72,7 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    -- Removes the messages whose leases are held. The function has it twice: as it stands for on_ack = delete, and for
-    -- on_ack = archive with the columns (%1$s) and the statement (%2$s) that archiving adds.
-    settle text := $sql$IF reader IS NOT NULL OR cardinality(msg_ids) = 1 THEN
-                    -- Settles most messages: those in their first delivery, if no other message waits for the end and
-                    -- nothing else must be recorded. The other leases are left to the statement that follows. So not
-                    -- all rows are locked in the order of msg_id. A worker can afford that: whatever else locks several
-                    -- of its rows uses the same connection.
-                    firsts := CASE
-                        WHEN 1 = ALL (read_cts) THEN msg_ids
-                        ELSE ARRAY(
-                            SELECT l.msg_id FROM unnest(msg_ids, read_cts) AS l (msg_id, read_ct) WHERE l.read_ct = 1
-                        )
-                    END;
-                    WITH removed AS (
-                        DELETE FROM {queue} AS m
-                        WHERE m.msg_id = ANY (firsts) AND m.read_ct = 1 AND m.vt > started AND {fence}
-                            AND NOT m.is_suspect AND m.lane IS NULL AND m.unique_key IS NULL
-                        RETURNING m.msg_id, m.read_ct, m.unique_key%1$s
-                    )%2$s
-                    SELECT array_agg(r.msg_id) INTO plain_ids FROM removed AS r;
-                END IF;
-                IF cardinality(plain_ids) = cardinality(msg_ids) IS NOT TRUE THEN
-                    WITH lease AS MATERIALIZED (
-                        SELECT array_agg(o.msg_id) AS msg_ids, array_agg(o.read_ct) AS read_cts
-                        FROM (
-                            SELECT l.msg_id, l.read_ct
-                            FROM unnest(msg_ids, read_cts) AS l (msg_id, read_ct)
-                            WHERE l.msg_id IS NOT NULL
-                            ORDER BY l.msg_id, l.read_ct
-                        ) AS o
-                    ),
-                    removed AS (
-                        DELETE FROM {queue} AS m
-                        WHERE {is_held}
-                        RETURNING m.msg_id, m.read_ct, m.vt, m.is_suspect, m.lane, {place} AS place, m.unique_key,
-                            m.unique_until, m.unique_for%1$s
-                    )%2$s
-                    SELECT array_agg(r.msg_id ORDER BY r.msg_id) AS msg_ids,
-                        array_agg(r.lane) FILTER (WHERE r.lane IS NOT NULL) AS lanes,
-                        array_agg(r.place) FILTER (WHERE r.lane IS NOT NULL) AS places,
-                        array_agg(r.msg_id ORDER BY r.msg_id) FILTER (WHERE r.vt <= started OR r.is_suspect) AS late_ids,
-                        array_agg(r.read_ct ORDER BY r.msg_id) FILTER (WHERE r.vt <= started OR r.is_suspect)
-                            AS late_read_cts
-                    INTO done
-                    FROM removed AS r
-                    WHERE CASE
-                        WHEN r.unique_for IS NOT NULL OR r.unique_until = 'started'
-                            THEN vtq._keep_key({name}, r.msg_id, r.unique_key, r.unique_for, started)
-                        ELSE true
-                    END;
-                END IF;$sql$;
-BEGIN
-    PERFORM vtq._build_own(queue, $template$
+    template text := $template$
         CREATE OR REPLACE FUNCTION {queue.ack}(msg_ids bigint[], read_cts integer[], holder integer)
         RETURNS SETOF bigint
         -- The index is the primary key, which is walked in its order: so locks are taken in the order of msg_id.
@@ -132,12 +80,11 @@ BEGIN
         AS $body$
         #variable_conflict use_column
         DECLARE
-            started timestamptz := clock_timestamp();
+            called_at timestamptz := clock_timestamp();
             reader integer := holder;
             setting record;
+            first_deliveries bigint[];
             done record;
-            firsts bigint[];
-            plain_ids bigint[];
             settled_ids bigint[];
         BEGIN
             SELECT q.on_ack, q.archive_until, q.max_in_flight INTO setting FROM vtq._queue AS q WHERE q.queue = {name};
@@ -147,33 +94,58 @@ BEGIN
             IF cardinality(msg_ids) = cardinality(read_cts) IS NOT TRUE THEN
                 PERFORM vtq._check_leases(msg_ids, read_cts);
             END IF;
-            IF setting.on_ack = 'archive' AND setting.archive_until <= started THEN
+            IF setting.on_ack = 'archive' AND setting.archive_until <= called_at THEN
                 PERFORM vtq._archive_ahead({name});
             END IF;
-            IF setting.on_ack = 'delete' THEN
-                {delete}
-            ELSE
-                {archive}
+
+            -- 1. Most messages need only be removed. With this short cut, not all rows are locked in the order of msg_id.
+            -- A worker can afford that: whatever else locks several of its rows uses the same connection.
+            IF reader IS NOT NULL OR cardinality(msg_ids) = 1 THEN
+                first_deliveries := CASE
+                    WHEN 1 = ALL (read_cts) THEN msg_ids
+                    ELSE ARRAY(SELECT l.msg_id FROM unnest(msg_ids, read_cts) AS l (msg_id, read_ct) WHERE l.read_ct = 1)
+                END;
+                IF setting.on_ack = 'delete' THEN
+                    WITH removed AS (DELETE FROM {queue} AS m WHERE {is_plain} RETURNING m.msg_id)
+                    SELECT array_agg(r.msg_id) INTO settled_ids FROM removed AS r;
+                ELSE
+                    WITH removed AS (DELETE FROM {queue} AS m WHERE {is_plain} RETURNING {keys}, {for_archive}),
+                        archived AS ({archive})
+                    SELECT array_agg(r.msg_id) INTO settled_ids FROM removed AS r;
+                END IF;
             END IF;
-            IF cardinality(plain_ids) = cardinality(msg_ids) THEN
-                settled_ids := plain_ids;
-            ELSE
+
+            -- 2. Any other message whose lease is held, and what follows from its end.
+            IF cardinality(settled_ids) IS DISTINCT FROM cardinality(msg_ids) THEN
+                IF setting.on_ack = 'delete' THEN
+                    WITH lease AS MATERIALIZED ({sorted_leases}),
+                        removed AS (DELETE FROM {queue} AS m WHERE {is_held} RETURNING {keys}, {for_summary})
+                    SELECT s.* INTO done FROM ({summary}) AS s;
+                ELSE
+                    WITH lease AS MATERIALIZED ({sorted_leases}),
+                        removed AS (DELETE FROM {queue} AS m WHERE {is_held} RETURNING {keys}, {for_summary}, {for_archive}),
+                        archived AS ({archive})
+                    SELECT s.* INTO done FROM ({summary}) AS s;
+                END IF;
                 IF done.late_ids IS NOT NULL THEN
                     -- A sweep may have recorded that the lease lapsed. But no other reader got the message, and the run
                     -- has succeeded. As to width_bucket, see vtq._held_condition.
                     UPDATE {queue_attempts} AS a
-                    SET outcome = 'late_success', ended_at = started
+                    SET outcome = 'late_success', ended_at = called_at
                     WHERE a.msg_id = ANY (done.late_ids)
                         AND a.read_ct = done.late_read_cts[width_bucket(a.msg_id, done.late_ids)];
                 END IF;
                 IF done.lanes IS NOT NULL THEN
                     PERFORM {queue.promote}(done.lanes, done.places);
                 END IF;
-                settled_ids := plain_ids || done.msg_ids;
+                settled_ids := settled_ids || done.msg_ids;
             END IF;
+
+            -- 3. Messages that a sweep has moved to the dead letters while they ran.
             IF cardinality(settled_ids) IS DISTINCT FROM cardinality(msg_ids) THEN
                 settled_ids := settled_ids || vtq._ack_dead_letter({name}, msg_ids, read_cts);
             END IF;
+
             IF setting.max_in_flight IS NOT NULL AND settled_ids IS NOT NULL THEN
                 -- One message less is in flight, and a sleeping worker may wait for that.
                 PERFORM vtq._notify({name});
@@ -181,14 +153,47 @@ BEGIN
             RETURN QUERY SELECT i FROM unnest(settled_ids) AS i ORDER BY i;
         END;
         $body$
-    $template$, jsonb_build_object(
-        'fence', vtq._fence('reader'), 'is_held', vtq._held_condition(),
-        'delete', format(settle, '', ''),
-        'archive', format(
-            settle,
-            ', m.enqueued_at, m.last_read_at, m.refunded_ct, m.priority, m.group_key, m.headers, m.message',
-            format(', archived AS (%s)', vtq._archive_insert(queue, 'started'))
-        )
+    $template$;
+BEGIN
+    PERFORM vtq._build_own(queue, template, jsonb_build_object(
+        'fence', vtq._fence('reader'),
+        'is_held', vtq._held_condition(),
+        'archive', vtq._archive_insert(queue, 'called_at'),
+        'keys', 'm.msg_id, m.read_ct, m.unique_key',
+        'for_archive', 'm.enqueued_at, m.last_read_at, m.refunded_ct, m.priority, m.group_key, m.headers, m.message',
+        'for_summary', 'm.vt, m.is_suspect, m.lane, {place} AS place, m.unique_until, m.unique_for',
+
+        -- A first delivery that ends in time, has no key, and for which no other message waits.
+        'is_plain', $sql$
+            m.msg_id = ANY (first_deliveries) AND m.read_ct = 1 AND m.vt > called_at AND {fence}
+                AND NOT m.is_suspect AND m.lane IS NULL AND m.unique_key IS NULL
+        $sql$,
+
+        'sorted_leases', $sql$
+            SELECT array_agg(o.msg_id) AS msg_ids, array_agg(o.read_ct) AS read_cts
+            FROM (
+                SELECT l.msg_id, l.read_ct
+                FROM unnest(msg_ids, read_cts) AS l (msg_id, read_ct)
+                WHERE l.msg_id IS NOT NULL
+                ORDER BY l.msg_id, l.read_ct
+            ) AS o
+        $sql$,
+
+        -- Lists the removed messages, their lanes and those that were late. The condition is always true: it writes down
+        -- the unique keys that stay taken.
+        'summary', $sql$
+            SELECT array_agg(r.msg_id ORDER BY r.msg_id) AS msg_ids,
+                array_agg(r.lane) FILTER (WHERE r.lane IS NOT NULL) AS lanes,
+                array_agg(r.place) FILTER (WHERE r.lane IS NOT NULL) AS places,
+                array_agg(r.msg_id ORDER BY r.msg_id) FILTER (WHERE r.vt <= called_at OR r.is_suspect) AS late_ids,
+                array_agg(r.read_ct ORDER BY r.msg_id) FILTER (WHERE r.vt <= called_at OR r.is_suspect) AS late_read_cts
+            FROM removed AS r
+            WHERE CASE
+                WHEN r.unique_for IS NOT NULL OR r.unique_until = 'started'
+                    THEN vtq._keep_key({name}, r.msg_id, r.unique_key, r.unique_for, called_at)
+                ELSE true
+            END
+        $sql$
     ));
 END;
 $$;
