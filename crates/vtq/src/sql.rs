@@ -127,7 +127,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "settle/fail",
     "settle/lease",
     "settle/late",
-    "settle/rest",
+    "settle/breaker",
     "settle/history",
     "find",
     "undo",

@@ -52,8 +52,8 @@ const MAX_ATTEMPTS: usize = 13;
 /// A place in the line of one priority level.
 pub(crate) type Position = (DateTime<Utc>, MessageId);
 
-/// Places behind which a read begins, one for each priority level. A place without an instant is the start of the line.
-/// If other workers have been given messages further on, the read begins behind those, unless the place has no message.
+/// Places after which a read begins, one for each priority level. A place without an instant is the start of the line.
+/// If other workers have been given messages further on, the read begins after those, unless the place has no message.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     pub(crate) ready_at: Vec<Option<DateTime<Utc>>>,
@@ -91,7 +91,7 @@ pub(crate) struct Claimed {
     pub(crate) has_lane: bool,
 }
 
-/// Reads as a worker does: behind its read positions, and under its number.
+/// Reads as a worker does: after its read positions, and under its number.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -129,7 +129,7 @@ pub(crate) async fn claim<C: Caller>(
     Ok(claimed)
 }
 
-/// Tells behind which places the messages begin that have never run; nothing where none is due.
+/// Tells after which places the messages begin that have never run; nothing where none is due.
 pub(crate) async fn untried<C: Caller>(client: &C, queue: &QueueName) -> Result<Option<Positions>> {
     let what = format!("look for what has never run in queue `{queue}`");
     let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];

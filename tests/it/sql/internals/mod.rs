@@ -2,9 +2,9 @@
 //! with the code.
 
 mod ack;
+mod breaker;
 mod figures;
 mod front;
 mod plans;
-mod rest;
 mod version;
 mod wake;

@@ -43,6 +43,13 @@ const ONCE_DUE_WITHIN: Duration = Duration::from_millis(100);
 const ONCE_LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 /// What the fetcher waits for between two rounds.
+///
+/// ```text
+///        a run ends            nothing for a second
+/// Full ─────────────► Awake ────────────────────────► Asleep ──┐ the slowest poll
+///      ◄─────────────       ◄────────────────────────        ◄─┘ finds nothing
+///       no room left         notified, or a message due
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     /// No capsule has room. It waits for a run that ends, or for outcomes that are recorded.
@@ -143,15 +150,14 @@ impl Fetcher<'_> {
         }
     }
 
-    /// Announces the sleep, reads once more, and sleeps until a notification, the next due time, or the slowest poll.
-    /// Returns the state that follows.
+    /// Announces the sleep, reads once more, and sleeps. Returns the state that follows.
     async fn sleep(&mut self) -> State {
         let shared = self.shared;
         let default_poll = if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL };
         let slowest = shared.settings.slowest_poll.unwrap_or(default_poll);
         let announced_ct = self.readers.servable().len();
         let announced = self.announcement.make(&mut self.readers, slowest).await;
-        let Some(Announced { due_in, is_written }) = announced else { return State::Awake };
+        let Some(announced) = announced else { return State::Awake };
 
         // This round finds what was sent before the announcement, and what the outcomes recorded so far have made due.
         let _ = shared.wake.take(&[WakeReason::Recorded]);
@@ -163,12 +169,20 @@ impl Fetcher<'_> {
             // A queue has recovered, and the announcement does not name it yet.
             return State::Asleep;
         }
+        self.wait_for_news(announced, slowest).await
+    }
 
-        shared.events.emit(WorkerEvent::Asleep);
+    /// Waits for a notification, the next due time, or the slowest poll. Returns the state that follows.
+    async fn wait_for_news(
+        &mut self,
+        Announced { due_in, is_written }: Announced,
+        slowest: Duration,
+    ) -> State {
+        self.shared.events.emit(WorkerEvent::Asleep);
         let poll = if is_written { OPEN_SEND_POLL } else { slowest };
         let due = [due_in, self.readers.retry_in()].into_iter().flatten().min();
         let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
-        let reason = timeout(length, shared.wake.wait(WakeReason::TO_WAKE_UP)).await.ok();
+        let reason = timeout(length, self.shared.wake.wait(WakeReason::TO_WAKE_UP)).await.ok();
         self.readers.rewind();
         if reason.is_none() && due_in.is_none_or(|due| due > length) {
             return State::Asleep;

@@ -1,4 +1,4 @@
-//! Where in the line a read begins. Most begin at the read position: behind the last message that this worker was
+//! Where in the line a read begins. Most begin at the read position: after the last message that this worker was
 //! given. What was sent in a transaction that committed late, or was handed out and is due again, lies before it. So
 //! some reads begin further back.
 
@@ -21,7 +21,7 @@ const MOMENT: chrono::TimeDelta = chrono::TimeDelta::seconds(1);
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadFrom {
-    /// Behind what this worker was given, and behind what the other workers were given.
+    /// After what this worker was given, and after what the other workers were given.
     Position,
     /// A moment before what this worker was given.
     Recent,
@@ -51,13 +51,13 @@ impl Cursor {
         let position = |last: &Option<Position>| match *last {
             Some((ready_at, _)) if from == ReadFrom::Recent => (Some(ready_at - MOMENT), None),
             Some((ready_at, id)) => (Some(ready_at), Some(id)),
-            // Where this worker was given nothing yet, the read begins behind what the other workers were given.
+            // Where this worker was given nothing yet, the read begins after what the other workers were given.
             None => (None, Some(0)),
         };
         (from != ReadFrom::Start).then(|| self.last.iter().map(position).collect())
     }
 
-    /// Moves on behind these messages.
+    /// Moves on after these messages.
     pub(super) fn advance(&mut self, claimed: &[Claimed]) {
         for one in claimed {
             if let Some((level, place)) = self.locate(one) {
@@ -87,7 +87,7 @@ pub(super) enum ReadResult {
     /// As many.
     Full,
     /// As many, and the last of them lies before what this worker was given earlier.
-    Behind,
+    BeforePosition,
 }
 
 /// When a queue is next read from further back.
@@ -121,7 +121,7 @@ impl Lookback {
     /// quicker, its time counts instead. Otherwise a server that stands still for a moment, or plans a session's first
     /// read, would put off for seconds the messages that have committed late.
     ///
-    /// If a read left messages behind, the next one follows at once where no read from the position would find them, or
+    /// If a read was full, the next one follows at once where no read from the position would find them, or
     /// where there is nothing else to do.
     pub(super) fn note(&mut self, read_from: ReadFrom, result: ReadResult, now: Instant, took: Duration) {
         let before = match read_from {
@@ -135,7 +135,7 @@ impl Lookback {
             ReadFrom::Start => std::mem::replace(&mut self.start_took, took),
         };
         let due = |share: u32| Some(now + (took.min(before) * share).clamp(LEAST_BETWEEN, MOST_BETWEEN));
-        let next = |share: u32| if result == ReadResult::Behind { None } else { due(share) };
+        let next = |share: u32| if result == ReadResult::BeforePosition { None } else { due(share) };
         (self.recent_due, self.start_due) = match read_from {
             ReadFrom::Start => (due(RECENT_SHARE), next(START_SHARE)),
             _ => (next(RECENT_SHARE), self.start_due),
@@ -215,10 +215,10 @@ mod tests {
         let mut lookback = Lookback::default();
         let now = Instant::now();
 
-        lookback.note(ReadFrom::Start, ReadResult::Behind, now, 4 * MS);
+        lookback.note(ReadFrom::Start, ReadResult::BeforePosition, now, 4 * MS);
         assert_eq!(lookback.next(now), ReadFrom::Start);
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 4 * MS);
-        lookback.note(ReadFrom::Recent, ReadResult::Behind, now, 4 * MS);
+        lookback.note(ReadFrom::Recent, ReadResult::BeforePosition, now, 4 * MS);
         assert_eq!(lookback.next(now), ReadFrom::Recent);
     }
 

@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
         let is_full = claimed.len() == request.qty;
         let result = match is_full {
             false => ReadResult::Short,
-            true if self.cursor.is_past(claimed) => ReadResult::Behind,
+            true if self.cursor.is_past(claimed) => ReadResult::BeforePosition,
             true => ReadResult::Full,
         };
         // The upper bound keeps a wrong number in the database from causing an overflow.
@@ -231,7 +231,7 @@ impl<'a> Reader<'a> {
 
     /// Brings the next read forward, if the listener or the settler has news of the queue.
     pub(super) fn take_news(&mut self) {
-        if self.served.take(News::Behind) {
+        if self.served.take(News::BeforePosition) {
             self.rewind();
         }
         if self.served.take(News::Unblocked) {

@@ -55,7 +55,9 @@ fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment
             Begun::New | Begun::Overtook => begun.push(Delivery { queue, message }),
             Begun::Held => {}
             Begun::ReusedLease => {
-                let verdict = Verdict::Release("a run of a queue that is gone bears its lease".into());
+                let verdict = Verdict::Release(
+                    "the queue was created anew, and an older run has the same lease".into(),
+                );
                 let (lease, attempt, ran) = (message.lease, message.attempt, Duration::ZERO);
                 let _ = shared.reports.send(Report::Ended(Ended { queue, lease, attempt, ran, verdict }));
             }

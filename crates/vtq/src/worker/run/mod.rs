@@ -18,6 +18,8 @@ pub(crate) fn feed(shared: &Arc<Shared>, capsule: usize) {
 }
 
 /// A slot at work: one message after the other, without a detour over the engine, until none waits.
+///
+/// A run first takes a permit, if the slots are shared with other shards, and then a pass of the gate for suspects.
 async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
     let mut pass = None;
     loop {
@@ -30,7 +32,7 @@ async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
         let is_suspect = delivery.message.is_suspect;
         // While a suspect runs, nothing else starts in this process. Otherwise the pass lasts for the next message too.
         if is_suspect || shared.gate.has_suspect() {
-            pass = None;
+            drop(pass.take());
         }
         if is_suspect {
             // The gate is open again when this returns, and only then is the fetcher woken below: it reads nothing
@@ -45,7 +47,7 @@ async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
         }
         if let Some(permit) = permit {
             // A slot that waits for a permit must not keep a suspect waiting.
-            pass = None;
+            drop(pass.take());
             drop(permit);
         }
         let (next, has_room) = shared.capsules[capsule].next();

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use crate::message::Lease;
 use crate::worker::event::WorkerEvent;
@@ -51,13 +51,12 @@ async fn make_way(shared: &Arc<Shared>, queue: usize, lease: Lease) {
     give_back_waiting(shared, Some((queue, lease))).await;
     let others = shared.of_other_shards();
     let _ = timeout(OTHER_SHARDS, join_all(others.iter().map(|other| make_way_on(other)))).await;
-    let is_recorded = CancellationToken::new();
+    let (recorded, is_recorded) = oneshot::channel();
     let Some(cancel) = shared.flights().get(queue, lease).map(|flight| flight.cancel.clone()) else { return };
     // The settler is still there: it ends after the last run, and this run has not begun.
-    let _ =
-        shared.reports.send(Report::Starting(Starting { queue, lease, is_recorded: is_recorded.clone() }));
+    let _ = shared.reports.send(Report::Starting(Starting { queue, lease, recorded }));
     tokio::select! {
-        () = is_recorded.cancelled() => {}
+        Ok(()) = is_recorded => {}
         _ = cancel.wait() => {}
         () = shared.close.cancelled() => {}
     }

@@ -31,7 +31,7 @@ pub(crate) fn on_success(shared: &Shared, queue: usize) {
     let rested = lock(&served.breaker).succeeded(Instant::now());
     if let Some(after) = rested {
         shared.events.emit(WorkerEvent::QueueGoesOn { queue: served.name.clone(), after });
-        shared.wake_for(queue, News::Behind);
+        shared.wake_for(queue, News::BeforePosition);
     }
 }
 

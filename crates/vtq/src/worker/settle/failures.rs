@@ -95,7 +95,9 @@ async fn record_one(shared: &Shared, client: &impl Caller, ended: &Ended, holder
         Verdict::Defer(delay, reason) => {
             settle::defer(client, queue, lease, *delay, reason.as_deref(), holder).await?
         }
-        Verdict::Done | Verdict::Release(_) | Verdict::Late { .. } => Fate::LeaseLost,
+        Verdict::Done | Verdict::Release(_) | Verdict::Late { .. } => {
+            unreachable!("`record.rs` writes these as batches")
+        }
     };
     Ok(match fate {
         Fate::Again { visible_at } if is_failure => (Ending::Retried, Some(visible_at)),

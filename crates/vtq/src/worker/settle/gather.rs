@@ -19,20 +19,22 @@ const LEAST_BETWEEN: Duration = Duration::from_millis(100);
 const EAGER: usize = 100;
 
 /// Waits for more outcomes to record with these, where that is worth while. Runs that end during this wait are
-/// collected when it is over, or every 5 ms, since one may be among them that cannot wait. `recorded_at` is when outcomes
-/// were last recorded.
+/// collected when it is over, or every 5 ms, since one may be among them that cannot wait. `last_batch_at` is when the
+/// batch before was gathered.
 pub(crate) async fn gather(
     shared: &Shared,
     received: &mut Vec<Report>,
     reports: &mut UnboundedReceiver<Report>,
-    recorded_at: Option<Instant>,
+    last_batch_at: Option<Instant>,
 ) {
-    let next_at = recorded_at.map(|at| at + LEAST_BETWEEN);
+    let next_at = last_batch_at.map(|at| at + LEAST_BETWEEN);
     let mut is_first = true;
-    while can_wait(shared, received, reports.len())
-        && (next_at.is_some_and(|at| at > Instant::now())
-            || is_first && received.len() + reports.len() < shared.flights().len())
-    {
+    while can_wait(shared, received, reports.len()) {
+        let is_too_soon = next_at.is_some_and(|at| at > Instant::now());
+        let are_more_running = || received.len() + reports.len() < shared.flights().len();
+        if !(is_too_soon || is_first && are_more_running()) {
+            return;
+        }
         is_first = false;
         let waited = shared.close.run_until_cancelled(tokio::time::sleep(WAIT)).await;
         received.extend(std::iter::from_fn(|| reports.try_recv().ok()).take(BATCH));
@@ -85,7 +87,7 @@ mod tests {
     }
 
     /// Gathers with the first of these outcomes, and tells how many were recorded together.
-    async fn gathered(shared: &Shared, outcomes: Vec<Report>, recorded_at: Option<Instant>) -> usize {
+    async fn gathered(shared: &Shared, outcomes: Vec<Report>, last_batch_at: Option<Instant>) -> usize {
         let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
         let mut outcomes = outcomes.into_iter();
         let mut received: Vec<Report> = outcomes.next().into_iter().collect();
@@ -96,7 +98,7 @@ mod tests {
                 let _ = sender.send(outcome);
             });
         }
-        gather(shared, &mut received, &mut reports, recorded_at).await;
+        gather(shared, &mut received, &mut reports, last_batch_at).await;
         received.len()
     }
 

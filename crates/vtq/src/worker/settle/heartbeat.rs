@@ -91,7 +91,8 @@ pub(crate) async fn record_starts(shared: &Shared, session: &mut Session, starti
         if !is_locked(shared, session, &one).await
             && extend(shared, session, one.queue, &[(one.lease, true)]).await
         {
-            one.is_recorded.cancel();
+            // This fails if the suspect has given up waiting.
+            let _ = one.recorded.send(());
         } else {
             starting.push(one);
         }

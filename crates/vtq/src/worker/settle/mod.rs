@@ -54,7 +54,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut reports: mpsc::UnboundedReceive
             biased;
             _ = ticks.tick() => settler.tick().await,
             _ = reports.recv_many(&mut received, BATCH) => {
-                gather::gather(&shared, &mut received, &mut reports, settler.recorded_at).await;
+                gather::gather(&shared, &mut received, &mut reports, settler.last_batch_at).await;
                 settler.accept(received);
             }
             () = sleep(retry_in.unwrap_or_default()), if retry_in.is_some() => {}
@@ -76,8 +76,7 @@ struct Settler<'a> {
     backlogs: Vec<Backlog>,
     /// Suspects that wait until their start is recorded.
     starting: Vec<Starting>,
-    /// When the last outcomes were accepted.
-    recorded_at: Option<Instant>,
+    last_batch_at: Option<Instant>,
     heartbeat: Heartbeat,
     sign_of_life: SignOfLife,
 }
@@ -89,7 +88,7 @@ impl<'a> Settler<'a> {
             session: Session::new(shared.clone(), SETTLE),
             backlogs: (0..shared.queues.len()).map(Backlog::new).collect(),
             starting: Vec::new(),
-            recorded_at: None,
+            last_batch_at: None,
             heartbeat: Heartbeat::default(),
             sign_of_life: SignOfLife::default(),
         }
@@ -102,7 +101,7 @@ impl<'a> Settler<'a> {
     }
 
     fn accept(&mut self, reports: Vec<Report>) {
-        self.recorded_at = Some(Instant::now());
+        self.last_batch_at = Some(Instant::now());
         for report in reports {
             match report {
                 Report::Ended(ended) => {

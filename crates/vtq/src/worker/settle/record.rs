@@ -70,7 +70,7 @@ pub(super) async fn record(
         let reason = Some(reason).filter(|reason| !reason.is_empty());
         let settled = settle::release(client, name, &leases(&chunk), reason, holder).await?;
         // What was given back lies before the fetcher's read position.
-        shared.wake_for(queue, News::Behind);
+        shared.wake_for(queue, News::BeforePosition);
         apply_answers(shared, client, &chunk, answers(&chunk, &settled, Ending::GivenBack, is_repeat))
             .await?;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
+use tokio::sync::oneshot;
 
 use crate::failure::Failure;
 use crate::message::Lease;
@@ -19,8 +19,8 @@ pub(crate) enum Report {
 pub(crate) struct Starting {
     pub(crate) queue: usize,
     pub(crate) lease: Lease,
-    /// Cancelled when the database knows.
-    pub(crate) is_recorded: CancellationToken,
+    /// Gets a signal when the database knows.
+    pub(crate) recorded: oneshot::Sender<()>,
 }
 
 /// A delivery that ended, and what is to be recorded.

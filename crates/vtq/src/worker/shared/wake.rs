@@ -25,7 +25,7 @@ pub(crate) enum News {
     /// What this process settled is due again later, or lets another message run.
     Unblocked = 2,
     /// Messages are to be had that lie before the read position.
-    Behind = 4,
+    BeforePosition = 4,
 }
 
 use WakeReason::{HasNews, Missed, Recorded, SlotFree};
