@@ -12,6 +12,7 @@ const MAX_BYTES: usize = 47;
 const RESERVED_SUFFIXES: [&str; 3] = ["_dlq", "_archive", "_attempts"];
 const RULE: &str = "a queue name is 1 to 47 bytes of a-z, 0-9, `_` and `-`, begins with a letter or a digit, \
                     and does not end in _dlq, _archive or _attempts";
+
 /// The name of a queue, known to be valid.
 ///
 /// 1 to 47 bytes, `^[a-z0-9][a-z0-9_-]*$`, not ending in `_dlq`, `_archive` or `_attempts`. Cheap to clone.

@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
     /// Claims up to `room` messages and takes them in. `None`: a suspect or a lock was in the way, and the read is still due.
     pub(super) async fn read(
         &mut self,
-        session: &Session,
+        session: &mut Session,
         client: &NamingClient,
         room: usize,
         polling: Polling,
@@ -104,6 +104,7 @@ impl<'a> Reader<'a> {
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
         *lock(&self.shared.last_claim) = Some(asked_at);
         let Some(claimed) = self.claim(session, client, &request).await? else { return Ok(None) };
+        session.worked();
 
         self.plan_next(&request, &claimed, asked_at.elapsed(), polling);
         self.cursor.advance(&claimed);
@@ -267,6 +268,7 @@ impl<'a> Reader<'a> {
 
     /// Puts the next read off after an error, and returns whether the trouble lasts.
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
+        self.make_due();
         self.trouble.note(self.shared, self.queue, error)
     }
 

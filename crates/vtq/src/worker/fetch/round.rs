@@ -71,9 +71,9 @@ impl<'a> Readers<'a> {
         let slots = &shared.capsules[capsule];
         let held = shared.flights().of(&slots.queues);
         let mut room = slots.room(held, shared.prefetch_factor(&slots.queues)).min(MOST_AT_ONCE);
-        round.is_drained &= room > 0;
         for &queue in &slots.queues {
             if room == 0 || shared.stop.is_cancelled() {
+                round.is_drained = false;
                 break;
             }
             let Fetched { found, is_drained } = self.read(queue, room, polling).await.unwrap_or_default();
@@ -97,14 +97,13 @@ impl<'a> Readers<'a> {
             return None;
         }
         let client = self.connect().await?;
-        let fetched = match self.readers[queue].read(&self.session, &client, room, polling).await {
+        let fetched = match self.readers[queue].read(&mut self.session, &client, room, polling).await {
             Ok(fetched) => fetched?,
             Err(error) => {
                 self.back_off(queue, error).await;
                 return None;
             }
         };
-        self.session.worked();
         if self.readers[queue].is_sweep_due(fetched)
             && let Some(client) = self.connect().await
             && let Err(error) = self.readers[queue].sweep(&self.session, &client).await
