@@ -61,7 +61,7 @@ BEGIN
                 LIMIT $4
             ),
             locked AS MATERIALIZED (
-                SELECT m.msg_id, m.read_ct, m.refunded_ct, m.last_read_at, m.vt,
+                SELECT m.msg_id, m.read_ct, m.refunded_ct, m.unstarted_ct, m.last_read_at, m.vt,
                     m.read_ct > 0 AND m.vt <> m.ready_at AS has_lapsed, m.started_read_ct < m.read_ct AS is_unstarted,
                     %3$s AS state
                 FROM vtq.%1$I AS m
@@ -82,7 +82,12 @@ BEGIN
                     WHEN l.state = 'expired' THEN 'expired'
                     WHEN l.has_lapsed AND l.is_unstarted THEN 'never_started'
                     WHEN l.has_lapsed THEN 'worker_died'
-                    ELSE 'attempts_exhausted'
+                    ELSE coalesce((
+                        -- The reason that its holder gave, if it could not be moved then: see vtq._fail_without_dlq.
+                        SELECT min(r.reason)
+                        FROM vtq.%2$I AS a JOIN vtq._reasons() AS r ON r.outcome = a.outcome
+                        WHERE l.unstarted_ct > 0 AND a.msg_id = l.msg_id AND a.read_ct = l.read_ct
+                    ), 'attempts_exhausted')
                 END ORDER BY l.msg_id) FILTER (WHERE l.state <> 'ready'),
                 coalesce((
                     SELECT vtq._record_lapsed(

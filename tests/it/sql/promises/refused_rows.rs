@@ -42,6 +42,23 @@ async fn it_dies_once_the_table_takes_it() {
     assert_eq!(s.value::<i64>("SELECT dead FROM vtq.sweep('q')").await, 1);
 }
 
+#[tokio::test]
+async fn a_death_that_had_to_wait_keeps_its_reason() {
+    for (given, kept) in [("'permanent_failure'", "permanent_failure"), ("NULL", "attempts_exhausted")] {
+        let s = Session::with_queue("{}").await;
+        s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
+        s.run(&format!("SELECT vtq._fail_without_dlq('q', 1, 1, {given}, NULL, NULL)")).await;
+        s.make_visible(1).await;
+
+        s.run("SELECT vtq.sweep('q')").await;
+
+        assert_eq!(
+            s.value::<String>("SELECT headers #>> '{vtq_dead_letter,reason}' FROM vtq.q_dlq").await,
+            kept
+        );
+    }
+}
+
 /// Workers know that code, and keep the failure on record: see `vtq._fail_without_dlq`.
 #[tokio::test]
 async fn a_settling_verb_says_that_the_table_refuses() {
