@@ -47,7 +47,7 @@ COMMENT ON FUNCTION vtq._record_late(text, bigint[], integer[], text[])
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
 --   returns  those that were settled by the holder of the lease, in a transaction of its own · ending: done, retry,
---            given_back or dead. One that is missing was overtaken by another delivery, cancelled, or is still held
+--            given_back, superseded or dead. One that is missing was overtaken, cancelled, or is still held
 --   index    primary keys
 --   raises   22023
 -- A success leaves no trace but that the message is gone. Whatever else takes a message from its holder writes down the
@@ -71,7 +71,8 @@ BEGIN
                 WHEN coalesce(a.outcome, 'late_success') = 'late_success' THEN CASE WHEN m.msg_id IS NULL THEN 'done' END
                 WHEN a.outcome IN ('deferred', 'released') THEN 'given_back'
                 WHEN a.outcome IN ('failed', 'panicked', 'timed_out')
-                    THEN CASE WHEN a.vt IS NULL THEN 'dead' ELSE 'retry' END
+                    -- As to the reason, see vtq._settled_before.
+                    THEN CASE WHEN a.vt IS NOT NULL THEN 'retry' WHEN a.reason IS NULL THEN 'dead' ELSE 'superseded' END
                 WHEN a.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r) THEN 'dead'
             END AS ending
             FROM unnest($1, $2) AS l (msg_id, read_ct)

@@ -172,7 +172,7 @@ BEGIN
         RETURN;
     END IF;
     -- vtq._supersede removes the due time of the next run from the row of the attempt, and adds a reason. Nothing else
-    -- gives a failed delivery a reason.
+    -- gives a reason to a failed delivery that has no next run.
     is_superseded := recorded.vt IS NULL AND CASE asked
         WHEN 'fail' THEN recorded.reason IS NOT NULL
         ELSE recorded.outcome = 'deferred'

@@ -319,3 +319,16 @@ async fn redriving_all_leaves_the_conflicts_and_says_how_many() {
         Some(r#"5 dead letters of queue "q" stay: another message has their unique_key or their id"#)
     );
 }
+
+/// A worker asks this when a handler has settled its message itself.
+#[tokio::test]
+async fn a_failure_that_was_superseded_is_not_counted_as_a_death() {
+    let s = Session::with_queue("{}").await;
+    send(&s, 1, STARTED).await;
+    s.read(1).await;
+    send(&s, 2, STARTED).await;
+
+    s.run("SELECT vtq.fail('q', 1, 1)").await;
+
+    assert_eq!(s.value::<String>("SELECT ending FROM vtq._endings('q', '{1}', '{1}')").await, "superseded");
+}

@@ -41,6 +41,7 @@ pub(crate) async fn correct(
                 "done" => Ending::Done,
                 "retry" => Ending::Retried,
                 "dead" => Ending::Dead,
+                "superseded" => Ending::Superseded,
                 _ => Ending::GivenBack,
             };
         }
