@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use strsim::osa_distance;
 use vtq::{Error, ErrorKind, Exact};
 
 use crate::args::{CHOOSE_ONE, Global, ONE_SHARD};
@@ -76,32 +77,12 @@ async fn hint(global: &Global, error: &anyhow::Error) -> Option<String> {
 /// The queue whose name is nearest to this one, if one is near.
 async fn similar(global: &Global, name: &str) -> Option<String> {
     let queues = global.connect().await.ok()?.metrics_all(Exact::No).await.ok()?;
-    let near = |other: &str| distance(name, other) <= 1 + name.len() / 6;
+    let near = |other: &str| osa_distance(name, other) <= 1 + name.len() / 6;
     queues
         .into_iter()
         .map(|queue| queue.queue)
         .filter(|other| near(other))
-        .min_by_key(|other| distance(name, other))
-}
-
-/// Returns the edit distance, counting a swap of neighbours as one edit (optimal string alignment).
-fn distance(one: &str, other: &str) -> usize {
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=other.len()).collect();
-    for i in 1..=one.len() {
-        let mut row = vec![i];
-        for j in 1..=other.len() {
-            let is_same = one[i - 1] == other[j - 1];
-            let mut least = (last[j] + 1).min(row[j - 1] + 1).min(last[j - 1] + usize::from(!is_same));
-            if i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1] {
-                least = least.min(before[j - 2] + 1);
-            }
-            row.push(least);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[other.len()]
+        .min_by_key(|other| osa_distance(name, other))
 }
 
 #[cfg(test)]
@@ -124,8 +105,8 @@ mod tests {
         for (one, other, slips) in
             [("orders", "orders", 0), ("ordres", "orders", 1), ("order", "orders", 1), ("mails", "orders", 5)]
         {
-            assert_eq!(distance(one, other), slips, "{one} {other}");
+            assert_eq!(osa_distance(one, other), slips, "{one} {other}");
         }
-        assert_eq!(distance("", "abc"), 3);
+        assert_eq!(osa_distance("", "abc"), 3);
     }
 }
