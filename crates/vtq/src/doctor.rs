@@ -1,5 +1,6 @@
 //! Diagnoses an installation: the findings of `vtq.doctor`, and the checks that only a client can make.
 
+use serde::Serialize;
 use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
@@ -17,7 +18,7 @@ const NEWEST: i32 = 18;
 const MIGRATE: &str = "vtq migrate";
 
 /// One thing that is wrong, or good to know.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Diagnosis {
     /// How serious it is. A note needs no action.

@@ -2,7 +2,6 @@
 
 mod command;
 
-use serde::Serialize;
 use vtq::{Diagnosis, Severity};
 
 use super::lint::severity;
@@ -11,20 +10,11 @@ use crate::args::doctor::DoctorArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table};
 
-/// A diagnosis, in JSON.
-#[derive(Serialize)]
-struct Document<'a> {
-    severity: &'static str,
-    object: &'a str,
-    says: &'a str,
-    remedy: Option<&'a str>,
-}
-
 pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let found = vtq.doctor(&args.queues).await?;
     if output.is_json() {
-        output.json(&found.iter().map(document).collect::<Vec<_>>())?;
+        output.json(&found)?;
     } else if found.is_empty() {
         output.done(&format!("{}: all is well", vtq.redacted()), &())?;
     } else {
@@ -38,21 +28,11 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
 fn table(found: &[Diagnosis]) -> Table {
     let mut table = Table::new([]);
     for diagnosis in found {
-        let (name, tone) = severity(diagnosis.severity);
         let sentence = format!("{}: {}", diagnosis.object, diagnosis.says);
-        table.row([Cell::text(name).tone(tone), Cell::text(sentence)]);
+        table.row([severity(diagnosis.severity), Cell::text(sentence)]);
         if let Some(remedy) = &diagnosis.remedy {
             table.row([Cell::text(""), Cell::whole(command::of(remedy).as_ref().unwrap_or(remedy))]);
         }
     }
     table
-}
-
-fn document(diagnosis: &Diagnosis) -> Document<'_> {
-    Document {
-        severity: severity(diagnosis.severity).0,
-        object: &diagnosis.object,
-        says: &diagnosis.says,
-        remedy: diagnosis.remedy.as_deref(),
-    }
 }

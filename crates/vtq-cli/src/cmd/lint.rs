@@ -17,14 +17,7 @@ struct Document<'a> {
     waits_expected_ms: u64,
     waits_most_ms: u64,
     worst_ms: Option<u64>,
-    findings: Vec<DocumentFinding<'a>>,
-}
-
-#[derive(Serialize)]
-struct DocumentFinding<'a> {
-    severity: &'static str,
-    setting: &'a str,
-    says: &'a str,
+    findings: &'a [Finding],
 }
 
 struct Linted {
@@ -79,10 +72,9 @@ fn table(linted: &[Linted]) -> Table {
     let mut table = Table::new(["queue", "severity", "setting", "says"]);
     for queue in linted {
         for finding in &queue.findings {
-            let (name, tone) = severity(finding.severity);
             table.row([
                 Cell::text(&queue.queue),
-                Cell::text(name).tone(tone),
+                severity(finding.severity),
                 Cell::text(&finding.setting),
                 Cell::text(&finding.says),
             ]);
@@ -91,13 +83,13 @@ fn table(linted: &[Linted]) -> Table {
     table
 }
 
-/// The word for a severity, and its colour.
-pub(super) fn severity(severity: Severity) -> (&'static str, Tone) {
-    match severity {
-        Severity::Error => ("error", Tone::Bad),
-        Severity::Warning => ("warning", Tone::Notable),
-        Severity::Note => ("note", Tone::Faint),
-    }
+/// Returns the coloured table cell for a severity.
+pub(super) fn severity(severity: Severity) -> Cell {
+    Cell::text(severity).tone(match severity {
+        Severity::Error => Tone::Bad,
+        Severity::Warning => Tone::Notable,
+        Severity::Note => Tone::Faint,
+    })
 }
 
 fn document(queue: &Linted) -> Document<'_> {
@@ -107,14 +99,6 @@ fn document(queue: &Linted) -> Document<'_> {
         waits_expected_ms: millis(queue.time.waits_expected),
         waits_most_ms: millis(queue.time.waits_most),
         worst_ms: queue.time.worst.map(millis),
-        findings: queue
-            .findings
-            .iter()
-            .map(|finding| DocumentFinding {
-                severity: severity(finding.severity).0,
-                setting: &finding.setting,
-                says: &finding.says,
-            })
-            .collect(),
+        findings: &queue.findings,
     }
 }

@@ -1,39 +1,13 @@
 //! `vtq messages`: the live and archived messages of a queue, by a filter.
 
-use chrono::{DateTime, Utc};
-use serde::Serialize;
 use serde_json::json;
-use serde_json::value::RawValue;
-use vtq::{FoundMessage, MessageId, Payload, QueueName};
+use vtq::{FoundMessage, Payload, QueueName};
 
 use crate::args::Global;
 use crate::args::messages::MessagesArgs;
+use crate::cmd::per_queue::WithQueue;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, error_line, instant, messages};
-
-/// A message, in JSON.
-#[derive(Serialize)]
-struct Document<'a> {
-    queue: &'a str,
-    msg_id: MessageId,
-    state: &'a str,
-    enqueued_at: DateTime<Utc>,
-    visible_at: Option<DateTime<Utc>>,
-    archived_at: Option<DateTime<Utc>>,
-    attempts: i32,
-    read_ct: i32,
-    priority: i16,
-    unique_key: Option<&'a str>,
-    group_key: Option<&'a str>,
-    exclusive_key: Option<&'a str>,
-    error_class: Option<&'a str>,
-    error_code: Option<&'a str>,
-    error_message: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    headers: Option<&'a RawValue>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<&'a RawValue>,
-}
 
 pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -47,7 +21,8 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     let payload = if args.payload { Payload::With } else { Payload::Without };
     let found = queue.find(&filter, args.limit, args.before, payload).await?;
     if output.is_json() {
-        output.json(&found.iter().map(|message| document(&args.queue, message)).collect::<Vec<_>>())?;
+        let documents = found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item });
+        output.json(&documents.collect::<Vec<_>>())?;
     } else if !found.is_empty() {
         output.table(table(&args.queue, &found, args.payload))?;
     }
@@ -98,26 +73,4 @@ fn keys(message: &FoundMessage) -> Option<String> {
     ];
     let keys = keys.iter().filter_map(|(kind, key)| key.as_ref().map(|key| format!("{kind} {key}")));
     Some(keys.collect::<Vec<_>>().join(", ")).filter(|keys| !keys.is_empty())
-}
-
-fn document<'a>(queue: &'a QueueName, message: &'a FoundMessage) -> Document<'a> {
-    Document {
-        queue: queue.as_str(),
-        msg_id: message.id,
-        state: &message.state,
-        enqueued_at: message.enqueued_at,
-        visible_at: message.visible_at,
-        archived_at: message.archived_at,
-        attempts: message.attempts,
-        read_ct: message.read_ct,
-        priority: message.priority,
-        unique_key: message.unique_key.as_deref(),
-        group_key: message.group_key.as_deref(),
-        exclusive_key: message.exclusive_key.as_deref(),
-        error_class: message.error_class.as_deref(),
-        error_code: message.error_code.as_deref(),
-        error_message: message.error_message.as_deref(),
-        headers: message.headers.as_deref(),
-        message: message.body.as_deref(),
-    }
 }

@@ -1,5 +1,6 @@
 //! Support for commands that work on several queues and continue when one of them fails.
 
+use serde::Serialize;
 use vtq::{Error, ErrorKind, Exact, Queue, QueueName, Vtq};
 
 use crate::args::Global;
@@ -9,6 +10,14 @@ use crate::report;
 
 /// The remark for a database without queues.
 pub(super) const NO_QUEUES: &str = "there are no queues: create one with: vtq queue create NAME";
+
+/// A result in JSON: the name of its queue, followed by its own fields.
+#[derive(Serialize)]
+pub(super) struct WithQueue<'a, T> {
+    pub(super) queue: &'a str,
+    #[serde(flatten)]
+    pub(super) item: &'a T,
+}
 
 /// The errors of individual queues, to be reported at the end.
 #[derive(Debug)]

@@ -22,25 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A queue, in JSON. Counts are null for a queue that cannot be read.
 #[derive(Serialize)]
 struct Document<'a> {
-    queue: &'a str,
-    ready: Option<u64>,
-    in_flight: Option<u64>,
-    delayed: Option<u64>,
-    retrying: Option<u64>,
-    waiting: Option<u64>,
-    exhausted: Option<u64>,
-    expired: Option<u64>,
-    dead: Option<u64>,
-    oldest_ready_age_ms: Option<u64>,
-    oldest_dead_age_ms: Option<u64>,
-    last_error_class: Option<&'a str>,
-    sent_total: Option<u64>,
-    paused: bool,
-    paused_until: Option<DateTime<Utc>>,
-    pause_reason: Option<&'a str>,
-    table_bytes: Option<u64>,
-    estimated: bool,
-    error: Option<&'a str>,
+    #[serde(flatten)]
+    metrics: &'a Metrics,
     done_last_minute: Option<u64>,
     last_done_at: Option<DateTime<Utc>>,
     wait_p50_ms: Option<u64>,
@@ -135,30 +118,11 @@ async fn fetch(vtq: &Vtq, args: &QueuesArgs, errors: &mut QueueErrors) -> vtq::R
 }
 
 fn document(row: &Row) -> Document<'_> {
-    let queue = &row.metrics;
     let throughput = row.throughput.as_ref();
     let waited = throughput.and_then(|throughput| throughput.waited);
     let ran = throughput.and_then(|throughput| throughput.ran);
     Document {
-        queue: &queue.queue,
-        ready: queue.ready,
-        in_flight: queue.in_flight,
-        delayed: queue.delayed,
-        retrying: queue.retrying,
-        waiting: queue.waiting,
-        exhausted: queue.exhausted,
-        expired: queue.expired,
-        dead: queue.dead,
-        oldest_ready_age_ms: queue.oldest_ready_age.map(millis),
-        oldest_dead_age_ms: queue.oldest_dead_age.map(millis),
-        last_error_class: queue.last_error_class.as_deref(),
-        sent_total: queue.sent_total,
-        paused: queue.is_paused,
-        paused_until: queue.paused_until,
-        pause_reason: queue.pause_reason.as_deref(),
-        table_bytes: queue.table_bytes,
-        estimated: queue.is_estimated,
-        error: queue.error.as_deref(),
+        metrics: &row.metrics,
         done_last_minute: throughput.and_then(|throughput| throughput.done),
         last_done_at: throughput.and_then(|throughput| throughput.last_done_at),
         wait_p50_ms: waited.map(|(half, _)| millis(half)),

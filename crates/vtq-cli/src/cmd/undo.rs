@@ -3,12 +3,11 @@
 use std::cmp::Reverse;
 
 use anyhow::{Context, bail};
-use chrono::{DateTime, Utc};
-use serde::Serialize;
+use chrono::DateTime;
 use serde_json::{Value, json};
 use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
 
-use super::per_queue::{QueueErrors, queues};
+use super::per_queue::{QueueErrors, WithQueue, queues};
 use super::summary::print_summary;
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
@@ -18,19 +17,6 @@ use crate::output::{Cell, Output, Table, instant, messages};
 
 /// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
 const BATCH: u16 = 1000;
-
-/// An act, in JSON.
-#[derive(Serialize)]
-struct Document<'a> {
-    queue: &'a str,
-    act: i64,
-    verb: &'a str,
-    role: &'a str,
-    began_at: DateTime<Utc>,
-    kept_until: DateTime<Utc>,
-    messages: u64,
-    filter: &'a Value,
-}
 
 pub(super) async fn run(
     global: &Global,
@@ -137,7 +123,8 @@ async fn list(global: &Global, output: Output, name: Option<&QueueName>) -> anyh
     }
     acts.sort_by_key(|(_, act)| Reverse(act.id));
     if output.is_json() {
-        output.json(&acts.iter().map(document).collect::<Vec<_>>())?;
+        let documents = acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item });
+        output.json(&documents.collect::<Vec<_>>())?;
     } else if !acts.is_empty() {
         output.table(table(&acts))?;
         let (queue, act) = &acts[0];
@@ -177,19 +164,6 @@ fn chosen_by(act: &Act) -> String {
         !(["sent_before", "dead_before"].contains(&key.as_str()) && at.is_some_and(|at| at == act.began_at))
     });
     if filter.is_empty() { "all".into() } else { Value::Object(filter).to_string() }
-}
-
-fn document((queue, act): &(QueueName, Act)) -> Document<'_> {
-    Document {
-        queue: queue.as_str(),
-        act: act.id,
-        verb: &act.verb,
-        role: &act.role,
-        began_at: act.began_at,
-        kept_until: act.kept_until,
-        messages: act.messages,
-        filter: &act.filter,
-    }
 }
 
 /// Tells whether the undo table is missing, or this role may not use it.

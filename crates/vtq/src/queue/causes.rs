@@ -1,6 +1,7 @@
 //! Lists and counts dead letters, and groups them by cause.
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -14,7 +15,7 @@ use crate::sql::call::{self, Caller, Param, column};
 /// What dead letters of a queue died of, and how many of them.
 ///
 /// Errors that differ in nothing but numbers, ids and addresses are one cause.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Cause {
     /// Its name, for [`RedriveFilter::cause`].
@@ -26,6 +27,7 @@ pub struct Cause {
     /// When the last of them died.
     pub last_dead_at: DateTime<Utc>,
     /// An example, which the fields below describe.
+    #[serde(rename = "msg_id")]
     pub example: MessageId,
     /// Why it died.
     pub reason: String,

@@ -1,6 +1,7 @@
 //! Lists and counts the live and archived messages that match a filter.
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -22,10 +23,11 @@ pub enum Payload {
 }
 
 /// A live or archived message as a list shows it.
-#[derive(derive_more::Debug, Clone)]
+#[derive(derive_more::Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct FoundMessage {
     /// The message.
+    #[serde(rename = "msg_id")]
     pub id: MessageId,
     /// Its state; see [`MessageFilter::state`].
     pub state: String,
@@ -60,9 +62,11 @@ pub struct FoundMessage {
     pub error_message: Option<String>,
     /// Its headers as JSON text, if it has any and [`Payload::With`] was asked for.
     #[debug(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub headers: Option<Box<RawValue>>,
     /// The message as JSON text, if [`Payload::With`] was asked for.
     #[debug(skip)]
+    #[serde(rename = "message", skip_serializing_if = "Option::is_none")]
     pub body: Option<Box<RawValue>>,
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 use tokio_postgres::types::{Json, Type};
@@ -22,7 +22,7 @@ use crate::sql::wire::{Interval, RawJson};
 pub(crate) const SILENCE: Duration = Duration::from_secs(120);
 
 /// What is in a queue, and for how long. Counts are `None` for a queue that cannot be read.
-#[derive(derive_more::Debug, Clone)]
+#[derive(derive_more::Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Metrics {
     /// The queue.
@@ -44,14 +44,17 @@ pub struct Metrics {
     /// Dead letters.
     pub dead: Option<u64>,
     /// How long the first ready message has been due.
+    #[serde(rename = "oldest_ready_age_ms", serialize_with = "as_millis")]
     pub oldest_ready_age: Option<Duration>,
     /// How long the first dead letter has been dead.
+    #[serde(rename = "oldest_dead_age_ms", serialize_with = "as_millis")]
     pub oldest_dead_age: Option<Duration>,
     /// The class of the last error, else its code, else how its run ended; never its text.
     pub last_error_class: Option<String>,
     /// Messages ever sent.
     pub sent_total: Option<u64>,
     /// Whether reads are paused.
+    #[serde(rename = "paused")]
     pub is_paused: bool,
     /// When the pause ends by itself.
     pub paused_until: Option<DateTime<Utc>>,
@@ -61,29 +64,35 @@ pub struct Metrics {
     /// The size of the live table with its indexes.
     pub table_bytes: Option<u64>,
     /// Whether a count is an estimate: counts past 5000, unless exact ones were asked for.
+    #[serde(rename = "estimated")]
     pub is_estimated: bool,
     /// Why this queue cannot be read.
     pub error: Option<String>,
 }
 
+fn as_millis<S: Serializer>(age: &Option<Duration>, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)).serialize(serializer)
+}
+
 /// A dead letter as a list shows it.
-#[derive(derive_more::Debug, Clone)]
+#[derive(derive_more::Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct DeadLetter {
     /// The message.
+    #[serde(rename = "msg_id")]
     pub id: MessageId,
     /// When it died.
     pub dead_lettered_at: DateTime<Utc>,
     /// When it was first sent.
     pub enqueued_at: DateTime<Utc>,
+    /// Why it died.
+    pub reason: String,
     /// Runs it had since it was sent or last redriven.
     pub attempts: i32,
     /// Deliveries it ever had.
     pub read_ct: i32,
     /// How often it was redriven.
     pub redrives: i32,
-    /// Why it died.
-    pub reason: String,
     /// The class of its last error.
     pub error_class: Option<String>,
     /// The text of its last error.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio_postgres::types::Type;
 
@@ -14,7 +15,7 @@ use crate::sql::call::{self, Caller, Param, column};
 use crate::sql::wire::{Interval, Json};
 
 /// One thing to know about the settings of a queue.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// How bad it is.
@@ -26,7 +27,8 @@ pub struct Finding {
 }
 
 /// How bad a [`Finding`] or a [`Diagnosis`](crate::Diagnosis) is; the later, the worse.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// A fact.
     Note,

@@ -1,6 +1,7 @@
 //! Lists and undoes bulk operations on a queue.
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
 use serde_json::Value;
 use tokio_postgres::types::Type;
 
@@ -38,10 +39,11 @@ impl Undo {
 }
 
 /// Something that an operator removed from a queue by a filter, and that can be taken back.
-#[derive(derive_more::Debug, Clone)]
+#[derive(derive_more::Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Act {
     /// Its number, for [`Queue::undo`](crate::Queue::undo): when it began, in microseconds since 1970.
+    #[serde(rename = "act")]
     pub id: i64,
     /// `cancel` or `move`, of live messages; `purge` or `redrive`, of dead letters; `patch`, of dead letters that went back with
     /// another body.

@@ -3,29 +3,13 @@
 use std::cmp::Reverse;
 
 use chrono::{DateTime, Utc};
-use serde::Serialize;
-use vtq::{Cause, MessageId, Reason};
+use vtq::{Cause, Reason};
 
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
-use crate::cmd::per_queue::{QueueErrors, queues};
+use crate::cmd::per_queue::{QueueErrors, WithQueue, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
-
-/// A cause, in JSON.
-#[derive(Serialize)]
-struct Document<'a> {
-    queue: &'a str,
-    cause: &'a str,
-    letters: u64,
-    first_dead_at: DateTime<Utc>,
-    last_dead_at: DateTime<Utc>,
-    msg_id: MessageId,
-    reason: &'a str,
-    error_class: Option<&'a str>,
-    error_code: Option<&'a str>,
-    error_message: Option<&'a str>,
-}
 
 pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -44,7 +28,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     found.truncate(args.limit.into());
 
     if output.is_json() {
-        output.json(&found.iter().map(document).collect::<Vec<_>>())?;
+        output.json(&found.iter().map(|(queue, item)| WithQueue { queue, item }).collect::<Vec<_>>())?;
     } else if !found.is_empty() {
         output.table(table(&found, now))?;
     }
@@ -105,19 +89,4 @@ fn table(found: &[(String, Cause)], now: DateTime<Utc>) -> Table {
         ]);
     }
     table
-}
-
-fn document((queue, cause): &(String, Cause)) -> Document<'_> {
-    Document {
-        queue,
-        cause: &cause.cause,
-        letters: cause.letters,
-        first_dead_at: cause.first_dead_at,
-        last_dead_at: cause.last_dead_at,
-        msg_id: cause.example,
-        reason: &cause.reason,
-        error_class: cause.error_class.as_deref(),
-        error_code: cause.error_code.as_deref(),
-        error_message: cause.error_message.as_deref(),
-    }
 }

@@ -27,15 +27,8 @@ struct Cursor {
 #[derive(Serialize)]
 struct Document<'a> {
     queue: &'a str,
-    msg_id: MessageId,
-    dead_lettered_at: DateTime<Utc>,
-    enqueued_at: DateTime<Utc>,
-    reason: &'a str,
-    attempts: i32,
-    read_ct: i32,
-    redrives: i32,
-    error_class: Option<&'a str>,
-    error_message: Option<&'a str>,
+    #[serde(flatten)]
+    letter: &'a DeadLetter,
     /// What --before takes to go on behind this one.
     cursor: String,
 }
@@ -113,19 +106,7 @@ fn table(listed: &[Listed]) -> Table {
 }
 
 fn document((cursor, letter): &Listed) -> Document<'_> {
-    Document {
-        queue: cursor.queue.as_str(),
-        msg_id: letter.id,
-        dead_lettered_at: letter.dead_lettered_at,
-        enqueued_at: letter.enqueued_at,
-        reason: &letter.reason,
-        attempts: letter.attempts,
-        read_ct: letter.read_ct,
-        redrives: letter.redrives,
-        error_class: letter.error_class.as_deref(),
-        error_message: letter.error_message.as_deref(),
-        cursor: cursor.to_string(),
-    }
+    Document { queue: cursor.queue.as_str(), letter, cursor: cursor.to_string() }
 }
 
 impl Cursor {
