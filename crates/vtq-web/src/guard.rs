@@ -17,7 +17,7 @@ use crate::view;
 
 /// What is known of a visitor.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Known {
+pub(crate) struct Access {
     pub(crate) rights: Rights,
     /// Somebody with the token may do more.
     pub(crate) lacks_token: bool,
@@ -34,16 +34,16 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    pub(crate) fn expect(&mut self, token: &str, rights: Rights) {
+    pub(crate) fn set_token(&mut self, token: &str, rights: Rights) {
         (self.token, self.rights) = (Some(digest(token)), rights);
     }
 
-    fn knows(&self, token: &str) -> bool {
+    fn is_valid_token(&self, token: &str) -> bool {
         self.token == Some(digest(token))
     }
 
     /// Tells whether a request names this server by a name that is ours.
-    fn is_addressed(&self, headers: &HeaderMap) -> bool {
+    fn is_allowed_host(&self, headers: &HeaderMap) -> bool {
         let Some(host) = text(headers, &header::HOST) else { return false };
         let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
         let name = name.map_or(host, |(name, _)| name).to_lowercase();
@@ -59,8 +59,8 @@ impl Guard {
 
     fn brings_token(&self, headers: &HeaderMap) -> bool {
         let bearer = text(headers, &header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
-        bearer.is_some_and(|token| self.knows(token))
-            || cookie(headers, &self.cookie_name()).is_some_and(|token| self.knows(&token))
+        bearer.is_some_and(|token| self.is_valid_token(token))
+            || cookie(headers, &self.cookie_name()).is_some_and(|token| self.is_valid_token(&token))
     }
 }
 
@@ -84,38 +84,40 @@ pub(crate) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
 pub(crate) async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
     let headers = request.headers();
     // Where nothing is shown without the token, the name does not matter: no other site has the browser send it.
-    if !guard.is_private && !guard.is_addressed(headers) {
+    if !guard.is_private && !guard.is_allowed_host(headers) {
         let text = "This page does not know that name. Use localhost or the address; vtq serve --host adds a name.\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    if !request.method().is_safe() && !comes_from_here(headers) {
+    if !request.method().is_safe() && !is_same_origin(headers) {
         return (StatusCode::FORBIDDEN, "Other sites may not send anything here.\n").into_response();
     }
     if let Some((token, rest)) = token_in(request.uri()) {
-        if guard.knows(&token) {
+        if guard.is_valid_token(&token) {
             let name = guard.cookie_name();
             let encoded = percent_encoding::utf8_percent_encode(&token, percent_encoding::NON_ALPHANUMERIC);
             let cookie = format!("{name}={encoded}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000");
             return ([(header::SET_COOKIE, cookie)], Redirect::to(&rest)).into_response();
         }
-        return locked("This link is not good any more: vtq serve prints a new one each time it starts.");
+        return unauthorized(
+            "This link is not good any more: vtq serve prints a new one each time it starts.",
+        );
     }
     let has_token = guard.brings_token(headers);
     if guard.is_private && !has_token && request.uri().path() != "/metrics" {
-        return locked(
+        return unauthorized(
             "This page opens by its link, which vtq serve prints when it starts. It ends in ?token=...",
         );
     }
     let rights = if has_token { guard.rights } else { Rights::default() };
     let lacks_token = !has_token && guard.rights != Rights::default();
-    request.extensions_mut().insert(Known { rights, lacks_token });
+    request.extensions_mut().insert(Access { rights, lacks_token });
     let mut response = next.run(request).await;
-    protect(response.headers_mut());
+    set_security_headers(response.headers_mut());
     response
 }
 
 /// A browser says where a request comes from. What is no browser has to bring the token with each request.
-fn comes_from_here(headers: &HeaderMap) -> bool {
+fn is_same_origin(headers: &HeaderMap) -> bool {
     match (text(headers, &header::ORIGIN), text(headers, &header::HOST)) {
         (Some(origin), Some(host)) => origin.split_once("://").is_some_and(|(_, from)| from == host),
         (None, _) => headers.contains_key(header::AUTHORIZATION),
@@ -137,7 +139,7 @@ fn token_in(uri: &Uri) -> Option<(String, String)> {
     Some((token?.into(), format!("/{}{query}", uri.path().trim_start_matches('/'))))
 }
 
-fn locked(text: &str) -> Response {
+fn unauthorized(text: &str) -> Response {
     let page = html! {
         (maud::DOCTYPE)
         html lang="en" {
@@ -146,7 +148,7 @@ fn locked(text: &str) -> Response {
         }
     };
     let mut response = (StatusCode::UNAUTHORIZED, page).into_response();
-    protect(response.headers_mut());
+    set_security_headers(response.headers_mut());
     response
 }
 
@@ -162,7 +164,7 @@ static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     HeaderValue::from_str(&policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
 });
 
-fn protect(headers: &mut HeaderMap) {
+fn set_security_headers(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_SECURITY_POLICY, POLICY.clone());
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("same-origin"));

@@ -5,9 +5,9 @@ mod guard;
 mod health;
 mod mcp;
 mod metrics;
+mod query_error;
+mod redrive;
 mod routes;
-mod send_back;
-mod trouble;
 mod view;
 mod watch;
 mod words;
@@ -49,7 +49,7 @@ impl Page {
     /// `Authorization: Bearer ...`.
     #[must_use]
     pub fn token(mut self, token: &str, rights: Rights) -> Self {
-        self.guard.expect(token, rights);
+        self.guard.set_token(token, rights);
         self
     }
 

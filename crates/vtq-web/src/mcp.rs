@@ -18,9 +18,9 @@ use vtq::{
 };
 
 use crate::Rights;
-use crate::guard::Known;
-use crate::trouble::Trouble;
-use crate::watch::{QueuePicture, Watch};
+use crate::guard::Access;
+use crate::query_error::QueryError;
+use crate::watch::{QueueSnapshot, Watch};
 
 const INSTRUCTIONS: &str = "\
 vtq is a message queue inside PostgreSQL. A reader hides a message for a visibility timeout; a failure sets its next attempt; a \
@@ -103,8 +103,8 @@ impl Tools {
     fn may_read(&self, context: &RequestContext<RoleServer>) -> bool {
         let parts = context.extensions.get::<Parts>();
         parts
-            .and_then(|parts| parts.extensions.get::<Known>())
-            .map_or(self.rights, |known| known.rights)
+            .and_then(|parts| parts.extensions.get::<Access>())
+            .map_or(self.rights, |access| access.rights)
             .may_read
     }
 
@@ -131,9 +131,9 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn queues(&self) -> Answer {
-        let picture = self.watch.picture().await;
-        answer(picture.map(|picture| {
-            json!({ "at": picture.at, "queues": picture.queues.iter().map(queue_in_numbers).collect::<Vec<_>>() })
+        let snapshot = self.watch.snapshot().await;
+        answer(snapshot.map(|snapshot| {
+            json!({ "at": snapshot.at, "queues": snapshot.queues.iter().map(queue_json).collect::<Vec<_>>() })
         }))
     }
 
@@ -142,8 +142,8 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn workers(&self) -> Answer {
-        let picture = self.watch.picture().await;
-        answer(picture.map(|picture| {
+        let snapshot = self.watch.snapshot().await;
+        answer(snapshot.map(|snapshot| {
             let worker = |worker: &vtq::WorkerInfo| {
                 json!({
                     "worker_id": worker.id, "state": worker.state().to_string(), "queues": worker.queues,
@@ -151,7 +151,7 @@ impl Tools {
                     "last_claim_at": worker.last_claim_at, "in_flight": worker.in_flight,
                 })
             };
-            json!({ "workers": picture.workers.iter().map(worker).collect::<Vec<_>>() })
+            json!({ "workers": snapshot.workers.iter().map(worker).collect::<Vec<_>>() })
         }))
     }
 
@@ -167,10 +167,10 @@ impl Tools {
         let may_read = self.may_read(&context);
         let found = async {
             let queue = self.watch.vtq.queue(&of.queue)?;
-            self.watch.autopsy(&queue).await
+            self.watch.dlq_summary(&queue).await
         };
-        answer(found.await.map(|autopsy| {
-            json!({ "causes": autopsy.causes.iter().map(|cause| told(cause, may_read)).collect::<Vec<_>>() })
+        answer(found.await.map(|dlq_summary| {
+            json!({ "causes": dlq_summary.causes.iter().map(|cause| cause_json(cause, may_read)).collect::<Vec<_>>() })
         }))
     }
 
@@ -188,7 +188,7 @@ impl Tools {
             let filter =
                 of.cause.iter().fold(RedriveFilter::new(), |filter, cause| filter.cause(cause.as_str()));
             let limit = of.limit.unwrap_or(20).clamp(1, 100);
-            Ok::<_, Trouble>(self.watch.vtq.queue(&of.queue)?.dlq_find(&filter, limit, None).await?)
+            Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.dlq_find(&filter, limit, None).await?)
         };
         answer(found.await.map(|letters| {
             let letter = |letter: &DeadLetter| {
@@ -216,11 +216,11 @@ impl Tools {
             let filter = of.state.iter().fold(MessageFilter::new(), |filter, state| filter.state(state));
             let limit = of.limit.unwrap_or(20).clamp(1, 100);
             let queue = self.watch.vtq.queue(&of.queue)?;
-            Ok::<_, Trouble>(queue.find(&filter, limit, None, Payload::Without).await?)
+            Ok::<_, QueryError>(queue.find(&filter, limit, None, Payload::Without).await?)
         };
         answer(found.await.map(|found| {
             let message = |message: &FoundMessage| {
-                let mut told = json!({
+                let mut document = json!({
                     "msg_id": message.id, "state": message.state, "enqueued_at": message.enqueued_at,
                     "visible_at": message.visible_at, "archived_at": message.archived_at,
                     "attempts": message.attempts, "priority": message.priority, "unique_key": message.unique_key,
@@ -228,9 +228,9 @@ impl Tools {
                     "error_class": message.error_class, "error_message": message.error_message,
                 });
                 if !may_read {
-                    take_out_texts(&mut told);
+                    redact(&mut document);
                 }
-                told
+                document
             };
             json!({ "messages": found.iter().map(message).collect::<Vec<_>>() })
         }))
@@ -241,7 +241,7 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn options(&self, Parameters(of): Parameters<OfQueue>) -> Answer {
-        let found = async { Ok::<_, Trouble>(self.watch.vtq.queue(&of.queue)?.options().await?) };
+        let found = async { Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.options().await?) };
         answer(found.await.map(|options| json!({ "queue": of.queue, "options": options })))
     }
 
@@ -250,7 +250,7 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn schedules(&self) -> Answer {
-        let found = async { Ok::<_, Trouble>(self.watch.vtq.schedules().await?) };
+        let found = async { Ok::<_, QueryError>(self.watch.vtq.schedules().await?) };
         answer(found.await.map(|found| {
             let schedule = |info: &ScheduleInfo| {
                 json!({
@@ -274,13 +274,13 @@ impl Tools {
         context: RequestContext<RoleServer>,
     ) -> Answer {
         let may_read = self.may_read(&context);
-        let found = async { Ok::<_, Trouble>(self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?) };
-        answer(found.await.map(|told| {
-            let mut told = serde_json::from_str(told.get()).unwrap_or(Value::Null);
+        let found = async { Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?) };
+        answer(found.await.map(|document| {
+            let mut document = serde_json::from_str(document.get()).unwrap_or(Value::Null);
             if !may_read {
-                take_out_texts(&mut told);
+                redact(&mut document);
             }
-            told
+            document
         }))
     }
 }
@@ -295,14 +295,14 @@ impl ServerHandler for Tools {
 }
 
 /// An error is an answer too: the assistant can read it, and ask better.
-fn answer(found: Result<Value, Trouble>) -> Answer {
+fn answer(found: Result<Value, QueryError>) -> Answer {
     Ok(match found {
         Ok(value) => CallToolResult::structured(value),
-        Err(trouble) => CallToolResult::structured_error(json!({ "error": trouble.to_string() })),
+        Err(error) => CallToolResult::structured_error(json!({ "error": error.to_string() })),
     })
 }
 
-fn queue_in_numbers(queue: &QueuePicture) -> Value {
+fn queue_json(queue: &QueueSnapshot) -> Value {
     let metrics = &queue.metrics;
     let seconds = |age: Option<std::time::Duration>| age.map(|age| age.as_secs());
     json!({
@@ -317,7 +317,7 @@ fn queue_in_numbers(queue: &QueuePicture) -> Value {
     })
 }
 
-fn told(cause: &Cause, may_read: bool) -> Value {
+fn cause_json(cause: &Cause, may_read: bool) -> Value {
     json!({
         "cause": cause.cause, "letters": cause.letters, "first_dead_at": cause.first_dead_at,
         "last_dead_at": cause.last_dead_at, "example": cause.example, "reason": cause.reason,
@@ -327,19 +327,19 @@ fn told(cause: &Cause, may_read: bool) -> Value {
 }
 
 /// Takes out what may quote a message, or name whom it is about.
-fn take_out_texts(told: &mut Value) {
+fn redact(document: &mut Value) {
     const TEXTS: [&str; 7] =
         ["error_message", "error_detail", "backtrace", "why", "group_key", "exclusive_key", "unique_key"];
-    match told {
+    match document {
         Value::Object(facts) => {
             // An attempt's reason is what a handler wrote; a dead letter's is one of ours.
             if facts.contains_key("outcome") {
                 facts.remove("reason");
             }
             facts.retain(|key, _| !TEXTS.contains(&key.as_str()));
-            facts.values_mut().for_each(take_out_texts);
+            facts.values_mut().for_each(redact);
         }
-        Value::Array(all) => all.iter_mut().for_each(take_out_texts),
+        Value::Array(all) => all.iter_mut().for_each(redact),
         _ => {}
     }
 }

@@ -17,7 +17,7 @@ use prometheus_client::registry::Registry;
 use vtq::{WorkerHealth, WorkerState};
 
 use crate::watch::outage::HOUR;
-use crate::watch::{Picture, QueuePicture, Watch};
+use crate::watch::{QueueSnapshot, Snapshot, Watch};
 
 const TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -35,15 +35,15 @@ struct InState {
 }
 
 #[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Part {
+struct Quantile {
     queue: String,
     quantile: &'static str,
 }
 
 pub(crate) async fn show(State(watch): State<Arc<Watch>>) -> Response {
-    let picture = watch.picture().await.ok();
+    let snapshot = watch.snapshot().await.ok();
     let mut text = String::new();
-    let mut registry = registry(picture.as_deref(), watch.worker.as_ref());
+    let mut registry = registry(snapshot.as_deref(), watch.worker.as_ref());
     if let Ok(totals) = watch.totals().await {
         registry.register_collector(Box::new(totals::All(totals)));
     }
@@ -54,10 +54,10 @@ pub(crate) async fn show(State(watch): State<Arc<Watch>>) -> Response {
 }
 
 /// All that is known now. Nothing is kept between two scrapes: PostgreSQL does that.
-fn registry(picture: Option<&Picture>, worker: Option<&WorkerHealth>) -> Registry {
+fn registry(snapshot: Option<&Snapshot>, worker: Option<&WorkerHealth>) -> Registry {
     let mut registry = Registry::with_prefix("vtq");
     let up = Number::default();
-    up.set(f64::from(u8::from(picture.is_some())));
+    up.set(f64::from(u8::from(snapshot.is_some())));
     registry.register("up", "Whether the database answers", up);
     if let Some(worker) = worker {
         let so_far = worker.so_far();
@@ -73,10 +73,10 @@ fn registry(picture: Option<&Picture>, worker: Option<&WorkerHealth>) -> Registr
             registry.register(name, help, counter);
         }
     }
-    let Some(picture) = picture else { return registry };
+    let Some(snapshot) = snapshot else { return registry };
 
     let messages = Family::<InState, Number>::default();
-    for queue in &picture.queues {
+    for queue in &snapshot.queues {
         let metrics = &queue.metrics;
         for (state, number) in [
             ("ready", metrics.ready),
@@ -95,9 +95,9 @@ fn registry(picture: Option<&Picture>, worker: Option<&WorkerHealth>) -> Registr
     }
     registry.register("messages", "Messages by state; those that are dead are dead letters", messages);
 
-    let mut each = |name: &str, help: &str, value: fn(&QueuePicture) -> Option<f64>| {
+    let mut each = |name: &str, help: &str, value: fn(&QueueSnapshot) -> Option<f64>| {
         let family = Family::<Queue, Number>::default();
-        for queue in &picture.queues {
+        for queue in &snapshot.queues {
             if let Some(value) = value(queue) {
                 family.get_or_create(&Queue { queue: queue.name().into() }).set(value);
             }
@@ -125,15 +125,15 @@ fn registry(picture: Option<&Picture>, worker: Option<&WorkerHealth>) -> Registr
         Some(queue.hour.died[HOUR - 2] as f64)
     });
 
-    let (ran, waited) = (Family::<Part, Number>::default(), Family::<Part, Number>::default());
-    for queue in &picture.queues {
+    let (ran, waited) = (Family::<Quantile, Number>::default(), Family::<Quantile, Number>::default());
+    for queue in &snapshot.queues {
         let Some(throughput) = &queue.throughput else { continue };
         for (family, lengths) in [(&ran, throughput.ran), (&waited, throughput.waited)] {
             for (quantile, length) in
                 lengths.into_iter().flat_map(|(half, most)| [("0.5", half), ("0.95", most)])
             {
                 family
-                    .get_or_create(&Part { queue: queue.name().into(), quantile })
+                    .get_or_create(&Quantile { queue: queue.name().into(), quantile })
                     .set(length.as_secs_f64());
             }
         }
@@ -142,7 +142,7 @@ fn registry(picture: Option<&Picture>, worker: Option<&WorkerHealth>) -> Registr
     registry.register("wait_seconds", "How long they had waited for their first run", waited);
 
     let gone = Number::default();
-    gone.set(picture.workers.iter().filter(|worker| worker.state() != WorkerState::Running).count() as f64);
+    gone.set(snapshot.workers.iter().filter(|worker| worker.state() != WorkerState::Running).count() as f64);
     registry.register("workers_lost", "Workers that hang or were killed, within the last day", gone);
     registry
 }

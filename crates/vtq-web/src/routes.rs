@@ -19,10 +19,10 @@ use axum::{Router, middleware};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
-use crate::guard::{self, Guard, Known};
-use crate::trouble::Trouble;
+use crate::guard::{self, Access, Guard};
+use crate::query_error::QueryError;
 use crate::view::{self, View, Visitor};
-use crate::watch::{Picture, Watch};
+use crate::watch::{Snapshot, Watch};
 use crate::words::Clock;
 use crate::{health, mcp, metrics};
 
@@ -38,7 +38,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>) -> Router {
         .route("/q/{queue}", get(queue::show))
         .route("/q/{queue}/pause", post(queue::pause))
         .route("/q/{queue}/resume", post(queue::resume))
-        .route("/q/{queue}/dead", get(dead::show).post(dead::order))
+        .route("/q/{queue}/dead", get(dead::show).post(dead::redrive))
         .route("/q/{queue}/letters", get(dead::list))
         .route("/q/{queue}/purge", post(dead::purge))
         .route("/q/{queue}/messages", get(queue::messages))
@@ -48,8 +48,8 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>) -> Router {
         .route("/q/{queue}/{id}/run", post(message::run_now))
         .route("/q/{queue}/{id}/cancel", post(message::cancel))
         .nest_service("/mcp", mcp::service(watch.clone()))
-        .fallback(nowhere)
-        .layer(middleware::from_fn_with_state(watch.clone(), tell_refusal))
+        .fallback(not_found)
+        .layer(middleware::from_fn_with_state(watch.clone(), render_refusal))
         .route("/metrics", get(metrics::show))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         // Whoever restarts a container asks by its address and has no token. The answer is a word.
@@ -63,20 +63,20 @@ impl FromRequestParts<Arc<Watch>> for Visitor {
 
     async fn from_request_parts(parts: &mut Parts, watch: &Arc<Watch>) -> Result<Self, Self::Rejection> {
         let zone = guard::cookie(&parts.headers, "vtq_zone");
-        let known = parts.extensions.get::<Known>().copied().unwrap_or_default();
+        let access = parts.extensions.get::<Access>().copied().unwrap_or_default();
         let clock = Clock::new(watch.now(), zone.as_deref());
-        Ok(Self { clock, rights: known.rights, lacks_token: known.lacks_token })
+        Ok(Self { clock, rights: access.rights, lacks_token: access.lacks_token })
     }
 }
 
 async fn workers(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Refusal> {
-    let picture = watch.picture().await?;
-    Ok(answer(&watch, &visitor, &view::workers::view(&picture.workers, &visitor)))
+    let snapshot = watch.snapshot().await?;
+    Ok(render(&watch, &visitor, &view::workers::view(&snapshot.workers, &visitor)))
 }
 
 async fn schedules(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Refusal> {
     let schedules = watch.vtq.schedules().await?;
-    Ok(answer(&watch, &visitor, &view::schedules::view(&schedules, &visitor)))
+    Ok(render(&watch, &visitor, &view::schedules::view(&schedules, &visitor)))
 }
 
 #[derive(Deserialize)]
@@ -94,13 +94,13 @@ async fn go(Query(goal): Query<Goal>) -> Redirect {
     Redirect::to(&format!("/q/{}", path.join("/")))
 }
 
-async fn nowhere() -> Refusal {
+async fn not_found() -> Refusal {
     let text = "The first page has all queues.".to_owned();
     Refusal::new(StatusCode::NOT_FOUND, "There is no such page.".into(), text, "vtq queues".into())
 }
 
 /// Gives a refusal its head and foot; when the database is away, the last picture instead.
-async fn tell_refusal(
+async fn render_refusal(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     request: Request,
@@ -108,8 +108,8 @@ async fn tell_refusal(
 ) -> Response {
     let response = next.run(request).await;
     let Some(refusal) = response.extensions().get::<Arc<Refusal>>() else { return response };
-    match &refusal.away {
-        Some(trouble) => away(&watch, &visitor, trouble),
+    match &refusal.unavailable {
+        Some(error) => unavailable(&watch, &visitor, error),
         None => {
             let page = view::frame(&refusal.view(), &watch.database(), &visitor, false);
             (refusal.status, page).into_response()
@@ -119,22 +119,22 @@ async fn tell_refusal(
 
 /// Leads to where an act shows, which is looked up anew.
 fn done(watch: &Watch, address: &str) -> Response {
-    watch.forget();
+    watch.invalidate();
     Redirect::to(address).into_response()
 }
 
 /// Puts head and foot around a view.
-fn answer(watch: &Watch, visitor: &Visitor, view: &View) -> Response {
+fn render(watch: &Watch, visitor: &Visitor, view: &View) -> Response {
     view::frame(view, &watch.database(), visitor, false).into_response()
 }
 
 /// What there is to show while the database does not answer: the last picture, without colour.
-fn away(watch: &Watch, visitor: &Visitor, trouble: &Trouble) -> Response {
-    let last = watch.last_picture();
-    let picture = last
-        .unwrap_or_else(|| Arc::new(Picture { at: watch.now(), queues: Vec::new(), workers: Vec::new() }));
-    let known = view::now::Known { trouble: Some(trouble.to_string()), ..view::now::Known::default() };
-    let view = view::now::view(&picture, &known, visitor);
+fn unavailable(watch: &Watch, visitor: &Visitor, error: &QueryError) -> Response {
+    let last = watch.last_snapshot();
+    let snapshot = last
+        .unwrap_or_else(|| Arc::new(Snapshot { at: watch.now(), queues: Vec::new(), workers: Vec::new() }));
+    let data = view::now::PageData { error: Some(error.to_string()), ..view::now::PageData::default() };
+    let view = view::now::view(&snapshot, &data, visitor);
     let page = view::frame(&view, &watch.database(), visitor, true);
     (StatusCode::SERVICE_UNAVAILABLE, page).into_response()
 }

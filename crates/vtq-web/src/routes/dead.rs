@@ -10,14 +10,14 @@ use serde::Deserialize;
 use vtq::RedriveFilter;
 
 use super::queue::may_act;
-use super::{Refusal, answer, done};
-use crate::send_back::letters_of;
-use crate::view::dead::{self, Known};
+use super::{Refusal, done, render};
+use crate::redrive::letters_of;
+use crate::view::dead::{self, PageData};
 use crate::view::{Visitor, letters};
 use crate::watch::Watch;
 
 #[derive(Deserialize)]
-pub(super) struct Which {
+pub(super) struct Params {
     cause: Option<String>,
     /// The last letter of the page before: when it died, in microseconds, and its id.
     at: Option<i64>,
@@ -28,35 +28,35 @@ pub(super) async fn show(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Refusal> {
-    let picture = watch.picture().await?;
-    let Some(queue) = picture.queue(&name) else { return Err(Refusal::no_queue(&name, &picture)) };
+    let snapshot = watch.snapshot().await?;
+    let Some(queue) = snapshot.queue(&name) else { return Err(Refusal::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
-    let Some(autopsy) = watch.autopsy_soon(&handle).await? else {
-        return Ok(answer(&watch, &visitor, &dead::being_grouped(queue)));
+    let Some(dlq_summary) = watch.dlq_summary_soon(&handle).await? else {
+        return Ok(render(&watch, &visitor, &dead::being_grouped(queue)));
     };
-    let order = watch.desk.order(&name);
-    let mut known = Known::new(queue, &autopsy, which.cause.as_deref(), order.as_ref());
-    let example = match known.opened() {
+    let redrive = watch.redrives.redrive(&name);
+    let mut data = PageData::new(queue, &dlq_summary, params.cause.as_deref(), redrive.as_ref());
+    let example = match data.opened() {
         Some(cause) => watch.example(&handle, cause).await.ok(),
         None => None,
     };
-    known.example = example.as_deref();
-    Ok(answer(&watch, &visitor, &dead::view(&known, &visitor)))
+    data.example = example.as_deref();
+    Ok(render(&watch, &visitor, &dead::view(&data, &visitor)))
 }
 
 pub(super) async fn list(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Refusal> {
     let filter =
-        which.cause.as_deref().map_or_else(RedriveFilter::new, |cause| RedriveFilter::new().cause(cause));
-    let before = which.at.and_then(DateTime::from_timestamp_micros).zip(which.id);
+        params.cause.as_deref().map_or_else(RedriveFilter::new, |cause| RedriveFilter::new().cause(cause));
+    let before = params.at.and_then(DateTime::from_timestamp_micros).zip(params.id);
     let found = watch.vtq.queue(&name)?.dlq_find(&filter, letters::PAGE, before).await?;
-    Ok(answer(&watch, &visitor, &letters::view(&name, which.cause.as_deref(), &found, &visitor)))
+    Ok(render(&watch, &visitor, &letters::view(&name, params.cause.as_deref(), &found, &visitor)))
 }
 
 #[derive(Deserialize)]
@@ -74,8 +74,8 @@ pub(super) async fn purge(
     Form(purge): Form<Purge>,
 ) -> Result<Response, Refusal> {
     let queue = may_act(&watch, &visitor, &name)?;
-    let autopsy = watch.autopsy(&queue).await?;
-    let found = autopsy.causes.iter().find(|cause| cause.cause == purge.cause);
+    let dlq_summary = watch.dlq_summary(&queue).await?;
+    let found = dlq_summary.causes.iter().find(|cause| cause.cause == purge.cause);
     let typed: String = purge.number.chars().filter(char::is_ascii_digit).collect();
     let Some(cause) = found.filter(|cause| cause.letters.to_string() == typed) else {
         let title = "Nothing was removed.".to_owned();
@@ -96,44 +96,44 @@ pub(super) async fn purge(
 
 /// An order, as the forms of the page give it.
 #[derive(Deserialize)]
-pub(super) struct Order {
-    act: Act,
+pub(super) struct RedriveForm {
+    act: Action,
     cause: String,
     pace: Option<u16>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Act {
+enum Action {
     Try,
     Send,
     Stop,
 }
 
-pub(super) async fn order(
+pub(super) async fn redrive(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(name): Path<String>,
-    Form(order): Form<Order>,
+    Form(form): Form<RedriveForm>,
 ) -> Result<Response, Refusal> {
     let queue = may_act(&watch, &visitor, &name)?;
-    let cause = order.cause.as_str();
-    match order.act {
-        Act::Try => {
-            let autopsy = watch.autopsy(&queue).await?;
-            if let Some(found) = autopsy.causes.iter().find(|found| found.cause == cause) {
-                tracing::info!(queue = %name, cause, "tries a few; the same by hand: {}", dead::by_hand(&name, found));
-                watch.desk.try_few(queue, found.clone(), watch.now());
+    let cause = form.cause.as_str();
+    match form.act {
+        Action::Try => {
+            let dlq_summary = watch.dlq_summary(&queue).await?;
+            if let Some(found) = dlq_summary.causes.iter().find(|found| found.cause == cause) {
+                tracing::info!(queue = %name, cause, "tries a few; the same by hand: {}", dead::trial_command(&name, found));
+                watch.redrives.start_trial(queue, found.clone(), watch.now());
             }
         }
-        Act::Send => {
-            let pace = order.pace.unwrap_or(50).clamp(1, 1_000);
+        Action::Send => {
+            let pace = form.pace.unwrap_or(50).clamp(1, 1_000);
             tracing::info!(queue = %name, cause, pace, "sends the rest back; the same by hand: vtq dlq retry-all {name} --cause {cause}");
-            watch.desk.send_rest(&name, cause, pace);
+            watch.redrives.send_rest(&name, cause, pace);
         }
-        Act::Stop => {
+        Action::Stop => {
             tracing::info!(queue = %name, cause, "stops sending back");
-            watch.desk.stop(&name);
+            watch.redrives.stop(&name);
         }
     }
     Ok(done(&watch, &format!("/q/{name}/dead?cause={cause}")))

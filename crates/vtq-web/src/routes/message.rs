@@ -10,13 +10,13 @@ use serde_json::{Map, Value};
 use vtq::{MessageFilter, Undo};
 
 use super::queue::may_act;
-use super::{Refusal, answer, done};
+use super::{Refusal, done, render};
 use crate::view::Visitor;
-use crate::view::message::{self, Known, MOST_ATTEMPTS};
+use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
 use crate::watch::Watch;
 
 #[derive(Deserialize)]
-pub(super) struct Ask {
+pub(super) struct Params {
     message: Option<String>,
 }
 
@@ -24,14 +24,14 @@ pub(super) async fn show(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path((name, id)): Path<(String, String)>,
-    Query(ask): Query<Ask>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Refusal> {
     let id = number(&name, &id)?;
     let queue = watch.vtq.queue(&name)?;
     let facts: Map<String, Value> = serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default();
     let attempts = queue.attempts(id).await?;
-    let earlier = attempts.len().saturating_sub(MOST_ATTEMPTS);
-    let shown = match visitor.rights.may_read && ask.message.is_some() {
+    let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
+    let shown = match visitor.rights.may_read && params.message.is_some() {
         true => {
             tracing::info!(queue = %name, msg_id = id, "a message was shown");
             queue.show(id).await?.map(|(headers, message)| {
@@ -40,8 +40,8 @@ pub(super) async fn show(
         }
         false => None,
     };
-    let known = Known { queue: &name, id, facts: &facts, attempts: &attempts[earlier..], earlier, shown };
-    Ok(answer(&watch, &visitor, &message::view(&known, &visitor)))
+    let data = PageData { queue: &name, id, facts: &facts, attempts: &attempts[earlier..], earlier, shown };
+    Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
 }
 
 /// The number of a message, as people type it.

@@ -7,8 +7,8 @@ use axum::response::Response;
 use serde::Deserialize;
 use vtq::{MessageFilter, Payload, Queue};
 
-use super::{Refusal, answer, done};
-use crate::view::queue::{self, Known};
+use super::{Refusal, done, render};
+use crate::view::queue::{self, PageData};
 use crate::view::{Visitor, messages};
 use crate::watch::Watch;
 
@@ -17,17 +17,17 @@ pub(super) async fn show(
     visitor: Visitor,
     Path(name): Path<String>,
 ) -> Result<Response, Refusal> {
-    let picture = watch.picture().await?;
-    let Some(found) = picture.queue(&name) else { return Err(Refusal::no_queue(&name, &picture)) };
+    let snapshot = watch.snapshot().await?;
+    let Some(found) = snapshot.queue(&name) else { return Err(Refusal::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
     // A part that cannot be had is left out: the others stand.
-    let (options, autopsy, acts, done) =
-        tokio::join!(handle.options(), watch.autopsy_soon(&handle), handle.acts(), watch.done(&handle));
+    let (options, dlq_summary, acts, done) =
+        tokio::join!(handle.options(), watch.dlq_summary_soon(&handle), handle.acts(), watch.done(&handle));
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
-    let (autopsy, done) = (autopsy.ok().flatten(), done.ok().flatten());
+    let (dlq_summary, done) = (dlq_summary.ok().flatten(), done.ok().flatten());
     let done = done.as_ref().map_or(&[][..], |done| done.as_slice());
-    let known = Known { options: options.as_ref(), autopsy: autopsy.as_deref(), acts: &acts, done };
-    Ok(answer(&watch, &visitor, &queue::view(found, &picture, &known, &visitor)))
+    let data = PageData { options: options.as_ref(), dlq_summary: dlq_summary.as_deref(), acts: &acts, done };
+    Ok(render(&watch, &visitor, &queue::view(found, &snapshot, &data, &visitor)))
 }
 
 pub(super) async fn pause(
@@ -53,7 +53,7 @@ pub(super) async fn resume(
 }
 
 #[derive(Deserialize)]
-pub(super) struct Which {
+pub(super) struct Params {
     state: Option<String>,
     id: Option<i64>,
 }
@@ -63,11 +63,11 @@ pub(super) async fn messages(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Refusal> {
-    let filter = which.state.iter().fold(MessageFilter::new(), |filter, state| filter.state(state.as_str()));
-    let found = watch.vtq.queue(&name)?.find(&filter, messages::PAGE, which.id, Payload::Without).await?;
-    Ok(answer(&watch, &visitor, &messages::view(&name, which.state.as_deref(), &found, &visitor)))
+    let filter = params.state.iter().fold(MessageFilter::new(), |filter, state| filter.state(state.as_str()));
+    let found = watch.vtq.queue(&name)?.find(&filter, messages::PAGE, params.id, Payload::Without).await?;
+    Ok(render(&watch, &visitor, &messages::view(&name, params.state.as_deref(), &found, &visitor)))
 }
 
 #[derive(Deserialize)]

@@ -7,9 +7,9 @@ use axum::response::{IntoResponse, Response};
 use maud::html;
 use vtq::{Error, ErrorKind};
 
-use crate::trouble::Trouble;
+use crate::query_error::QueryError;
 use crate::view::{Place, View};
-use crate::watch::Picture;
+use crate::watch::Snapshot;
 
 /// Why a request has no other answer. `routes::tell_refusal` gives it head and foot.
 #[derive(Debug)]
@@ -21,13 +21,13 @@ pub(super) struct Refusal {
     queues: Vec<String>,
     command: String,
     /// The database is away: the last picture says more than a sentence.
-    pub(super) away: Option<Box<Trouble>>,
+    pub(super) unavailable: Option<Box<QueryError>>,
 }
 
 impl Refusal {
     /// Names the queues that there are, those first that are written alike.
-    pub(super) fn no_queue(name: &str, picture: &Picture) -> Self {
-        let mut queues: Vec<String> = picture.queues.iter().map(|queue| queue.name().to_owned()).collect();
+    pub(super) fn no_queue(name: &str, snapshot: &Snapshot) -> Self {
+        let mut queues: Vec<String> = snapshot.queues.iter().map(|queue| queue.name().to_owned()).collect();
         queues.sort_by_key(|queue| strsim::damerau_levenshtein(queue, name));
         queues.truncate(10);
         let text = if queues.is_empty() { "There is none yet." } else { "Did you mean one of these?" };
@@ -47,7 +47,7 @@ impl Refusal {
     }
 
     pub(super) fn new(status: StatusCode, title: String, text: String, command: String) -> Self {
-        Self { status, title, text, queues: Vec::new(), command, away: None }
+        Self { status, title, text, queues: Vec::new(), command, unavailable: None }
     }
 
     pub(super) fn view(&self) -> View {
@@ -66,9 +66,9 @@ impl Refusal {
     }
 }
 
-impl From<Trouble> for Refusal {
-    fn from(trouble: Trouble) -> Self {
-        let (status, title, command) = match trouble.kind {
+impl From<QueryError> for Refusal {
+    fn from(error: QueryError) -> Self {
+        let (status, title, command) = match error.kind {
             ErrorKind::QueueNotFound => (StatusCode::NOT_FOUND, "There is no such queue.", "vtq queues"),
             ErrorKind::InvalidArgument => (StatusCode::BAD_REQUEST, "That cannot be.", "vtq queues"),
             ErrorKind::KeyTaken => (StatusCode::CONFLICT, "It cannot go back now.", "vtq doctor"),
@@ -82,16 +82,16 @@ impl From<Trouble> for Refusal {
             }
             _ => (StatusCode::SERVICE_UNAVAILABLE, "That cannot be read now.", "vtq doctor"),
         };
-        let text = crate::words::capital(&format!("{trouble}."));
+        let text = crate::words::capital(&format!("{error}."));
         let mut refusal = Self::new(status, title.into(), text, command.into());
-        refusal.away = trouble.is_away().then(|| Box::new(trouble));
+        refusal.unavailable = error.is_unavailable().then(|| Box::new(error));
         refusal
     }
 }
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        Trouble::from(error).into()
+        QueryError::from(error).into()
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) 
         (0..HOUR).map(|minute| format!("{},{}", hour.retried[minute], hour.died[minute])).collect();
     let height = |value: u64| 100.0 - percent(value, top);
     html! {
-        div.chart tabindex="0" role="img" aria-label=(told(hour, outage, clock))
+        div.chart tabindex="0" role="img" aria-label=(aria_label(hour, outage, clock))
             data-from=(hour.from.timestamp()) data-minutes=(minutes.join(" ")) {
             @if let Some(outage) = outage { (bracket(outage, visitor)) }
             svg.plot width="100%" height="100%" aria-hidden="true" {
@@ -26,8 +26,8 @@ pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) 
                     line x1="0" x2="100%" y1=(format!("{:.1}%", height(line * step))) y2=(format!("{:.1}%", height(line * step))) class="grid" {}
                 }
                 svg width="100%" height="100%" viewBox="0 0 60 100" preserveAspectRatio="none" {
-                    path.retried d=(skyline(&all, top)) {}
-                    path.died d=(skyline(&hour.died, top)) {}
+                    path.retried d=(step_path(&all, top)) {}
+                    path.died d=(step_path(&hour.died, top)) {}
                 }
                 line x1="0" x2="100%" y1="100%" y2="100%" class="foot" {}
             }
@@ -70,7 +70,8 @@ fn bracket(outage: &Outage, visitor: &Visitor) -> Markup {
     if outage.to.is_some() {
         let _ = write!(more, ", {}", length(outage.length()));
     }
-    if let Some(why) = outage.errors.first().and_then(|error| super::said::failed_with(error, visitor)) {
+    if let Some(why) = outage.errors.first().and_then(|error| super::error_text::failed_with(error, visitor))
+    {
         let _ = write!(more, ": {why}");
     }
     // The text stays within the chart, and near what it is about.
@@ -110,7 +111,7 @@ fn percent(value: u64, top: u64) -> f64 {
     100.0 * value as f64 / top.max(1) as f64
 }
 
-fn skyline(values: &[u64], top: u64) -> PreEscaped<String> {
+fn step_path(values: &[u64], top: u64) -> PreEscaped<String> {
     let mut path = String::from("M0 100");
     for (minute, &value) in values.iter().enumerate() {
         let _ = write!(path, "V{:.1}H{}", 100.0 - percent(value, top), minute + 1);
@@ -119,7 +120,7 @@ fn skyline(values: &[u64], top: u64) -> PreEscaped<String> {
     PreEscaped(path)
 }
 
-fn told(hour: &Hour, outage: Option<&Outage>, clock: &Clock) -> String {
+fn aria_label(hour: &Hour, outage: Option<&Outage>, clock: &Clock) -> String {
     let failed: u64 = (0..HOUR).map(|minute| hour.failed(minute)).sum();
     let died: u64 = hour.died.iter().sum();
     let span = outage.map_or_else(String::new, |outage| match outage.to {

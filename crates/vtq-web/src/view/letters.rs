@@ -33,7 +33,7 @@ pub(crate) fn view(queue: &str, cause: Option<&str>, letters: &[DeadLetter], vis
                             td.n data-l="attempts" { (letter.attempts) }
                             td.why {
                                 @match (&letter.error_class, &letter.error_message) {
-                                    (_, Some(text)) if visitor.rights.may_read => (super::said::cut(text.lines().next().unwrap_or_default(), 120)),
+                                    (_, Some(text)) if visitor.rights.may_read => (super::error_text::cut(text.lines().next().unwrap_or_default(), 120)),
                                     (Some(class), _) => (class),
                                     _ => (Reason::in_words(&letter.reason)),
                                 }

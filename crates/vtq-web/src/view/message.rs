@@ -11,11 +11,11 @@ use super::{Place, View, Visitor};
 use crate::words::{capital, count, length, number};
 
 /// So many deliveries are drawn and listed, the last ones.
-pub(crate) const MOST_ATTEMPTS: usize = 50;
+pub(crate) const MAX_SHOWN_ATTEMPTS: usize = 50;
 
 /// A message, as far as it is known.
 #[derive(Debug)]
-pub(crate) struct Known<'a> {
+pub(crate) struct PageData<'a> {
     pub(crate) queue: &'a str,
     pub(crate) id: MessageId,
     /// What `vtq explain` says.
@@ -27,7 +27,7 @@ pub(crate) struct Known<'a> {
     pub(crate) shown: Option<(Option<String>, String)>,
 }
 
-impl Known<'_> {
+impl PageData<'_> {
     fn text(&self, key: &str) -> &str {
         self.facts.get(key).and_then(Value::as_str).unwrap_or_default()
     }
@@ -45,18 +45,18 @@ impl Known<'_> {
     }
 }
 
-pub(crate) fn view(known: &Known<'_>, visitor: &Visitor) -> View {
-    let name = format!("{}/{}", known.queue, known.id);
-    let title = title(known, &name, visitor);
+pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
+    let name = format!("{}/{}", data.queue, data.id);
+    let title = title(data, &name, visitor);
     let body = html! {
         p.crumb {
-            a href="/" { "Now" } " / " a.m href=(format!("/q/{}", known.queue)) { (known.queue) }
-            @if known.is_dead() { " / " a href=(format!("/q/{}/dead", known.queue)) { "dead letters" } }
+            a href="/" { "Now" } " / " a.m href=(format!("/q/{}", data.queue)) { (data.queue) }
+            @if data.is_dead() { " / " a href=(format!("/q/{}/dead", data.queue)) { "dead letters" } }
         }
         h1 { (title) }
-        p.lead { (lead(known, visitor)) }
-        @if known.is_dead() {
-            @let is_doubtful = Reason::may_die_again(known.letter("reason").and_then(Value::as_str).unwrap_or_default());
+        p.lead { (lead(data, visitor)) }
+        @if data.is_dead() {
+            @let is_doubtful = Reason::may_die_again(data.letter("reason").and_then(Value::as_str).unwrap_or_default());
             div.act {
                 (super::act_button(&format!("/q/{name}/redrive"), "Send it back", !is_doubtful, &format!("vtq dlq retry {name}"), visitor))
                 @if visitor.rights.may_act { span.why {
@@ -65,20 +65,20 @@ pub(crate) fn view(known: &Known<'_>, visitor: &Visitor) -> View {
                 } }
             }
         }
-        @if known.text("where") == "live" {
+        @if data.text("where") == "live" {
             div.act {
-                @if matches!(known.text("state"), "delayed" | "retrying") {
+                @if matches!(data.text("state"), "delayed" | "retrying") {
                     (super::act_button(&format!("/q/{name}/run"), "Run it now", true, &format!("vtq retry {name}"), visitor))
                 }
                 (super::act_button(&format!("/q/{name}/cancel"), "Cancel it", false, &format!("vtq cancel {name}"), visitor))
                 @if visitor.rights.may_act { span.why { "What is cancelled can be taken back for a day." } }
             }
         }
-        @if known.attempts.len() > 1 { (life(known.attempts, known.is_dead(), visitor)) }
+        @if data.attempts.len() > 1 { (timeline(data.attempts, data.is_dead(), visitor)) }
         section #history {
             h2 { "What happened" }
-            (history(known, visitor))
-            (content(known, &name, visitor))
+            (history(data, visitor))
+            (content(data, &name, visitor))
         }
     };
     View {
@@ -87,20 +87,20 @@ pub(crate) fn view(known: &Known<'_>, visitor: &Visitor) -> View {
         body,
         command: format!("vtq explain {name}"),
         as_of: None,
-        is_live: known.shown.is_none(),
+        is_live: data.shown.is_none(),
     }
 }
 
-fn title(known: &Known<'_>, name: &str, visitor: &Visitor) -> String {
-    let runs = known
+fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
+    let runs = data
         .attempts
         .iter()
         .filter(|attempt| attempt.visible_at.is_some() || attempt.error_class.is_some())
         .count();
-    match known.text("where") {
+    match data.text("where") {
         "dead_letter" => {
-            let attempts = known.letter("attempts").and_then(Value::as_u64).unwrap_or(runs as u64);
-            let died = known
+            let attempts = data.letter("attempts").and_then(Value::as_u64).unwrap_or(runs as u64);
+            let died = data
                 .attempts
                 .last()
                 .map(|last| format!(" at {}", visitor.clock.when(last.ended_at)))
@@ -112,12 +112,12 @@ fn title(known: &Known<'_>, name: &str, visitor: &Visitor) -> String {
             };
             format!("{name} died{died}, after {times}.")
         }
-        "archive" if known.facts.contains_key("superseded_by") => {
+        "archive" if data.facts.contains_key("superseded_by") => {
             format!("{name} gave way to a newer message.")
         }
         "archive" => format!("{name} is done."),
         "gone" => format!("{name} is not there."),
-        _ => match known.text("state") {
+        _ => match data.text("state") {
             "in_flight" => format!("{name} is in flight."),
             "delayed" => format!("{name} is delayed."),
             "retrying" => format!("{name} waits for its next attempt."),
@@ -128,16 +128,16 @@ fn title(known: &Known<'_>, name: &str, visitor: &Visitor) -> String {
     }
 }
 
-fn lead(known: &Known<'_>, visitor: &Visitor) -> Markup {
-    let errors: Vec<String> = known.attempts.iter().filter_map(|attempt| error(attempt, visitor)).collect();
+fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+    let errors: Vec<String> = data.attempts.iter().filter_map(|attempt| error(attempt, visitor)).collect();
     let span =
-        known.attempts.first().zip(known.attempts.last()).and_then(|(first, last)| {
+        data.attempts.first().zip(data.attempts.last()).and_then(|(first, last)| {
             (last.ended_at - first.started_at.unwrap_or(first.ended_at)).to_std().ok()
         });
     html! {
         // The sentence may name the message's group.
-        @if !known.is_dead() {
-            @if visitor.rights.may_read || known.text("state") != "waiting" { (capital(&visitor.clock.localized(known.text("why")))) "." }
+        @if !data.is_dead() {
+            @if visitor.rights.may_read || data.text("state") != "waiting" { (capital(&visitor.clock.localized(data.text("why")))) "." }
         }
         @else if let Some(last) = errors.last() {
             @match errors.len() {
@@ -148,7 +148,7 @@ fn lead(known: &Known<'_>, visitor: &Visitor) -> Markup {
             b { "“" bdi { (last) } "”" } "."
             @if let Some(span) = span.filter(|span| span.as_secs() > 0) { " It tried for " (length(span)) " in all." }
         } @else {
-            (capital(Reason::in_words(known.letter("reason").and_then(Value::as_str).unwrap_or_default()))) "."
+            (capital(Reason::in_words(data.letter("reason").and_then(Value::as_str).unwrap_or_default()))) "."
         }
     }
 }
@@ -157,24 +157,27 @@ fn lead(known: &Known<'_>, visitor: &Visitor) -> Markup {
 fn error(attempt: &Attempt, visitor: &Visitor) -> Option<String> {
     let text =
         attempt.error_message.as_deref().filter(|text| visitor.rights.may_read && !text.trim().is_empty());
-    text.map(|text| super::said::cut(text, 300))
-        .or_else(|| super::said::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
+    text.map(|text| super::error_text::cut(text, 300))
+        .or_else(|| super::error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
 }
 
 /// The deliveries on a line, to scale: one sees what a backoff is.
-fn life(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
+fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
     let begins = |attempt: &Attempt| attempt.started_at.unwrap_or(attempt.ended_at);
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else { return html! {} };
     let whole = (begins(last) - begins(first)).num_milliseconds().max(1) as f64;
     let place =
         |attempt: &Attempt| 90.0 * (begins(attempt) - begins(first)).num_milliseconds().max(0) as f64 / whole;
-    let mut told = String::from("Deliveries, and the waits between them:");
+    let mut aria_label = String::from("Deliveries, and the waits between them:");
     for pair in attempts.windows(2) {
-        let _ =
-            write!(told, " {},", length((begins(&pair[1]) - pair[0].ended_at).to_std().unwrap_or_default()));
+        let _ = write!(
+            aria_label,
+            " {},",
+            length((begins(&pair[1]) - pair[0].ended_at).to_std().unwrap_or_default())
+        );
     }
     html! {
-        svg.life width="100%" height="118" role="img" aria-label=(told.trim_end_matches(',')) {
+        svg.life width="100%" height="118" role="img" aria-label=(aria_label.trim_end_matches(',')) {
             line x1="0" x2="90%" y1="74" y2="74" class="foot" {}
             @for (number, attempt) in attempts.iter().enumerate() {
                 @let is_end = is_dead && number + 1 == attempts.len();
@@ -200,17 +203,17 @@ fn life(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
     }
 }
 
-fn history(known: &Known<'_>, visitor: &Visitor) -> Markup {
+fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
-    let sent = known
+    let sent = data
         .instant("enqueued_at")
-        .or_else(|| known.letter("enqueued_at").and_then(Value::as_str).and_then(|text| text.parse().ok()));
+        .or_else(|| data.letter("enqueued_at").and_then(Value::as_str).and_then(|text| text.parse().ok()));
     let line = |at: DateTime<Utc>, text: Markup, who: &str| {
         html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (who) } } }
     };
     let mut before: Option<&Attempt> = None;
     let mut lines = Vec::new();
-    for attempt in known.attempts {
+    for attempt in data.attempts {
         let took = attempt.started_at.and_then(|start| (attempt.ended_at - start).to_std().ok());
         let is_same = before.is_some_and(|before| {
             (&before.error_class, &before.error_message) == (&attempt.error_class, &attempt.error_message)
@@ -222,7 +225,7 @@ fn history(known: &Known<'_>, visitor: &Visitor) -> Markup {
             @if is_same { ": " span { "the same error" } }
             @else if let Some(error) = error(attempt, visitor) { ": " (error) }
             @else if let Some(why) = attempt.reason.as_ref().filter(|_| visitor.rights.may_read) { ": " (why) }
-            @if !is_same && visitor.rights.may_read { @if let Some(detail) = &attempt.error_detail { " " span { (super::said::cut(detail.lines().next().unwrap_or_default(), 200)) } } }
+            @if !is_same && visitor.rights.may_read { @if let Some(detail) = &attempt.error_detail { " " span { (super::error_text::cut(detail.lines().next().unwrap_or_default(), 200)) } } }
         };
         let who = attempt.worker.as_deref().unwrap_or_default();
         lines.push(line(
@@ -235,17 +238,17 @@ fn history(known: &Known<'_>, visitor: &Visitor) -> Markup {
     html! {
         ol.log {
             @if let Some(at) = sent { (line(at, html! { "Sent" }, "")) }
-            @if known.earlier > 0 { li { time {} p.why { (count(known.earlier as u64)) " earlier deliveries" } span.w {} } }
+            @if data.earlier > 0 { li { time {} p.why { (count(data.earlier as u64)) " earlier deliveries" } span.w {} } }
             @for line in &lines { (line) }
-            @if let Some(last) = known.attempts.last().filter(|_| known.is_dead()) {
+            @if let Some(last) = data.attempts.last().filter(|_| data.is_dead()) {
                 li.end {
                     time { (clock.to_the_millisecond(last.ended_at)) }
-                    p { "Dead: " (Reason::in_words(known.letter("reason").and_then(Value::as_str).unwrap_or_default())) }
+                    p { "Dead: " (Reason::in_words(data.letter("reason").and_then(Value::as_str).unwrap_or_default())) }
                     span.w {}
                 }
             }
         }
-        @if let Some(at) = known.instant("archived_at") { ol.log { (line(at, html! { "Done" }, "")) } }
+        @if let Some(at) = data.instant("archived_at") { ol.log { (line(at, html! { "Done" }, "")) } }
         @if lines.is_empty() && sent.is_none() { p.why { "Nothing is written down." } }
     }
 }
@@ -267,11 +270,11 @@ fn outcome(outcome: &str) -> &str {
 }
 
 /// The message itself: not even sent to the browser until it is asked for.
-fn content(known: &Known<'_>, name: &str, visitor: &Visitor) -> Markup {
-    if known.text("where") == "gone" {
+fn content(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
+    if data.text("where") == "gone" {
         return html! {};
     }
-    match &known.shown {
+    match &data.shown {
         Some((headers, message)) => html! {
             details open { summary { "The message" } pre { (message) } }
             @if let Some(headers) = headers { details { summary { "Its headers" } pre { (headers) } } }

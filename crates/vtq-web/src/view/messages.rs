@@ -3,7 +3,7 @@
 use maud::html;
 use vtq::FoundMessage;
 
-use super::{Place, View, Visitor, said};
+use super::{Place, View, Visitor, error_text};
 
 /// So many a page.
 pub(crate) const PAGE: u16 = 50;
@@ -54,7 +54,7 @@ pub(crate) fn view(queue: &str, state: Option<&str>, messages: &[FoundMessage], 
                                     (message.archived_at.or(message.visible_at).map_or_else(|| "–".to_owned(), |at| clock.to_the_second(at)))
                                 }
                                 td.n data-l="attempts" { (message.attempts) }
-                                td.why { (said::name(&message.error_class, &message.error_code, &message.error_message, visitor).unwrap_or_default()) }
+                                td.why { (error_text::name(&message.error_class, &message.error_code, &message.error_message, visitor).unwrap_or_default()) }
                             }
                         }
                     }

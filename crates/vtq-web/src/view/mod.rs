@@ -4,12 +4,12 @@ mod chart;
 pub(crate) mod dead;
 mod done;
 mod dots;
+pub(crate) mod error_text;
 pub(crate) mod letters;
 pub(crate) mod message;
 pub(crate) mod messages;
 pub(crate) mod now;
 pub(crate) mod queue;
-pub(crate) mod said;
 pub(crate) mod schedules;
 pub(crate) mod workers;
 
@@ -59,7 +59,7 @@ pub(crate) struct View {
 }
 
 /// Puts head and foot around a view. `is_away`: the database does not answer, and all but the headline is as it was.
-pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_away: bool) -> Markup {
+pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailable: bool) -> Markup {
     let link = |place: Place, path: &str, name: &str| {
         html! { a href=(path) aria-current=[(view.place == place).then_some("page")] { (name) } }
     };
@@ -100,8 +100,8 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_away: boo
                     }
                 }
                 p.sr role="status" #say {}
-                main #main class=[is_away.then_some("away")] data-live[view.is_live] {
-                    @if let Some(at) = view.as_of.filter(|at| !is_away && visitor.clock.since(*at) > OLD) {
+                main #main class=[is_unavailable.then_some("away")] data-live[view.is_live] {
+                    @if let Some(at) = view.as_of.filter(|at| !is_unavailable && visitor.clock.since(*at) > OLD) {
                         p.why { "The numbers are those of " (visitor.clock.to_the_second(at)) ": the database takes long to answer." }
                     }
                     (view.body)
@@ -131,7 +131,7 @@ fn cell(number: Option<u64>, label: &str, class: Option<&str>) -> Markup {
 }
 
 /// What becomes of a queue's messages now, in a word or a few.
-fn state(queue: &crate::watch::QueuePicture, visitor: &Visitor) -> Markup {
+fn state(queue: &crate::watch::QueueSnapshot, visitor: &Visitor) -> Markup {
     let metrics = &queue.metrics;
     let calm = |text: &str| html! { td.why.g { (text) } };
     if let Some(error) = &metrics.error {
@@ -144,7 +144,7 @@ fn state(queue: &crate::watch::QueuePicture, visitor: &Visitor) -> Markup {
         return html! { td { "paused" (until) (why) } };
     }
     match queue.workers {
-        _ if queue.is_abandoned() => html! { td.retry { "no worker" } },
+        _ if queue.is_unserved() => html! { td.retry { "no worker" } },
         0 if metrics.ready == Some(0) => calm("no worker"),
         _ => calm("runs"),
     }

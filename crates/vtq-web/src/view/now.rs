@@ -3,18 +3,18 @@
 use maud::{Markup, html};
 use vtq::Diagnosis;
 
-use super::said::with_errors;
+use super::error_text::with_errors;
 use super::{Place, View, Visitor, cell, chart, command};
 use crate::watch::outage::{HOUR, Outage};
-use crate::watch::{Picture, QueuePicture};
+use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{Clock, capital, count, length, number, several};
 
 /// What the page knows beside the picture.
 #[derive(Debug, Default)]
-pub(crate) struct Known<'a> {
+pub(crate) struct PageData<'a> {
     pub(crate) findings: &'a [Diagnosis],
     /// Why the database does not answer.
-    pub(crate) trouble: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 /// What the headline is about.
@@ -22,25 +22,25 @@ pub(crate) struct Known<'a> {
 pub(crate) enum Headline<'a> {
     Away,
     NoQueue,
-    Failing(&'a QueuePicture, &'a Outage),
-    Failed(&'a QueuePicture, &'a Outage),
-    Abandoned(&'a QueuePicture),
-    Dead(&'a QueuePicture, u64),
+    Failing(&'a QueueSnapshot, &'a Outage),
+    Failed(&'a QueueSnapshot, &'a Outage),
+    Unserved(&'a QueueSnapshot),
+    Dead(&'a QueueSnapshot, u64),
     /// So many queues cannot be read; this is one of them.
-    Unread(&'a QueuePicture, usize),
+    Unreadable(&'a QueueSnapshot, usize),
     Well,
 }
 
 impl<'a> Headline<'a> {
     /// Of all that is wrong, what cost most messages; what goes on now before what is over.
-    pub(crate) fn of(picture: &'a Picture) -> Self {
-        let outages = || picture.queues.iter().filter_map(|queue| Some((queue, queue.outage.as_ref()?)));
+    pub(crate) fn of(snapshot: &'a Snapshot) -> Self {
+        let outages = || snapshot.queues.iter().filter_map(|queue| Some((queue, queue.outage.as_ref()?)));
         let worst = |goes_on: bool| {
             outages()
                 .filter(|(_, outage)| outage.to.is_none() == goes_on && (goes_on || outage.left > 0))
                 .max_by_key(|(_, outage)| outage.died)
         };
-        if picture.queues.is_empty() {
+        if snapshot.queues.is_empty() {
             return Self::NoQueue;
         }
         if let Some((queue, outage)) = worst(true) {
@@ -50,14 +50,14 @@ impl<'a> Headline<'a> {
         if let Some((queue, outage)) = worst(false) {
             return Self::Failed(queue, outage);
         }
-        if let Some(queue) = picture.queues.iter().find(|queue| queue.is_abandoned()) {
-            return Self::Abandoned(queue);
+        if let Some(queue) = snapshot.queues.iter().find(|queue| queue.is_unserved()) {
+            return Self::Unserved(queue);
         }
-        let unread = || picture.queues.iter().filter(|queue| queue.metrics.error.is_some());
-        if let Some(queue) = unread().next() {
-            return Self::Unread(queue, unread().count());
+        let unreadable = || snapshot.queues.iter().filter(|queue| queue.metrics.error.is_some());
+        if let Some(queue) = unreadable().next() {
+            return Self::Unreadable(queue, unreadable().count());
         }
-        let most = picture.queues.iter().max_by_key(|queue| queue.metrics.dead);
+        let most = snapshot.queues.iter().max_by_key(|queue| queue.metrics.dead);
         match most.and_then(|queue| Some((queue, queue.metrics.dead?))) {
             Some((queue, dead)) if dead > 0 => Self::Dead(queue, dead),
             _ => Self::Well,
@@ -65,18 +65,18 @@ impl<'a> Headline<'a> {
     }
 
     /// The queue that it is about, and its outage.
-    pub(crate) fn queue(&self) -> Option<(&'a QueuePicture, Option<&'a Outage>)> {
+    pub(crate) fn queue(&self) -> Option<(&'a QueueSnapshot, Option<&'a Outage>)> {
         match self {
             Self::Failing(queue, outage) | Self::Failed(queue, outage) => Some((queue, Some(outage))),
-            Self::Abandoned(queue) | Self::Dead(queue, _) | Self::Unread(queue, _) => Some((queue, None)),
+            Self::Unserved(queue) | Self::Dead(queue, _) | Self::Unreadable(queue, _) => Some((queue, None)),
             Self::Away | Self::NoQueue | Self::Well => None,
         }
     }
 }
 
-pub(crate) fn view(picture: &Picture, known: &Known<'_>, visitor: &Visitor) -> View {
-    let headline = if known.trouble.is_some() { Headline::Away } else { Headline::of(picture) };
-    let (title, head, act) = say(&headline, picture, known, visitor);
+pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) -> View {
+    let headline = if data.error.is_some() { Headline::Away } else { Headline::of(snapshot) };
+    let (title, head, act) = say(&headline, snapshot, data, visitor);
     let body = html! {
         (head)
         @if let Some(act) = act { div.act { (act) } }
@@ -91,15 +91,15 @@ pub(crate) fn view(picture: &Picture, known: &Known<'_>, visitor: &Visitor) -> V
                 (chart::failures(&queue.hour, Some(outage), visitor))
             }
         }
-        (findings(&headline, known.findings, &visitor.clock))
-        @if !picture.queues.is_empty() { (queues(picture, visitor)) }
+        (findings(&headline, data.findings, &visitor.clock))
+        @if !snapshot.queues.is_empty() { (queues(snapshot, visitor)) }
     };
     View {
         title,
         place: Place::Now,
         body,
         command: "vtq doctor; vtq queues".into(),
-        as_of: Some(picture.at),
+        as_of: Some(snapshot.at),
         is_live: true,
     }
 }
@@ -107,24 +107,24 @@ pub(crate) fn view(picture: &Picture, known: &Known<'_>, visitor: &Visitor) -> V
 /// The heading, the lines below it, and what to do.
 fn say(
     headline: &Headline<'_>,
-    picture: &Picture,
-    known: &Known<'_>,
+    snapshot: &Snapshot,
+    data: &PageData<'_>,
     visitor: &Visitor,
 ) -> (String, Markup, Option<Markup>) {
     let clock = &visitor.clock;
-    let link = |queue: &QueuePicture| html! { a href=(format!("/q/{}", queue.name())) { (queue.name()) } };
-    let to_the_dead = |queue: &QueuePicture, text: &str, is_main: bool| {
+    let link = |queue: &QueueSnapshot| html! { a href=(format!("/q/{}", queue.name())) { (queue.name()) } };
+    let to_the_dead = |queue: &QueueSnapshot, text: &str, is_main: bool| {
         html! { a.btn.quiet[!is_main] href=(format!("/q/{}/dead", queue.name())) { (text) } }
     };
     match headline {
         Headline::Away => {
-            let why = known.trouble.clone().unwrap_or_default();
+            let why = data.error.clone().unwrap_or_default();
             let head = html! {
                 h1 { "The database does not answer." }
                 p.lead {
                     "Workers try again by themselves, and what was sent is kept."
-                    @if !picture.queues.is_empty() {
-                        " Below, without colour, is how it was at " b { (clock.to_the_second(picture.at)) } "."
+                    @if !snapshot.queues.is_empty() {
+                        " Below, without colour, is how it was at " b { (clock.to_the_second(snapshot.at)) } "."
                     }
                 }
                 p.why { (why) }
@@ -150,7 +150,7 @@ fn say(
                 p.lead {
                     @if outage.died > 0 {
                         b { (several(outage.died, "message")) " died so far" }
-                        @if outage.died_a_minute > 0 && !is_paused { ", " (count(outage.died_a_minute)) " in the last minute" }
+                        @if outage.died_last_minute > 0 && !is_paused { ", " (count(outage.died_last_minute)) " in the last minute" }
                     } @else {
                         b { "Deliveries fail" }
                     }
@@ -167,7 +167,7 @@ fn say(
             (title, head, Some(act))
         }
         Headline::Failed(queue, outage) => {
-            let end = outage.to.unwrap_or(picture.at);
+            let end = outage.to.unwrap_or(snapshot.at);
             let span = format!("{} to {}", clock.when(outage.from), clock.when(end));
             let fails = queue.hour.failed(HOUR - 1) + queue.hour.failed(HOUR - 2);
             let done = queue.throughput.as_ref().and_then(|throughput| throughput.done).unwrap_or(0);
@@ -189,7 +189,7 @@ fn say(
             let act = to_the_dead(queue, "See them, and send them back", true);
             (format!("{} failed from {span}. {works}", queue.name()), head, Some(act))
         }
-        Headline::Abandoned(queue) => {
+        Headline::Unserved(queue) => {
             let ready = queue.metrics.ready.unwrap_or(0);
             let wait = if ready == 1 { "waits" } else { "wait" };
             let title = format!("No worker serves {}.", queue.name());
@@ -204,7 +204,7 @@ fn say(
             (title, head, Some(command(&format!("vtq start --queues {} --exec 'COMMAND'", queue.name()))))
         }
         Headline::Dead(queue, dead) => {
-            let all: u64 = picture.queues.iter().filter_map(|queue| queue.metrics.dead).sum();
+            let all: u64 = snapshot.queues.iter().filter_map(|queue| queue.metrics.dead).sum();
             let title = format!("Nothing fails now. {} dead.", super::are(all));
             let head = html! {
                 h1 { "Nothing fails now. " (super::are(all)) " dead." }
@@ -217,7 +217,7 @@ fn say(
             };
             (title, head, Some(to_the_dead(queue, "See why they died", true)))
         }
-        Headline::Unread(queue, queues) => {
+        Headline::Unreadable(queue, queues) => {
             let title = match queues {
                 1 => format!("{} cannot be read.", queue.name()),
                 _ => format!("{} queues cannot be read.", capital(&number(*queues as u64))),
@@ -230,14 +230,14 @@ fn say(
         }
         Headline::Well => {
             let workers =
-                picture.workers.iter().filter(|worker| worker.state() == vtq::WorkerState::Running).count();
+                snapshot.workers.iter().filter(|worker| worker.state() == vtq::WorkerState::Running).count();
             let plural = |number: u64, thing: &str| {
                 format!("{} {thing}{}", crate::words::number(number), if number == 1 { "" } else { "s" })
             };
             let head = html! {
                 h1 { "All is well." }
                 p.lead {
-                    (capital(&plural(picture.queues.len() as u64, "queue"))) ", " (plural(workers as u64, "worker"))
+                    (capital(&plural(snapshot.queues.len() as u64, "queue"))) ", " (plural(workers as u64, "worker"))
                     ", no dead letter."
                 }
             };
@@ -281,11 +281,11 @@ fn findings(headline: &Headline<'_>, all: &[Diagnosis], clock: &Clock) -> Markup
     }
 }
 
-fn queues(picture: &Picture, visitor: &Visitor) -> Markup {
-    let mut queues: Vec<&QueuePicture> = picture.queues.iter().collect();
+fn queues(snapshot: &Snapshot, visitor: &Visitor) -> Markup {
+    let mut queues: Vec<&QueueSnapshot> = snapshot.queues.iter().collect();
     // What needs somebody comes first; the names are in order among equals.
     queues.sort_by_key(|queue| {
-        std::cmp::Reverse((queue.metrics.error.is_some() || queue.is_abandoned(), queue.metrics.dead))
+        std::cmp::Reverse((queue.metrics.error.is_some() || queue.is_unserved(), queue.metrics.dead))
     });
     html! {
         section #queues {
@@ -307,7 +307,7 @@ fn queues(picture: &Picture, visitor: &Visitor) -> Markup {
     }
 }
 
-fn row(queue: &QueuePicture, visitor: &Visitor) -> Markup {
+fn row(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
     let metrics = &queue.metrics;
     let age = metrics.oldest_ready_age.map(length);
     let all: Vec<u64> = (0..HOUR).map(|minute| queue.hour.failed(minute)).collect();

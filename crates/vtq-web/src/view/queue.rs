@@ -8,21 +8,26 @@ use vtq::{Act, Backoff};
 
 use super::{Place, View, Visitor, chart, done, workers};
 use crate::watch::done::Span;
-use crate::watch::{Autopsy, Picture, QueuePicture};
+use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capital, count, length, number, several};
 
 /// What the page knows beside the picture; nothing of what cannot be had now.
 #[derive(Debug)]
-pub(crate) struct Known<'a> {
+pub(crate) struct PageData<'a> {
     pub(crate) options: Option<&'a Map<String, Value>>,
-    pub(crate) autopsy: Option<&'a Autopsy>,
+    pub(crate) dlq_summary: Option<&'a DlqSummary>,
     /// What was removed by a filter, and can be taken back.
     pub(crate) acts: &'a [Act],
     /// What its workers did; empty where they have counted nothing.
     pub(crate) done: &'a [Span],
 }
 
-pub(crate) fn view(queue: &QueuePicture, picture: &Picture, known: &Known<'_>, visitor: &Visitor) -> View {
+pub(crate) fn view(
+    queue: &QueueSnapshot,
+    snapshot: &Snapshot,
+    data: &PageData<'_>,
+    visitor: &Visitor,
+) -> View {
     let metrics = &queue.metrics;
     let name = queue.name();
     let outage = queue.outage.as_ref();
@@ -49,21 +54,21 @@ pub(crate) fn view(queue: &QueuePicture, picture: &Picture, known: &Known<'_>, v
                 (chart::failures(&queue.hour, outage, visitor))
             }
         }
-        (taken_out(name, known.acts, visitor))
-        @if !known.done.is_empty() {
+        (recent_acts(name, data.acts, visitor))
+        @if !data.done.is_empty() {
             section #done {
                 h2 { "What got done" }
-                (done::table(known.done))
+                (done::table(data.done))
             }
         }
         div.two {
             section #workers {
                 h2 { "Workers" }
-                (workers::table(&picture.serving(name).collect::<Vec<_>>(), false, visitor))
+                (workers::table(&snapshot.serving(name).collect::<Vec<_>>(), false, visitor))
             }
             section #settings {
                 h2 { "Settings in force" }
-                (settings(queue, known, visitor))
+                (settings(queue, data, visitor))
             }
         }
     };
@@ -72,12 +77,12 @@ pub(crate) fn view(queue: &QueuePicture, picture: &Picture, known: &Known<'_>, v
         place: Place::Now,
         body,
         command: format!("vtq status {name}; vtq queue show {name}"),
-        as_of: Some(picture.at),
+        as_of: Some(snapshot.at),
         is_live: true,
     }
 }
 
-fn title(queue: &QueuePicture, dead: u64, visitor: &Visitor) -> String {
+fn title(queue: &QueueSnapshot, dead: u64, visitor: &Visitor) -> String {
     let name = queue.name();
     let state = match &queue.metrics {
         metrics if metrics.error.is_some() => return format!("{name} cannot be read."),
@@ -85,7 +90,7 @@ fn title(queue: &QueuePicture, dead: u64, visitor: &Visitor) -> String {
             Some(until) => format!("{name} is paused until {}", visitor.clock.when(until)),
             None => format!("{name} is paused"),
         },
-        _ if queue.is_abandoned() => format!("No worker serves {name}"),
+        _ if queue.is_unserved() => format!("No worker serves {name}"),
         _ if queue.outage.as_ref().is_some_and(|outage| outage.to.is_none()) => format!("{name} is failing"),
         _ if queue.workers == 0 => format!("{name} is empty"),
         _ => format!("{name} runs"),
@@ -96,7 +101,7 @@ fn title(queue: &QueuePicture, dead: u64, visitor: &Visitor) -> String {
     }
 }
 
-fn lead(queue: &QueuePicture) -> String {
+fn lead(queue: &QueueSnapshot) -> String {
     if let Some(error) = &queue.metrics.error {
         return format!("{}.", capital(error));
     }
@@ -114,7 +119,7 @@ fn lead(queue: &QueuePicture) -> String {
 }
 
 /// What somebody has removed, moved or sent back within the last day, with the way back.
-fn taken_out(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
+fn recent_acts(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
     html! {
         @if !acts.is_empty() {
             section #acts {
@@ -124,7 +129,7 @@ fn taken_out(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
                         li {
                             i { (visitor.clock.when(act.began_at)) }
                             p {
-                                (deed(act)) ", by " span.m { (act.role) }
+                                (describe_act(act)) ", by " span.m { (act.role) }
                                 " " span { "Kept until " (visitor.clock.when(act.kept_until)) "." }
                             }
                             (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Take back", false, &format!("vtq undo {queue}/{}", act.id), visitor))
@@ -136,7 +141,7 @@ fn taken_out(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
     }
 }
 
-fn deed(act: &Act) -> String {
+fn describe_act(act: &Act) -> String {
     let (noun, verb) = match act.verb.as_str() {
         "cancel" => ("message", "cancelled"),
         "move" => ("message", "moved"),
@@ -147,7 +152,7 @@ fn deed(act: &Act) -> String {
 }
 
 /// The way of a message, with how many are where; the numbers lead to the messages.
-fn flow(queue: &QueuePicture) -> Markup {
+fn flow(queue: &QueueSnapshot) -> Markup {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
     let done = queue.throughput.as_ref().and_then(|throughput| throughput.done);
@@ -185,21 +190,23 @@ fn flow(queue: &QueuePicture) -> Markup {
     }
 }
 
-fn settings(queue: &QueuePicture, known: &Known<'_>, visitor: &Visitor) -> Markup {
-    let Some(options) = known.options else { return html! { p.why { "They cannot be read now." } } };
+fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Markup {
+    let Some(options) = data.options else { return html! { p.why { "They cannot be read now." } } };
     let text = |key: &str| match options.get(key) {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Null) | None => "none".to_owned(),
         Some(value) => value.to_string(),
     };
     let outage = queue.outage.as_ref().filter(|outage| outage.died > 0);
-    let enough =
-        known.autopsy.zip(outage.as_ref()).and_then(|(autopsy, outage)| autopsy.enough_attempts(outage));
+    let enough = data
+        .dlq_summary
+        .zip(outage.as_ref())
+        .and_then(|(dlq_summary, outage)| dlq_summary.enough_attempts(outage));
     html! {
         dl.facts {
             dt { "Attempts" } dd { (text("max_attempts")) ", then the message is dead" }
             dt { "Backoff" } dd { (backoff(options.get("backoff"))) }
-            @if let Some(dead_after) = known.autopsy.and_then(|autopsy| autopsy.dead_after) {
+            @if let Some(dead_after) = data.dlq_summary.and_then(|dlq_summary| dlq_summary.dead_after) {
                 dt { "So one that always fails" }
                 dd {
                     "is dead after " (length(dead_after.waits_expected)) "."

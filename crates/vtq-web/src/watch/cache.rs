@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 use crate::lock;
-use crate::trouble::Trouble;
+use crate::query_error::QueryError;
 
 /// How long an answer is good.
-const GOOD_FOR: Duration = Duration::from_secs(2);
+const MIN_TTL: Duration = Duration::from_secs(2);
 /// One that took long is good for longer: so many times what it took, up to a minute. So a question of half a second
 /// or less costs the database 1 % of a core at the most, however many ask it.
-const REST: u32 = 150;
+const TTL_FACTOR: u32 = 150;
 const LONGEST: Duration = Duration::from_secs(60);
 /// How much of the time of an answer may be chance.
-const MOST_BY_CHANCE: Duration = Duration::from_millis(300);
+const MAX_NOISE: Duration = Duration::from_millis(300);
 /// How long somebody waits for a new answer who could have the old one.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REFRESH_WAIT: Duration = Duration::from_secs(1);
 
 /// The last answer to one question. Cheap to clone.
 #[derive(Debug)]
@@ -27,18 +27,18 @@ pub(crate) struct Cached<T>(Arc<Inner<T>>);
 struct Inner<T> {
     answer: Mutex<Answer<T>>,
     /// Held by whoever asks the database: the others wait for that answer.
-    asking: tokio::sync::Mutex<()>,
+    refreshing: tokio::sync::Mutex<()>,
     weight: fn(&T) -> u32,
 }
 
 #[derive(Debug)]
 struct Answer<T> {
     value: Option<Arc<T>>,
-    error: Option<Trouble>,
+    error: Option<QueryError>,
     until: Option<Instant>,
     took: Duration,
     /// Whether something was changed since the last question began: its answer may be from before that.
-    is_overtaken: bool,
+    is_invalidated: bool,
 }
 
 impl<T> Clone for Cached<T> {
@@ -62,9 +62,9 @@ impl<T> Cached<T> {
             error: None,
             until: None,
             took: Duration::ZERO,
-            is_overtaken: false,
+            is_invalidated: false,
         });
-        Self(Arc::new(Inner { answer, asking: tokio::sync::Mutex::default(), weight }))
+        Self(Arc::new(Inner { answer, refreshing: tokio::sync::Mutex::default(), weight }))
     }
 }
 
@@ -72,42 +72,42 @@ impl<T: Send + Sync + 'static> Cached<T> {
     /// Returns the last answer while it is good, else a new one; the old one again where the new one takes long.
     pub(crate) async fn get(
         &self,
-        ask: impl Future<Output = vtq::Result<T>> + Send + 'static,
-    ) -> Result<Arc<T>, Trouble> {
+        query: impl Future<Output = vtq::Result<T>> + Send + 'static,
+    ) -> Result<Arc<T>, QueryError> {
         if let Some(answer) = self.0.fresh() {
             return answer;
         }
         let inner = self.0.clone();
         // A task, so that whoever goes away does not end what others wait for.
-        let asked = tokio::spawn(async move {
-            let _turn = inner.asking.lock().await;
+        let refresh = tokio::spawn(async move {
+            let _turn = inner.refreshing.lock().await;
             if inner.fresh().is_none() {
                 inner.begin();
                 let began = Instant::now();
-                let answer = ask.await;
+                let answer = query.await;
                 inner.put(answer, began.elapsed());
             }
         });
         let last = self.last();
-        let patience = if last.is_some() { PATIENCE } else { LONGEST };
-        if let (Err(_), Some(last)) = (timeout(patience, asked).await, last) {
+        let max_wait = if last.is_some() { REFRESH_WAIT } else { LONGEST };
+        if let (Err(_), Some(last)) = (timeout(max_wait, refresh).await, last) {
             return Ok(last);
         }
         let answer = lock(&self.0.answer);
         match (&answer.error, &answer.value) {
             (Some(error), _) => Err(error.clone()),
             (None, Some(value)) => Ok(value.clone()),
-            (None, None) => Err(Trouble::no_answer()),
+            (None, None) => Err(QueryError::no_answer()),
         }
     }
 
     /// The same for somebody who would rather have nothing than wait for a first answer: that is there next time.
     pub(crate) async fn get_soon(
         &self,
-        ask: impl Future<Output = vtq::Result<T>> + Send + 'static,
-    ) -> Result<Option<Arc<T>>, Trouble> {
-        let patience = if self.last().is_some() { LONGEST } else { PATIENCE / 2 };
-        timeout(patience, self.get(ask)).await.ok().transpose()
+        query: impl Future<Output = vtq::Result<T>> + Send + 'static,
+    ) -> Result<Option<Arc<T>>, QueryError> {
+        let max_wait = if self.last().is_some() { LONGEST } else { REFRESH_WAIT / 2 };
+        timeout(max_wait, self.get(query)).await.ok().transpose()
     }
 
     /// The last answer, however old.
@@ -116,37 +116,37 @@ impl<T: Send + Sync + 'static> Cached<T> {
     }
 
     /// Has the next viewer ask anew, since something was changed.
-    pub(crate) fn forget(&self) {
-        lock(&self.0.answer).is_overtaken = true;
+    pub(crate) fn invalidate(&self) {
+        lock(&self.0.answer).is_invalidated = true;
     }
 }
 
 impl<T> Inner<T> {
-    fn fresh(&self) -> Option<Result<Arc<T>, Trouble>> {
+    fn fresh(&self) -> Option<Result<Arc<T>, QueryError>> {
         let answer = lock(&self.answer);
-        answer.until.filter(|until| *until > Instant::now() && !answer.is_overtaken)?;
+        answer.until.filter(|until| *until > Instant::now() && !answer.is_invalidated)?;
         answer.error.clone().map(Err).or_else(|| answer.value.clone().map(Ok))
     }
 
     /// Takes note that the database is asked. The last answer is not good any more.
     fn begin(&self) {
         let mut answer = lock(&self.answer);
-        (answer.until, answer.is_overtaken) = (None, false);
+        (answer.until, answer.is_invalidated) = (None, false);
     }
 
     fn put(&self, new: vtq::Result<T>, took: Duration) {
         let mut answer = lock(&self.answer);
         let weight = new.as_ref().map_or(1, self.weight);
         // One slow answer may be chance, as where a new session plans its statements. It counts in full when the next is slow too.
-        let least = took.saturating_sub(MOST_BY_CHANCE).max(took / 4);
+        let least = took.saturating_sub(MAX_NOISE).max(took / 4);
         let took = std::mem::replace(&mut answer.took, took).clamp(least, took);
-        answer.until = Some(Instant::now() + GOOD_FOR.max(took * REST).min(LONGEST) * weight);
+        answer.until = Some(Instant::now() + MIN_TTL.max(took * TTL_FACTOR).min(LONGEST) * weight);
         match new {
             Ok(value) => (answer.value, answer.error) = (Some(Arc::new(value)), None),
             // The next one tries again soon.
             Err(error) => {
                 answer.error = Some(error.into());
-                answer.until = Some(Instant::now() + GOOD_FOR / 2);
+                answer.until = Some(Instant::now() + MIN_TTL / 2);
             }
         }
     }
@@ -164,13 +164,13 @@ mod tests {
     #[tokio::test]
     async fn an_answer_is_shared_until_it_is_forgotten() {
         let cached = Cached::default();
-        let ask = |value: u8| async move { Ok(value) };
+        let query = |value: u8| async move { Ok(value) };
 
-        assert_eq!(*cached.get(ask(1)).await.unwrap(), 1);
-        assert_eq!(*cached.get(ask(2)).await.unwrap(), 1);
-        cached.forget();
+        assert_eq!(*cached.get(query(1)).await.unwrap(), 1);
+        assert_eq!(*cached.get(query(2)).await.unwrap(), 1);
+        cached.invalidate();
         assert_eq!(*cached.last().unwrap(), 1);
-        assert_eq!(*cached.get(ask(3)).await.unwrap(), 3);
+        assert_eq!(*cached.get(query(3)).await.unwrap(), 3);
     }
 
     #[tokio::test(start_paused = true)]
@@ -178,7 +178,7 @@ mod tests {
         let cached = Cached::default();
 
         assert_eq!(*cached.get(slow(1)).await.unwrap(), 1);
-        cached.forget();
+        cached.invalidate();
         assert_eq!(*cached.get(slow(2)).await.unwrap(), 1);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(*cached.get(slow(3)).await.unwrap(), 2);
@@ -189,7 +189,7 @@ mod tests {
         let cached = Cached::default();
         assert_eq!(cached.get_soon(slow(1)).await.unwrap(), None);
 
-        cached.forget();
+        cached.invalidate();
 
         assert_eq!(*cached.get(slow(2)).await.unwrap(), 2);
     }
@@ -199,7 +199,7 @@ mod tests {
         let cached = Cached::default();
         cached.get(slow(1)).await.unwrap();
 
-        cached.forget();
+        cached.invalidate();
 
         assert_eq!(cached.get_soon(slow(2)).await.unwrap().as_deref(), Some(&1));
     }

@@ -22,7 +22,7 @@ pub(crate) struct Span {
 }
 
 /// Asks the database. Empty where nothing has ended within the week.
-pub(super) async fn ask(queue: Queue) -> vtq::Result<Vec<Span>> {
+pub(super) async fn fetch(queue: Queue) -> vtq::Result<Vec<Span>> {
     let mut spans = Vec::new();
     for (name, last, step) in SPANS {
         let whole = queue.figures(last, last).await?.into_iter().next();

@@ -19,21 +19,21 @@ use self::cache::Cached;
 use self::done::Span;
 use self::outage::{Hour, Outage};
 use crate::lock;
-use crate::send_back::{Desk, letters_of};
-use crate::trouble::Trouble;
+use crate::query_error::QueryError;
+use crate::redrive::{Redrives, letters_of};
 
 /// All queues at one instant.
 #[derive(Debug)]
-pub(crate) struct Picture {
+pub(crate) struct Snapshot {
     pub(crate) at: DateTime<Utc>,
     /// In order of name.
-    pub(crate) queues: Vec<QueuePicture>,
+    pub(crate) queues: Vec<QueueSnapshot>,
     pub(crate) workers: Vec<WorkerInfo>,
 }
 
 /// One queue at an instant.
 #[derive(Debug)]
-pub(crate) struct QueuePicture {
+pub(crate) struct QueueSnapshot {
     pub(crate) metrics: Metrics,
     pub(crate) hour: Hour,
     pub(crate) throughput: Option<Throughput>,
@@ -42,7 +42,7 @@ pub(crate) struct QueuePicture {
     pub(crate) outage: Option<Outage>,
 }
 
-impl QueuePicture {
+impl QueueSnapshot {
     pub(crate) fn name(&self) -> &str {
         &self.metrics.queue
     }
@@ -53,7 +53,7 @@ impl QueuePicture {
     }
 
     /// Whether messages wait that nobody reads. A reader in plain SQL is no worker that is known, but shows by what it does.
-    pub(crate) fn is_abandoned(&self) -> bool {
+    pub(crate) fn is_unserved(&self) -> bool {
         let is_done =
             self.throughput.as_ref().and_then(|throughput| throughput.done).is_some_and(|done| done > 0);
         let waits = self.metrics.ready.is_some_and(|ready| ready > 0);
@@ -61,8 +61,8 @@ impl QueuePicture {
     }
 }
 
-impl Picture {
-    pub(crate) fn queue(&self, name: &str) -> Option<&QueuePicture> {
+impl Snapshot {
+    pub(crate) fn queue(&self, name: &str) -> Option<&QueueSnapshot> {
         self.queues.iter().find(|queue| queue.name() == name)
     }
 
@@ -74,7 +74,7 @@ impl Picture {
 
 /// Why the dead letters of one queue died.
 #[derive(Debug)]
-pub(crate) struct Autopsy {
+pub(crate) struct DlqSummary {
     /// The causes of most, and those of the last hour; the cause of most first.
     pub(crate) causes: Vec<Cause>,
     /// By cause and minute, within the last hour.
@@ -85,7 +85,7 @@ pub(crate) struct Autopsy {
     runs_after: Vec<Duration>,
 }
 
-impl Autopsy {
+impl DlqSummary {
     /// What most messages died of in an outage.
     pub(crate) fn cause_of(&self, outage: &Outage) -> Option<&Cause> {
         let letters = |cause: &&Cause| -> u64 {
@@ -117,7 +117,7 @@ pub(crate) struct Example {
 }
 
 /// Causes come and go; past so many, the examples are looked up anew.
-const MOST_EXAMPLES: usize = 1_000;
+const MAX_EXAMPLES: usize = 1_000;
 
 type CachedExamples = HashMap<(String, String), Cached<Example>>;
 
@@ -125,13 +125,13 @@ type CachedExamples = HashMap<(String, String), Cached<Example>>;
 #[derive(Debug)]
 pub(crate) struct Watch {
     pub(crate) vtq: Vtq,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) redrives: Arc<Redrives>,
     /// The worker in this process, if there is one.
     pub(crate) worker: Option<WorkerHealth>,
-    picture: Cached<Picture>,
+    snapshot: Cached<Snapshot>,
     findings: Cached<Vec<Diagnosis>>,
     totals: Cached<Vec<Totals>>,
-    autopsies: Mutex<HashMap<String, Cached<Autopsy>>>,
+    dlq_summaries: Mutex<HashMap<String, Cached<DlqSummary>>>,
     /// By queue.
     done: Mutex<HashMap<String, Cached<Vec<Span>>>>,
     examples: Mutex<CachedExamples>,
@@ -143,12 +143,12 @@ impl Watch {
     pub(crate) fn new(vtq: Vtq, worker: Option<WorkerHealth>) -> Self {
         Self {
             vtq,
-            desk: Arc::default(),
+            redrives: Arc::default(),
             worker,
-            picture: Cached::default(),
+            snapshot: Cached::default(),
             findings: Cached::with_weight(|_| 2),
             totals: Cached::default(),
-            autopsies: Mutex::default(),
+            dlq_summaries: Mutex::default(),
             done: Mutex::default(),
             examples: Mutex::default(),
             ahead: Arc::default(),
@@ -156,13 +156,13 @@ impl Watch {
     }
 
     /// All queues, as they were two seconds ago at the most, or longer where looking takes long.
-    pub(crate) async fn picture(&self) -> Result<Arc<Picture>, Trouble> {
-        self.picture.get(take(self.vtq.clone(), self.ahead.clone(), self.picture.last())).await
+    pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, QueryError> {
+        self.snapshot.get(take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last())).await
     }
 
     /// The last picture, when the database does not answer.
-    pub(crate) fn last_picture(&self) -> Option<Arc<Picture>> {
-        self.picture.last()
+    pub(crate) fn last_snapshot(&self) -> Option<Arc<Snapshot>> {
+        self.snapshot.last()
     }
 
     /// The time by the database's clock, as all that it says goes by that.
@@ -177,57 +177,60 @@ impl Watch {
     }
 
     /// What `vtq doctor` finds.
-    pub(crate) async fn findings(&self) -> Result<Arc<Vec<Diagnosis>>, Trouble> {
+    pub(crate) async fn findings(&self) -> Result<Arc<Vec<Diagnosis>>, QueryError> {
         let vtq = self.vtq.clone();
         self.findings.get(async move { vtq.doctor(&[]).await }).await
     }
 
     /// What workers have counted since they began.
-    pub(crate) async fn totals(&self) -> Result<Arc<Vec<Totals>>, Trouble> {
+    pub(crate) async fn totals(&self) -> Result<Arc<Vec<Totals>>, QueryError> {
         let vtq = self.vtq.clone();
         self.totals.get(async move { vtq.totals().await }).await
     }
 
     /// What the dead letters of a queue died of.
-    pub(crate) async fn autopsy(&self, queue: &Queue) -> Result<Arc<Autopsy>, Trouble> {
-        let cached = self.autopsies_of(queue);
-        cached.get(examine(self.vtq.clone(), queue.clone(), Hour::until(self.now()).from)).await
+    pub(crate) async fn dlq_summary(&self, queue: &Queue) -> Result<Arc<DlqSummary>, QueryError> {
+        let cached = self.dlq_summary_cache(queue);
+        cached.get(summarize_dlq(self.vtq.clone(), queue.clone(), Hour::until(self.now()).from)).await
     }
 
     /// The same, or nothing where a million letters take their time: it is there when the page asks again.
-    pub(crate) async fn autopsy_soon(&self, queue: &Queue) -> Result<Option<Arc<Autopsy>>, Trouble> {
-        let cached = self.autopsies_of(queue);
-        cached.get_soon(examine(self.vtq.clone(), queue.clone(), Hour::until(self.now()).from)).await
+    pub(crate) async fn dlq_summary_soon(
+        &self,
+        queue: &Queue,
+    ) -> Result<Option<Arc<DlqSummary>>, QueryError> {
+        let cached = self.dlq_summary_cache(queue);
+        cached.get_soon(summarize_dlq(self.vtq.clone(), queue.clone(), Hour::until(self.now()).from)).await
     }
 
     /// Grouping reads every dead letter, so it is done less often the more there are: a million every ten minutes.
-    fn autopsies_of(&self, queue: &Queue) -> Cached<Autopsy> {
-        let weight = |autopsy: &Autopsy| {
-            let letters: u64 = autopsy.causes.iter().map(|cause| cause.letters).sum();
+    fn dlq_summary_cache(&self, queue: &Queue) -> Cached<DlqSummary> {
+        let weight = |dlq_summary: &DlqSummary| {
+            let letters: u64 = dlq_summary.causes.iter().map(|cause| cause.letters).sum();
             (letters / 100_000).clamp(1, 10) as u32
         };
-        lock(&self.autopsies)
+        lock(&self.dlq_summaries)
             .entry(queue.name().to_string())
             .or_insert_with(|| Cached::with_weight(weight))
             .clone()
     }
 
     /// What was done in a queue within the last hour, day and week; nothing while that is still looked up.
-    pub(crate) async fn done(&self, queue: &Queue) -> Result<Option<Arc<Vec<Span>>>, Trouble> {
+    pub(crate) async fn done(&self, queue: &Queue) -> Result<Option<Arc<Vec<Span>>>, QueryError> {
         let weight =
             |spans: &Vec<Span>| if spans.iter().any(|span| span.whole.is_estimated) { 10 } else { 1 };
         let cached = lock(&self.done)
             .entry(queue.name().to_string())
             .or_insert_with(|| Cached::with_weight(weight))
             .clone();
-        cached.get_soon(done::ask(queue.clone())).await
+        cached.get_soon(done::fetch(queue.clone())).await
     }
 
     /// Three of the dead letters of a cause, and what they have in common.
-    pub(crate) async fn example(&self, queue: &Queue, cause: &Cause) -> Result<Arc<Example>, Trouble> {
+    pub(crate) async fn example(&self, queue: &Queue, cause: &Cause) -> Result<Arc<Example>, QueryError> {
         let cached = {
             let mut examples = lock(&self.examples);
-            if examples.len() > MOST_EXAMPLES {
+            if examples.len() > MAX_EXAMPLES {
                 examples.clear();
             }
             examples
@@ -245,15 +248,15 @@ impl Watch {
     }
 
     /// Has all that an act can change be looked up anew.
-    pub(crate) fn forget(&self) {
-        self.picture.forget();
-        self.findings.forget();
-        lock(&self.autopsies).values().for_each(Cached::forget);
-        lock(&self.examples).values().for_each(Cached::forget);
+    pub(crate) fn invalidate(&self) {
+        self.snapshot.invalidate();
+        self.findings.invalidate();
+        lock(&self.dlq_summaries).values().for_each(Cached::invalidate);
+        lock(&self.examples).values().for_each(Cached::invalidate);
     }
 }
 
-async fn examine(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<Autopsy> {
+async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<DlqSummary> {
     // Attempts beyond that are no answer to an outage.
     const MOST: u16 = 50;
     let of_hour = RedriveFilter::new().dead_after(hour);
@@ -272,7 +275,7 @@ async fn examine(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<Aut
         }
         None => Vec::new(),
     };
-    Ok(Autopsy {
+    Ok(DlqSummary {
         causes,
         deaths: queue.dlq_minutes(&of_hour).await?,
         max_attempts: options.get("max_attempts").and_then(|most| most.as_u64()),
@@ -282,7 +285,11 @@ async fn examine(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<Aut
 }
 
 /// Takes a picture. Of the one before it keeps the minutes that are over: what failed then does not change.
-async fn take(vtq: Vtq, ahead: Arc<AtomicI64>, before: Option<Arc<Picture>>) -> vtq::Result<Picture> {
+async fn take_snapshot(
+    vtq: Vtq,
+    ahead: Arc<AtomicI64>,
+    before: Option<Arc<Snapshot>>,
+) -> vtq::Result<Snapshot> {
     let at = vtq.now().await?;
     ahead.store((at - Utc::now()).num_microseconds().unwrap_or(0), Ordering::Relaxed);
     let metrics = vtq.metrics_all(Exact::No).await?;
@@ -306,16 +313,16 @@ async fn take(vtq: Vtq, ahead: Arc<AtomicI64>, before: Option<Arc<Picture>>) -> 
         let mut outage = hour.outage(throughput.as_ref().and_then(|throughput| throughput.done));
         if let Some(outage) = &mut outage {
             // The numbers stand without this.
-            let _ = complete(&vtq, &metrics.queue, outage).await;
+            let _ = add_outage_details(&vtq, &metrics.queue, outage).await;
         }
         let workers = serving(&workers, &metrics.queue).count();
-        queues.push(QueuePicture { metrics, hour, throughput, workers, outage });
+        queues.push(QueueSnapshot { metrics, hour, throughput, workers, outage });
     }
-    Ok(Picture { at, queues, workers })
+    Ok(Snapshot { at, queues, workers })
 }
 
 /// Asks what failed in an outage, and what is left of it.
-async fn complete(vtq: &Vtq, queue: &str, outage: &mut Outage) -> vtq::Result<()> {
+async fn add_outage_details(vtq: &Vtq, queue: &str, outage: &mut Outage) -> vtq::Result<()> {
     let queue = vtq.queue(queue)?;
     outage.errors = queue.errors(Some(outage.from), outage.to).await?;
     let mut from = RedriveFilter::new().dead_after(outage.from);

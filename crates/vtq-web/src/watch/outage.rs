@@ -35,7 +35,7 @@ pub(crate) struct Outage {
     /// How many messages died meanwhile.
     pub(crate) died: u64,
     /// How many did in the last full minute.
-    pub(crate) died_a_minute: u64,
+    pub(crate) died_last_minute: u64,
     /// How many dead letters are left of those that died of what most deliveries failed with.
     pub(crate) left: u64,
     /// What the deliveries failed with, what most failed with first.
@@ -113,7 +113,7 @@ impl Hour {
             from: minute(first),
             to: is_over.then(|| minute(end)),
             died: self.died[first..end].iter().sum(),
-            died_a_minute: self.died[HOUR - 2],
+            died_last_minute: self.died[HOUR - 2],
             left: 0,
             errors: Vec::new(),
         })

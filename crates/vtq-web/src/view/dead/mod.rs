@@ -1,23 +1,23 @@
 //! The dead letters of a queue by their cause: why they died, whether that is over, and the place to send them back.
 
-mod known;
+mod data;
 mod steps;
 
 use maud::{Markup, html};
 use vtq::{Became, Cause, Reason};
 
-pub(crate) use self::known::Known;
-pub(crate) use self::steps::by_hand;
+pub(crate) use self::data::PageData;
+pub(crate) use self::steps::trial_command;
 use super::{Place, View, Visitor, chart, dots};
-use crate::send_back::{Order, Phase, Why};
+use crate::redrive::{Phase, Redrive, StopReason};
 use crate::watch::outage::{CALM, HOUR};
-use crate::watch::{Example, QueuePicture};
+use crate::watch::{Example, QueueSnapshot};
 use crate::words::{capital, count, length, number, several};
 
-pub(crate) fn view(known: &Known<'_>, visitor: &Visitor) -> View {
-    let name = known.queue.name();
-    let opened = known.opened();
-    let title = title(known);
+pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
+    let name = data.queue.name();
+    let opened = data.opened();
+    let title = title(data);
     let body = html! {
         p.crumb { a href="/" { "Now" } " / " a.m href=(format!("/q/{name}")) { (name) } }
         h1 { (title) }
@@ -25,20 +25,21 @@ pub(crate) fn view(known: &Known<'_>, visitor: &Visitor) -> View {
             p.lead { "What fails for good lies here, with the reason why, until it is sent back." }
         }
         div.causes {
-            @for cause in known.causes() {
+            @for cause in data.causes() {
                 @let is_open = opened.is_some_and(|opened| opened.cause == cause.cause);
-                (entry(known, cause, is_open, visitor))
-                @if is_open { (open(known, cause, visitor)) }
+                (entry(data, cause, is_open, visitor))
+                @if is_open { (open(data, cause, visitor)) }
             }
         }
     };
-    let untouched = opened.filter(|cause| known.order_of(cause).is_none());
-    let command = untouched.map_or_else(|| format!("vtq dlq causes {name}"), |cause| by_hand(name, cause));
+    let untouched = opened.filter(|cause| data.redrive_of(cause).is_none());
+    let command =
+        untouched.map_or_else(|| format!("vtq dlq causes {name}"), |cause| trial_command(name, cause));
     View { title, place: Place::Now, body, command, as_of: None, is_live: true }
 }
 
 /// What there is to see while the database still groups them.
-pub(crate) fn being_grouped(queue: &QueuePicture) -> View {
+pub(crate) fn being_grouped(queue: &QueueSnapshot) -> View {
     let name = queue.name();
     let title = format!("{} dead.", super::are(queue.metrics.dead.unwrap_or(0)));
     let body = html! {
@@ -56,28 +57,30 @@ pub(crate) fn being_grouped(queue: &QueuePicture) -> View {
     }
 }
 
-fn title(known: &Known<'_>) -> String {
-    let dead = known.queue.metrics.dead.unwrap_or(0);
-    let causes = known.causes().len() as u64;
-    let finished = known.order.filter(|order| order.phase == Phase::Done);
+fn title(data: &PageData<'_>) -> String {
+    let dead = data.queue.metrics.dead.unwrap_or(0);
+    let causes = data.causes().len() as u64;
+    let finished = data.redrive.filter(|redrive| redrive.phase == Phase::Done);
     match (finished, dead) {
-        (Some(order), 0) => format!("All {} are done. No dead letter is left.", count(order.all_done())),
-        (Some(order), _) => format!("{} are done. {} still dead.", count(order.all_done()), super::are(dead)),
-        _ if known.order.is_some_and(|order| order.phase == Phase::Going) => {
+        (Some(redrive), 0) => format!("All {} are done. No dead letter is left.", count(redrive.all_done())),
+        (Some(redrive), _) => {
+            format!("{} are done. {} still dead.", count(redrive.all_done()), super::are(dead))
+        }
+        _ if data.redrive.is_some_and(|redrive| redrive.phase == Phase::Going) => {
             "Dead letters go back to the queue.".to_owned()
         }
-        (None, 0) if causes == 0 => format!("{} has no dead letter.", known.queue.name()),
+        (None, 0) if causes == 0 => format!("{} has no dead letter.", data.queue.name()),
         (None, _) if causes > 1 => format!("{} dead, for {} reasons.", super::are(dead), number(causes)),
         (None, _) => format!("{} dead, for one reason.", super::are(dead)),
     }
 }
 
 /// A cause in the list.
-fn entry(known: &Known<'_>, cause: &Cause, is_open: bool, visitor: &Visitor) -> Markup {
+fn entry(data: &PageData<'_>, cause: &Cause, is_open: bool, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
     let mut minutes = [0; HOUR];
-    for deaths in known.autopsy.deaths.iter().filter(|deaths| deaths.cause == cause.cause) {
-        let place = (deaths.minute - known.queue.hour.from).num_minutes();
+    for deaths in data.dlq_summary.deaths.iter().filter(|deaths| deaths.cause == cause.cause) {
+        let place = (deaths.minute - data.queue.hour.from).num_minutes();
         if let Some(minute) = usize::try_from(place).ok().and_then(|place| minutes.get_mut(place)) {
             *minute = deaths.letters;
         }
@@ -88,16 +91,16 @@ fn entry(known: &Known<'_>, cause: &Cause, is_open: bool, visitor: &Visitor) -> 
         (false, true) => format!("at {first}"),
         (false, false) => format!("{first} to {last}"),
     };
-    let is_done = known.order_of(cause).is_some_and(|order| order.phase == Phase::Done);
+    let is_done = data.redrive_of(cause).is_some_and(|redrive| redrive.phase == Phase::Done);
     html! {
         div.cause.on[is_open] {
             span.ct.done[is_done] { (count(cause.letters)) }
             div {
                 h2 {
-                    a href=(format!("/q/{}/dead?cause={}", known.queue.name(), cause.cause)) data-row
-                        aria-current=[is_open.then_some("true")] { (super::said::cause_name(cause, visitor)) }
+                    a href=(format!("/q/{}/dead?cause={}", data.queue.name(), cause.cause)) data-row
+                        aria-current=[is_open.then_some("true")] { (super::error_text::cause_name(cause, visitor)) }
                 }
-                p { (why(cause, known.autopsy.max_attempts)) ", " (when) }
+                p { (why(cause, data.dlq_summary.max_attempts)) ", " (when) }
                 @if minutes.iter().any(|letters| *letters > 0) {
                     div.past { (chart::spark(&minutes, "died")) @if is_open { "last hour" } }
                 }
@@ -116,38 +119,38 @@ fn why(cause: &Cause, max_attempts: Option<u64>) -> String {
 }
 
 /// The box of the open cause: is it over, what do they have in common, and what can be done.
-fn open(known: &Known<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
-    let order = known.order_of(cause);
-    let (verdict, says) = verdict(known, cause, order, visitor);
-    let (done, failed) = order.map_or((0, 0), |order| {
+fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
+    let redrive = data.redrive_of(cause);
+    let (verdict, says) = verdict(data, cause, redrive, visitor);
+    let (done, failed) = redrive.map_or((0, 0), |redrive| {
         let failed =
-            order.tried.iter().filter(|one| matches!(one.became(), Became::Failed | Became::Dead)).count();
-        (order.all_done(), order.failed + failed as u64)
+            redrive.tried.iter().filter(|one| matches!(one.became(), Became::Failed | Became::Dead)).count();
+        (redrive.all_done(), redrive.failed + failed as u64)
     });
-    let kind = super::said::kind(cause.error_class.as_deref(), cause.error_code.as_deref());
+    let kind = super::error_text::kind(cause.error_class.as_deref(), cause.error_code.as_deref());
     html! {
         div.box {
             h2 { (verdict) }
             p { (says) }
             dl {
                 @if let Some(kind) = kind { dt { "Error" } dd { span.m { (kind) } } }
-                @if let Some(example) = known.example {
-                    @if !example.letters.is_empty() { dt { "Such as" } dd { (such_as(known, cause, example)) } }
+                @if let Some(example) = data.example {
+                    @if !example.letters.is_empty() { dt { "Such as" } dd { (such_as(data, cause, example)) } }
                     dt { "In common" } dd { (common(example, visitor)) }
                 }
             }
             (dots::draw(cause.letters, done, failed))
-            (steps::both(known, cause, order, visitor))
-            (purge(known, cause, order, visitor))
+            (steps::both(data, cause, redrive, visitor))
+            (purge(data, cause, redrive, visitor))
         }
     }
 }
 
 /// The other way: to remove them. It is kept for a day, and asks to type the number.
-fn purge(known: &Known<'_>, cause: &Cause, order: Option<&Order>, visitor: &Visitor) -> Markup {
-    let name = known.queue.name();
+fn purge(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
+    let name = data.queue.name();
     html! {
-        @if visitor.rights.may_act && !order.is_some_and(|order| order.is_at_work() || order.phase == Phase::Done) {
+        @if visitor.rights.may_act && !redrive.is_some_and(|redrive| redrive.is_active() || redrive.phase == Phase::Done) {
             details.purge {
                 summary { "Remove them instead" }
                 form method="post" action=(format!("/q/{name}/purge")) {
@@ -164,15 +167,15 @@ fn purge(known: &Known<'_>, cause: &Cause, order: Option<&Order>, visitor: &Visi
 }
 
 fn verdict(
-    known: &Known<'_>,
+    data: &PageData<'_>,
     cause: &Cause,
-    order: Option<&Order>,
+    redrive: Option<&Redrive>,
     visitor: &Visitor,
 ) -> (&'static str, String) {
     let clock = &visitor.clock;
-    match (order.map(|order| &order.phase), cause.reason.as_str()) {
+    match (redrive.map(|redrive| &redrive.phase), cause.reason.as_str()) {
         (Some(Phase::Done), _) => ("It is over", "They went through.".to_owned()),
-        (Some(Phase::Failed | Phase::Stopped(Why::FailsAgain)), _) => {
+        (Some(Phase::Failed | Phase::Stopped(StopReason::FailsAgain)), _) => {
             ("It is not over", "It failed again.".to_owned())
         }
         (_, "permanent_failure" | "undecodable") => (
@@ -198,7 +201,7 @@ fn verdict(
             )
         }
         _ => {
-            let done = known
+            let done = data
                 .queue
                 .throughput
                 .as_ref()
@@ -211,8 +214,8 @@ fn verdict(
     }
 }
 
-fn such_as(known: &Known<'_>, cause: &Cause, example: &Example) -> Markup {
-    let name = known.queue.name();
+fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Markup {
+    let name = data.queue.name();
     html! {
         @for (place, letter) in example.letters.iter().enumerate() {
             @if place > 0 { ", " }
@@ -229,7 +232,7 @@ fn common(example: &Example, visitor: &Visitor) -> Markup {
     html! {
         @match example.common.first() {
             Some(common) if visitor.rights.may_read => {
-                span.m { (common.key) } " is " span.m { (super::said::cut(common.value.get(), 60)) }
+                span.m { (common.key) } " is " span.m { (super::error_text::cut(common.value.get(), 60)) }
                 @if common.dead == common.dead_of { " in all" } @else { " in " (common.dead) " of " (common.dead_of) }
                 ", and in " (common.done) " of " (several(common.done_of, "message")) " that were done."
             }

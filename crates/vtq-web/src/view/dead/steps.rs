@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use maud::{Markup, html};
 use vtq::{Became, Cause, MessageOutcome, Reason};
 
-use super::known::Known;
-use crate::send_back::{Order, Phase, Tried, Why, trial_size};
+use super::data::PageData;
+use crate::redrive::{Phase, Redrive, StopReason, Tried, trial_size};
 use crate::view::{self, Visitor};
 use crate::words::{capital, count, length, number, several};
 
@@ -15,29 +15,34 @@ const PACES: [u16; 3] = [10, 50, 200];
 const USUAL_PACE: u16 = 50;
 
 /// What does the same in a terminal.
-pub(crate) fn by_hand(queue: &str, cause: &Cause) -> String {
+pub(crate) fn trial_command(queue: &str, cause: &Cause) -> String {
     format!("vtq dlq retry-all {queue} --cause {} --trial {}", cause.cause, trial_size(cause))
 }
 
-pub(super) fn both(known: &Known<'_>, cause: &Cause, order: Option<&Order>, visitor: &Visitor) -> Markup {
-    let name = known.queue.name();
-    let (is_waiting, first, second) = match known.other_order(cause) {
+pub(super) fn both(
+    data: &PageData<'_>,
+    cause: &Cause,
+    redrive: Option<&Redrive>,
+    visitor: &Visitor,
+) -> Markup {
+    let name = data.queue.name();
+    let (is_waiting, first, second) = match data.other_redrive(cause) {
         _ if !visitor.rights.may_act => (false, by_command(name, cause), None),
         Some(other) => (false, after(name, other, visitor), None),
         None => {
-            let waits = order.is_none_or(|order| matches!(order.phase, Phase::Trying | Phase::Failed));
+            let waits = redrive.is_none_or(|redrive| matches!(redrive.phase, Phase::Trying | Phase::Failed));
             let has_rest = cause.letters > trial_size(cause) as u64;
             (
                 waits,
-                first_step(known, cause, order, visitor),
-                has_rest.then(|| second_step(known, cause, order)),
+                first_step(data, cause, redrive, visitor),
+                has_rest.then(|| second_step(data, cause, redrive)),
             )
         }
     };
     html! {
         div.step { b { "1" } div { (first) } }
         @if let Some(second) = second { div.step.wait[is_waiting] { b { "2" } div { (second) } } }
-        @else if let Some(order) = order.filter(|order| order.phase == Phase::Done) { div.step { b { "2" } div { (finished(known, order)) } } }
+        @else if let Some(redrive) = redrive.filter(|redrive| redrive.phase == Phase::Done) { div.step { b { "2" } div { (finished(data, redrive)) } } }
     }
 }
 
@@ -45,21 +50,21 @@ fn by_command(queue: &str, cause: &Cause) -> Markup {
     html! {
         h3 { "Send a few back, then the rest" }
         p { "In a terminal, since this page may not act:" }
-        (view::command(&by_hand(queue, cause)))
+        (view::command(&trial_command(queue, cause)))
     }
 }
 
-fn after(queue: &str, other: &Order, visitor: &Visitor) -> Markup {
+fn after(queue: &str, other: &Redrive, visitor: &Visitor) -> Markup {
     html! {
         h3 { "Others are going back now" }
-        p { "One cause at a time: " a href=(format!("/q/{queue}/dead?cause={}", other.cause.cause)) { (view::said::cause_name(&other.cause, visitor)) } }
+        p { "One cause at a time: " a href=(format!("/q/{queue}/dead?cause={}", other.cause.cause)) { (view::error_text::cause_name(&other.cause, visitor)) } }
     }
 }
 
 /// A form that gives an order.
-fn form(known: &Known<'_>, cause: &Cause, inner: &Markup) -> Markup {
+fn form(data: &PageData<'_>, cause: &Cause, inner: &Markup) -> Markup {
     html! {
-        form method="post" action=(format!("/q/{}/dead?cause={}", known.queue.name(), cause.cause)) data-step {
+        form method="post" action=(format!("/q/{}/dead?cause={}", data.queue.name(), cause.cause)) data-step {
             input type="hidden" name="cause" value=(cause.cause);
             (inner)
         }
@@ -75,11 +80,11 @@ fn turn(text: &str) -> Markup {
     html! { h3 data-turn tabindex="-1" { (text) } }
 }
 
-fn first_step(known: &Known<'_>, cause: &Cause, order: Option<&Order>, visitor: &Visitor) -> Markup {
-    let queue = known.queue;
+fn first_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
+    let queue = data.queue;
     let qty = trial_size(cause);
     let many = number(qty as u64);
-    let Some(order) = order else {
+    let Some(redrive) = redrive else {
         if queue.metrics.is_paused {
             return html! {
                 h3 { "The queue is paused" } p { "What goes back would wait, and tell nothing. Let it run first." }
@@ -96,38 +101,38 @@ fn first_step(known: &Known<'_>, cause: &Cause, order: Option<&Order>, visitor: 
             h3 { "Try " (many) }
             p { (text) }
             @if queue.workers == 0 { p { "No worker that is known serves this queue: they wait until one does." } }
-            (form(known, cause, &button("try", &format!("Send back {qty}"), !Reason::may_die_again(&cause.reason), Some("t"))))
+            (form(data, cause, &button("try", &format!("Send back {qty}"), !Reason::may_die_again(&cause.reason), Some("t"))))
         };
     };
-    let tried = order.tried.len();
+    let tried = redrive.tried.len();
     html! {
-        @match &order.phase {
+        @match &redrive.phase {
             Phase::Trying => {
                 (turn(&format!("Trying {many}")))
-                @if order.tried.last().is_some_and(|one| one.became() == Became::Waiting) { p { (why_it_waits(known)) } }
+                @if redrive.tried.last().is_some_and(|one| one.became() == Became::Waiting) { p { (why_it_waits(data)) } }
             }
-            Phase::Failed => { (not_mended(order, visitor)) }
-            Phase::Stopped(Why::KeysTaken) if tried == 0 => {
+            Phase::Failed => { (trial_failed(redrive, visitor)) }
+            Phase::Stopped(StopReason::KeysTaken) if tried == 0 => {
                 h3 { "None can go back now" }
                 p { "Other messages have their unique keys. They can when those are done." }
             }
-            _ if order.tried.iter().any(|one| one.became() != Became::Done) => { h3 { "Tried " (number(tried as u64)) } }
+            _ if redrive.tried.iter().any(|one| one.became() != Became::Done) => { h3 { "Tried " (number(tried as u64)) } }
             _ if tried == 1 => { h3 { "It is done" } }
             _ => { h3 { "All " (number(tried as u64)) " are done" } }
         }
-        ol.five { @for place in 0..qty.max(tried) { (tile(order, place, queue.name())) } }
-        @if order.phase == Phase::Trying { (form(known, cause, &button("stop", "Stop", false, Some("u")))) }
-        @if matches!(order.phase, Phase::Failed | Phase::Stopped(Why::KeysTaken)) {
-            (form(known, cause, &button("try", "Try again", false, Some("t"))))
+        ol.five { @for place in 0..qty.max(tried) { (tile(redrive, place, queue.name())) } }
+        @if redrive.phase == Phase::Trying { (form(data, cause, &button("stop", "Stop", false, Some("u")))) }
+        @if matches!(redrive.phase, Phase::Failed | Phase::Stopped(StopReason::KeysTaken)) {
+            (form(data, cause, &button("try", "Try again", false, Some("t"))))
         }
     }
 }
 
-fn why_it_waits(known: &Known<'_>) -> String {
-    let metrics = &known.queue.metrics;
+fn why_it_waits(data: &PageData<'_>) -> String {
+    let metrics = &data.queue.metrics;
     match metrics.ready {
         _ if metrics.is_paused => "It waits: the queue is paused.".to_owned(),
-        _ if known.queue.workers == 0 => "It waits: no worker that is known serves this queue.".to_owned(),
+        _ if data.queue.workers == 0 => "It waits: no worker that is known serves this queue.".to_owned(),
         Some(ready) if ready > 1 => {
             format!("It waits: {} ready, and the oldest goes first.", view::are(ready))
         }
@@ -135,11 +140,11 @@ fn why_it_waits(known: &Known<'_>) -> String {
     }
 }
 
-fn not_mended(order: &Order, visitor: &Visitor) -> Markup {
-    let last = order.tried.last();
+fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Markup {
+    let last = redrive.tried.last();
     let error = last.and_then(|one| one.outcome.as_ref()).and_then(|outcome| error_of(outcome, visitor));
     let again = match error {
-        Some(error) if error == view::said::cause_name(&order.cause, visitor) => {
+        Some(error) if error == view::error_text::cause_name(&redrive.cause, visitor) => {
             format!(": “{error}” again")
         }
         Some(error) => format!(". Now the error is “{error}”"),
@@ -153,13 +158,13 @@ fn not_mended(order: &Order, visitor: &Visitor) -> Markup {
 }
 
 fn error_of(outcome: &MessageOutcome, visitor: &Visitor) -> Option<String> {
-    view::said::name(&outcome.error_class, &None, &outcome.error_message, visitor)
+    view::error_text::name(&outcome.error_class, &None, &outcome.error_message, visitor)
 }
 
 /// One of those that are tried.
-fn tile(order: &Order, place: usize, queue: &str) -> Markup {
-    let Some(one) = order.tried.get(place) else {
-        let text = if order.phase == Phase::Trying { "next" } else { "not sent" };
+fn tile(redrive: &Redrive, place: usize, queue: &str) -> Markup {
+    let Some(one) = redrive.tried.get(place) else {
+        let text = if redrive.phase == Phase::Trying { "next" } else { "not sent" };
         return html! { li { span.m { "–" } (text) } };
     };
     let took = one.outcome.as_ref().and_then(|outcome| outcome.took);
@@ -173,53 +178,53 @@ fn tile(order: &Order, place: usize, queue: &str) -> Markup {
     html! { li class=(class) { span.m { a href=(format!("/q/{queue}/{}", one.id)) { (one.id) } } (text) } }
 }
 
-fn second_step(known: &Known<'_>, cause: &Cause, order: Option<&Order>) -> Markup {
+fn second_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>) -> Markup {
     let then = html! { h3 { "Then send back the rest" } };
-    let Some(order) = order else { return then };
-    let left = order.left();
-    match &order.phase {
-        Phase::Trying | Phase::Failed | Phase::Stopped(Why::KeysTaken) => then,
+    let Some(redrive) = redrive else { return then };
+    let left = redrive.left();
+    match &redrive.phase {
+        Phase::Trying | Phase::Failed | Phase::Stopped(StopReason::KeysTaken) => then,
         Phase::Tried => {
-            html! { (turn(&format!("Send back the other {}?", count(left)))) (rest(known, cause, left)) }
+            html! { (turn(&format!("Send back the other {}?", count(left)))) (rest(data, cause, left)) }
         }
         Phase::Stopped(why) => html! {
             @match why {
-                Why::FailsAgain => { (turn("Stopped: too many failed again")) }
+                StopReason::FailsAgain => { (turn("Stopped: too many failed again")) }
                 _ => { (turn(&format!("Stopped. {} left", several(left, "dead letter")))) }
             }
-            @if let Why::Refused(error) = why { p { (capital(error)) "." } }
-            @if order.sent > 0 { p { (count(order.done)) " of " (count(order.sent)) " that went back are done, " (count(order.failed)) " failed again." } }
-            @if left > 0 && *why == Why::FailsAgain {
+            @if let StopReason::Refused(error) = why { p { (capital(error)) "." } }
+            @if redrive.sent > 0 { p { (count(redrive.done)) " of " (count(redrive.sent)) " that went back are done, " (count(redrive.failed)) " failed again." } }
+            @if left > 0 && *why == StopReason::FailsAgain {
                 p { "Mend it, and try a few again." }
-                (form(known, cause, &button("try", "Try again", true, Some("t"))))
-            } @else if left > 0 { (rest(known, cause, left)) }
+                (form(data, cause, &button("try", "Try again", true, Some("t"))))
+            } @else if left > 0 { (rest(data, cause, left)) }
         },
         Phase::Held(until) => {
             let seconds = until.saturating_duration_since(Instant::now()).as_secs() + 1;
             html! {
                 (turn(&format!("Sending back {} in {seconds} s", count(left))))
                 p { "Nothing has moved yet." }
-                (form(known, cause, &button("stop", "Undo", false, Some("u"))))
+                (form(data, cause, &button("stop", "Undo", false, Some("u"))))
             }
         }
         Phase::Going => html! {
-            (turn(&format!("{} of {} are back in the queue", count(order.sent), count(order.sent + left))))
-            p { (count(order.done)) " done, " @if order.failed == 0 { "none" } @else { (count(order.failed)) } " failed again. It goes on if you leave this page." }
-            (form(known, cause, &button("stop", "Stop", false, Some("u"))))
+            (turn(&format!("{} of {} are back in the queue", count(redrive.sent), count(redrive.sent + left))))
+            p { (count(redrive.done)) " done, " @if redrive.failed == 0 { "none" } @else { (count(redrive.failed)) } " failed again. It goes on if you leave this page." }
+            (form(data, cause, &button("stop", "Stop", false, Some("u"))))
         },
-        Phase::Done => finished(known, order),
+        Phase::Done => finished(data, redrive),
     }
 }
 
 /// How the rest would go back, and the button for it, with the number in it.
-fn rest(known: &Known<'_>, cause: &Cause, left: u64) -> Markup {
-    let attempts = match known.autopsy.max_attempts {
+fn rest(data: &PageData<'_>, cause: &Cause, left: u64) -> Markup {
+    let attempts = match data.dlq_summary.max_attempts {
         Some(1) => "one new attempt".to_owned(),
         Some(most) => format!("{most} new attempts"),
         None => "all its attempts again".to_owned(),
     };
     form(
-        known,
+        data,
         cause,
         &html! {
             p {
@@ -238,23 +243,23 @@ fn rest(known: &Known<'_>, cause: &Cause, left: u64) -> Markup {
 }
 
 /// What became of all, and what setting would have spared the night.
-fn finished(known: &Known<'_>, order: &Order) -> Markup {
-    let autopsy = known.autopsy;
-    let outage = known.queue.outage.as_ref().filter(|outage| outage.died > 0);
-    let enough = outage.as_ref().and_then(|outage| autopsy.enough_attempts(outage));
+fn finished(data: &PageData<'_>, redrive: &Redrive) -> Markup {
+    let dlq_summary = data.dlq_summary;
+    let outage = data.queue.outage.as_ref().filter(|outage| outage.died > 0);
+    let enough = outage.as_ref().and_then(|outage| dlq_summary.enough_attempts(outage));
     // More attempts help against an outage, not with what kills its worker.
-    let enough = enough.filter(|_| order.cause.reason == "attempts_exhausted");
-    let advice = enough.zip(autopsy.max_attempts).zip(autopsy.dead_after).zip(outage);
+    let enough = enough.filter(|_| redrive.cause.reason == "attempts_exhausted");
+    let advice = enough.zip(dlq_summary.max_attempts).zip(dlq_summary.dead_after).zip(outage);
     html! {
-        h3.done data-turn tabindex="-1" { "All " (count(order.all_done())) " are done" }
-        p { @if order.failed == 0 { "None failed again, and no message was lost." } @else { (count(order.failed)) " failed again; no message was lost." } }
+        h3.done data-turn tabindex="-1" { "All " (count(redrive.all_done())) " are done" }
+        p { @if redrive.failed == 0 { "None failed again, and no message was lost." } @else { (count(redrive.failed)) " failed again; no message was lost." } }
         @if let Some((((enough, most), dead_after), outage)) = advice {
             @if enough as u64 > most {
                 p.next {
                     "Next time: " (several(most, "attempt")) @if most == 1 { " lasts " } @else { " last " } (length(dead_after.waits_expected)) ", and the failures went on for "
                     (length(outage.length())) ". With " (enough) " attempts no message would have died."
                 }
-                (view::command(&format!("vtq queue set {} --max-attempts {enough}", known.queue.name())))
+                (view::command(&format!("vtq queue set {} --max-attempts {enough}", data.queue.name())))
             }
         }
     }

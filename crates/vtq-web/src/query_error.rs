@@ -7,24 +7,24 @@ use vtq::{Error, ErrorKind};
 
 /// An error of the database, as text with its causes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct QueryError {
     pub(crate) kind: ErrorKind,
     text: String,
 }
 
-impl Trouble {
+impl QueryError {
     /// There was no answer at all.
     pub(crate) fn no_answer() -> Self {
         Self { kind: ErrorKind::Timeout, text: "the database has not answered for a minute".into() }
     }
 
     /// Whether the database is away, and comes back by itself.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
     }
 }
 
-impl From<Error> for Trouble {
+impl From<Error> for QueryError {
     fn from(error: Error) -> Self {
         let mut text = error.to_string();
         let mut cause = error.source();
@@ -40,7 +40,7 @@ impl From<Error> for Trouble {
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for QueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }

@@ -13,22 +13,22 @@ use tokio::time::timeout;
 use vtq::{Became, Cause, MessageId, MessageOutcome, Queue, RedriveFilter, RedriveOptions};
 
 use crate::lock;
-use crate::trouble::Trouble;
+use crate::query_error::QueryError;
 
 /// How many are tried before the rest.
 const TRIAL: usize = 5;
 /// How long an order to send the rest can be taken back, before anything moves.
 const HOLD: Duration = Duration::from_secs(10);
 /// How often to look what became of them.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The rest stops by itself when so many fail again ...
-const FAILED: usize = 5;
+const MAX_FAILURES: usize = 5;
 /// ... of the last so many.
-const OF_LAST: usize = 50;
+const FAILURE_WINDOW: usize = 50;
 /// No more go back while so many have not ended: else all would be in the queue before the first ones have failed.
-const MOST_OPEN: usize = 200;
+const MAX_PENDING: usize = 200;
 /// How long an order is remembered in which nothing happens.
-const REMEMBERED: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How many letters of a cause are tried. What killed its worker may kill the next one, and so goes alone.
 pub(crate) fn trial_size(cause: &Cause) -> usize {
@@ -49,7 +49,7 @@ pub(crate) fn letters_of(cause: &Cause) -> RedriveFilter {
 
 /// What is being done with the dead letters of one cause.
 #[derive(Debug, Clone)]
-pub(crate) struct Order {
+pub(crate) struct Redrive {
     /// The cause as it was before anything went back. Letters that died later are not part of the order.
     pub(crate) cause: Cause,
     pub(crate) phase: Phase,
@@ -60,7 +60,7 @@ pub(crate) struct Order {
     pub(crate) failed: u64,
     pace: u16,
     /// Those of the rest that have not ended.
-    open: VecDeque<MessageId>,
+    pending: VecDeque<MessageId>,
     /// Whether each of the last that ended has failed.
     last: VecDeque<bool>,
     changed_at: Instant,
@@ -77,13 +77,13 @@ pub(crate) enum Phase {
     /// The rest goes back from this instant on, unless that is taken back.
     Held(Instant),
     Going,
-    Stopped(Why),
+    Stopped(StopReason),
     Done,
 }
 
 /// Why an order ended before its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum StopReason {
     Asked,
     FailsAgain,
     /// Other messages have the unique keys of all that are left.
@@ -105,7 +105,7 @@ impl Tried {
     }
 }
 
-impl Order {
+impl Redrive {
     fn new(cause: Cause) -> Self {
         Self {
             cause,
@@ -115,14 +115,14 @@ impl Order {
             done: 0,
             failed: 0,
             pace: 0,
-            open: VecDeque::new(),
-            last: VecDeque::with_capacity(OF_LAST),
+            pending: VecDeque::new(),
+            last: VecDeque::with_capacity(FAILURE_WINDOW),
             changed_at: Instant::now(),
         }
     }
 
     /// Whether it sends, or is about to.
-    pub(crate) fn is_at_work(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         matches!(self.phase, Phase::Trying | Phase::Held(_) | Phase::Going)
     }
 
@@ -146,21 +146,21 @@ impl Order {
             let has_failed = match outcome.became {
                 // Behind the others, so that those are looked at too.
                 Became::Waiting | Became::Running => {
-                    self.open.push_back(outcome.id);
+                    self.pending.push_back(outcome.id);
                     continue;
                 }
                 Became::Failed | Became::Dead => true,
                 _ => false,
             };
-            if self.last.len() == OF_LAST {
+            if self.last.len() == FAILURE_WINDOW {
                 self.last.pop_front();
             }
             self.last.push_back(has_failed);
             if has_failed { self.failed += 1 } else { self.done += 1 }
         }
         let failed = self.last.iter().filter(|has_failed| **has_failed).count();
-        if self.phase == Phase::Going && failed >= FAILED {
-            self.go_to(Phase::Stopped(Why::FailsAgain));
+        if self.phase == Phase::Going && failed >= MAX_FAILURES {
+            self.go_to(Phase::Stopped(StopReason::FailsAgain));
         }
     }
 }
@@ -168,7 +168,7 @@ impl Order {
 /// An order, and what wakes its task when somebody changes it.
 #[derive(Debug)]
 struct Shared {
-    order: Mutex<Order>,
+    redrive: Mutex<Redrive>,
     /// Makes all that the order sends back one act, which `vtq undo` takes back.
     act: RedriveOptions,
     changed: Notify,
@@ -176,34 +176,36 @@ struct Shared {
 
 /// The orders, one a queue.
 #[derive(Debug, Default)]
-pub(crate) struct Desk(Mutex<HashMap<String, Arc<Shared>>>);
+pub(crate) struct Redrives(Mutex<HashMap<String, Arc<Shared>>>);
 
-impl Desk {
+impl Redrives {
     /// The order of a queue, as it is now.
-    pub(crate) fn order(&self, queue: &str) -> Option<Order> {
+    pub(crate) fn redrive(&self, queue: &str) -> Option<Redrive> {
         let shared = lock(&self.0).get(queue).cloned()?;
-        let order = lock(&shared.order).clone();
-        Some(order)
+        let redrive = lock(&shared.redrive).clone();
+        Some(redrive)
     }
 
     /// Sends the first few back, one after the other; the first that fails ends it. Does nothing while another order of
     /// this queue is at work.
-    pub(crate) fn try_few(self: &Arc<Self>, queue: Queue, cause: Cause, now: DateTime<Utc>) {
+    pub(crate) fn start_trial(self: &Arc<Self>, queue: Queue, cause: Cause, now: DateTime<Utc>) {
         let act = RedriveOptions::new().together(now);
-        let shared = Arc::new(Shared { order: Mutex::new(Order::new(cause)), act, changed: Notify::new() });
+        let shared =
+            Arc::new(Shared { redrive: Mutex::new(Redrive::new(cause)), act, changed: Notify::new() });
         let name = queue.name().to_string();
         {
-            let mut orders = lock(&self.0);
-            if orders.get(&name).is_some_and(|shared| lock(&shared.order).is_at_work()) {
+            let mut redrives = lock(&self.0);
+            if redrives.get(&name).is_some_and(|shared| lock(&shared.redrive).is_active()) {
                 return;
             }
-            orders.insert(name.clone(), shared.clone());
+            redrives.insert(name.clone(), shared.clone());
         }
-        let desk = self.clone();
+        let redrives = self.clone();
         tokio::spawn(async move {
-            while desk.holds(&name, &shared) {
+            while redrives.is_current(&name, &shared) {
                 if let Err(error) = step(&queue, &shared).await {
-                    lock(&shared.order).go_to(Phase::Stopped(Why::Refused(Trouble::from(error).to_string())));
+                    lock(&shared.redrive)
+                        .go_to(Phase::Stopped(StopReason::Refused(QueryError::from(error).to_string())));
                 }
             }
         });
@@ -211,41 +213,41 @@ impl Desk {
 
     /// Sends the rest back at so many a second, after a moment in which that can be taken back.
     pub(crate) fn send_rest(&self, queue: &str, cause: &str, pace: u16) {
-        self.change(queue, |order| {
-            let may_go = matches!(order.phase, Phase::Tried | Phase::Stopped(_));
-            if order.cause.cause == cause && may_go {
-                order.pace = pace;
-                order.last.clear();
-                order.go_to(Phase::Held(Instant::now() + HOLD));
+        self.change(queue, |redrive| {
+            let may_go = matches!(redrive.phase, Phase::Tried | Phase::Stopped(_));
+            if redrive.cause.cause == cause && may_go {
+                redrive.pace = pace;
+                redrive.last.clear();
+                redrive.go_to(Phase::Held(Instant::now() + HOLD));
             }
         });
     }
 
     /// Takes back what is held, or stops what goes on.
     pub(crate) fn stop(&self, queue: &str) {
-        self.change(queue, |order| match order.phase {
-            Phase::Held(_) if order.sent == 0 => order.go_to(Phase::Tried),
-            _ if order.is_at_work() => order.go_to(Phase::Stopped(Why::Asked)),
+        self.change(queue, |redrive| match redrive.phase {
+            Phase::Held(_) if redrive.sent == 0 => redrive.go_to(Phase::Tried),
+            _ if redrive.is_active() => redrive.go_to(Phase::Stopped(StopReason::Asked)),
             _ => {}
         });
     }
 
-    fn change(&self, queue: &str, change: impl FnOnce(&mut Order)) {
+    fn change(&self, queue: &str, change: impl FnOnce(&mut Redrive)) {
         let Some(shared) = lock(&self.0).get(queue).cloned() else { return };
-        change(&mut lock(&shared.order));
+        change(&mut lock(&shared.redrive));
         shared.changed.notify_one();
     }
 
     /// Whether this is still the order of its queue. One in which nothing happens any more is forgotten.
-    fn holds(&self, queue: &str, shared: &Arc<Shared>) -> bool {
-        let mut orders = lock(&self.0);
-        if !orders.get(queue).is_some_and(|held| Arc::ptr_eq(held, shared)) {
+    fn is_current(&self, queue: &str, shared: &Arc<Shared>) -> bool {
+        let mut redrives = lock(&self.0);
+        if !redrives.get(queue).is_some_and(|held| Arc::ptr_eq(held, shared)) {
             return false;
         }
-        let order = lock(&shared.order);
-        let is_over = !order.is_at_work() && order.changed_at.elapsed() > REMEMBERED;
+        let redrive = lock(&shared.redrive);
+        let is_over = !redrive.is_active() && redrive.changed_at.elapsed() > IDLE_TIMEOUT;
         if is_over {
-            orders.remove(queue);
+            redrives.remove(queue);
         }
         !is_over
     }
@@ -254,20 +256,20 @@ impl Desk {
 /// Does what is next, and waits until there is more to do.
 async fn step(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let began = Instant::now();
-    let phase = lock(&shared.order).phase.clone();
+    let phase = lock(&shared.redrive).phase.clone();
     match phase {
         Phase::Trying => try_next(queue, shared).await?,
-        Phase::Held(until) if until <= Instant::now() => lock(&shared.order).go_to(Phase::Going),
+        Phase::Held(until) if until <= Instant::now() => lock(&shared.redrive).go_to(Phase::Going),
         Phase::Going => send_some(queue, shared).await?,
         _ => {}
     }
-    look(queue, shared).await?;
+    poll_outcomes(queue, shared).await?;
     let wait = {
-        let order = lock(&shared.order);
-        match order.is_at_work() || !order.open.is_empty() {
+        let redrive = lock(&shared.redrive);
+        match redrive.is_active() || !redrive.pending.is_empty() {
             // Where an answer takes long, the questions are fewer.
-            true => LOOK.max(10 * began.elapsed()),
-            false => REMEMBERED,
+            true => POLL_INTERVAL.max(10 * began.elapsed()),
+            false => IDLE_TIMEOUT,
         }
     };
     // Whoever changes the order ends the wait.
@@ -277,33 +279,33 @@ async fn step(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
 
 /// Sends the next one back when the one before is done.
 async fn try_next(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
-    let last = lock(&shared.order).tried.last().map(|one| one.id);
+    let last = lock(&shared.redrive).tried.last().map(|one| one.id);
     if let Some(id) = last {
         let outcome = queue.outcomes(&[id]).await?.pop();
-        let mut order = lock(&shared.order);
-        let Some(one) = order.tried.last_mut() else { return Ok(()) };
+        let mut redrive = lock(&shared.redrive);
+        let Some(one) = redrive.tried.last_mut() else { return Ok(()) };
         one.outcome = outcome;
         match one.became() {
             Became::Waiting | Became::Running => return Ok(()),
             Became::Failed | Became::Dead => {
-                order.go_to(Phase::Failed);
+                redrive.go_to(Phase::Failed);
                 return Ok(());
             }
-            _ if order.tried.len() >= trial_size(&order.cause) => {
-                let is_all = order.left() == 0;
-                order.go_to(if is_all { Phase::Done } else { Phase::Tried });
+            _ if redrive.tried.len() >= trial_size(&redrive.cause) => {
+                let is_all = redrive.left() == 0;
+                redrive.go_to(if is_all { Phase::Done } else { Phase::Tried });
                 return Ok(());
             }
             _ => {}
         }
     }
-    let filter = letters_of(&lock(&shared.order).cause);
+    let filter = letters_of(&lock(&shared.redrive).cause);
     let sent = queue.redrive_with(1, &filter, &shared.act).await?.ids;
-    let mut order = lock(&shared.order);
-    order.tried.extend(sent.iter().map(|&id| Tried { id, outcome: None }));
+    let mut redrive = lock(&shared.redrive);
+    redrive.tried.extend(sent.iter().map(|&id| Tried { id, outcome: None }));
     if sent.is_empty() {
-        let why = if order.tried.is_empty() { Phase::Stopped(Why::KeysTaken) } else { Phase::Tried };
-        order.go_to(why);
+        let why = if redrive.tried.is_empty() { Phase::Stopped(StopReason::KeysTaken) } else { Phase::Tried };
+        redrive.go_to(why);
     }
     Ok(())
 }
@@ -311,32 +313,32 @@ async fn try_next(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
 /// Sends as many of the rest back as the pace has it.
 async fn send_some(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let (filter, batch) = {
-        let order = lock(&shared.order);
-        let a_look = usize::from(order.pace).div_ceil(5);
-        (letters_of(&order.cause), a_look.min(MOST_OPEN.saturating_sub(order.open.len())))
+        let redrive = lock(&shared.redrive);
+        let per_poll = usize::from(redrive.pace).div_ceil(5);
+        (letters_of(&redrive.cause), per_poll.min(MAX_PENDING.saturating_sub(redrive.pending.len())))
     };
     if batch == 0 {
         return Ok(());
     }
     let ids = queue.redrive_with(u16::try_from(batch).unwrap_or(u16::MAX), &filter, &shared.act).await?.ids;
-    let mut order = lock(&shared.order);
-    order.sent += ids.len() as u64;
-    order.open.extend(&ids);
-    if ids.is_empty() && order.open.is_empty() {
-        order.go_to(Phase::Done);
+    let mut redrive = lock(&shared.redrive);
+    redrive.sent += ids.len() as u64;
+    redrive.pending.extend(&ids);
+    if ids.is_empty() && redrive.pending.is_empty() {
+        redrive.go_to(Phase::Done);
     }
     Ok(())
 }
 
 /// Looks what became of the rest that went back.
-async fn look(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
-    let ids: Vec<MessageId> = lock(&shared.order).open.iter().copied().collect();
+async fn poll_outcomes(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
+    let ids: Vec<MessageId> = lock(&shared.redrive).pending.iter().copied().collect();
     if ids.is_empty() {
         return Ok(());
     }
     let outcomes = queue.outcomes(&ids).await?;
-    let mut order = lock(&shared.order);
-    order.open.clear();
-    order.count(outcomes);
+    let mut redrive = lock(&shared.redrive);
+    redrive.pending.clear();
+    redrive.count(outcomes);
     Ok(())
 }
