@@ -10,9 +10,9 @@ use clap::Args;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{self, ChildStdin, Command};
 
+use crate::load::Load;
 use crate::peer::{Consume, OnAck, Peer};
-use crate::pump::Pump;
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 use crate::tally::{Handler, Tally};
 
 /// How often a child says how many messages it has handled. Each time wakes two processes, so many children must not do
@@ -49,18 +49,22 @@ pub(crate) struct Child {
 
 impl Child {
     /// Starts one. What it handles is counted in the stage's tally.
-    pub(crate) fn start(stage: &mut Stage<'_>, shape: Shape, handler: Duration) -> Result<Self> {
+    pub(crate) fn start(
+        scenario: &mut Scenario<'_>,
+        config: ConsumerConfig,
+        handler: Duration,
+    ) -> Result<Self> {
         use clap::ValueEnum;
-        let peer = stage.peer.to_possible_value().context("this peer has no name")?;
+        let peer = scenario.peer.to_possible_value().context("this peer has no name")?;
         let numbers = [
-            ("--pollers", shape.pollers.to_string()),
-            ("--batch", shape.batch.to_string()),
-            ("--concurrency", shape.concurrency.to_string()),
+            ("--pollers", config.pollers.to_string()),
+            ("--batch", config.batch.to_string()),
+            ("--concurrency", config.concurrency.to_string()),
             ("--handler-us", handler.as_micros().to_string()),
         ];
         let mut process = Command::new(std::env::current_exe().context("cannot find this program")?)
             .args(["child", "--peer", peer.get_name()])
-            .env(URL, &stage.url)
+            .env(URL, &scenario.url)
             .args(numbers.iter().flat_map(|(name, value)| [*name, value.as_str()]))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -69,8 +73,8 @@ impl Child {
             .context("cannot start a consumer's process")?;
         let input = process.stdin.take().context("a consumer's process has no standard input")?;
         let output = process.stdout.take().context("a consumer's process has no standard output")?;
-        let (tally, stop) = (stage.tally.clone(), stage.pump.stop.clone());
-        stage.pump.add(async move {
+        let (tally, stop) = (scenario.tally.clone(), scenario.load.stop.clone());
+        scenario.load.add(async move {
             let mut lines = BufReader::new(output).lines();
             let mut counted = 0;
             while let Some(line) = lines.next_line().await? {
@@ -111,20 +115,20 @@ impl Child {
 /// What a child does: consumes, and writes how many messages it has handled; ends when standard input does.
 pub(crate) async fn run(args: &ChildArgs) -> Result<()> {
     let tally = Arc::new(Tally::default());
-    let mut pump = Pump::default();
+    let mut load = Load::default();
     let consume = Consume {
         url: args.url.clone(),
-        shape: Shape {
+        config: ConsumerConfig {
             pollers: args.pollers,
             batch: args.batch,
             concurrency: args.concurrency,
-            is_patient: false,
+            long_polls: false,
         },
         on_ack: OnAck::Delete,
         handler: Handler::new(tally.clone(), Duration::from_micros(args.handler_us)),
-        stop: pump.stop.clone(),
+        stop: load.stop.clone(),
     };
-    pump.consume(args.peer, consume);
+    load.consume(args.peer, consume);
     let mut input = tokio::io::stdin();
     let mut byte = [0];
     loop {
@@ -134,12 +138,12 @@ pub(crate) async fn run(args: &ChildArgs) -> Result<()> {
                     break;
                 }
             }
-            worked = pump.work(REPORT) => {
+            worked = load.work(REPORT) => {
                 worked?;
                 // Not by tokio, which would wake a thread for it. A line fits into the pipe.
                 writeln!(std::io::stdout(), "{}", tally.handled())?;
             }
         }
     }
-    pump.end().await
+    load.end().await
 }

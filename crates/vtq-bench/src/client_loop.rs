@@ -19,7 +19,7 @@ use crate::terms::{Consume, OnAck};
 /// How long a poller waits after it found nothing: the first wait of vtq's worker.
 const IDLE: Duration = Duration::from_millis(10);
 /// How often the first poller does what the queue wants done now and then; about what vtq's worker does.
-const UPKEEP: Duration = Duration::from_secs(15);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A message that was read.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(crate) trait Verbs: Send + Sync + Sized + 'static {
     const SEND: &'static str;
 
     /// Prepares the statements that read and settle. A patient poller uses the queue's own way of waiting, if it has one.
-    fn prepare(client: Client, on_ack: OnAck, is_patient: bool) -> impl Future<Output = Result<Self>> + Send;
+    fn prepare(client: Client, on_ack: OnAck, long_polls: bool) -> impl Future<Output = Result<Self>> + Send;
 
     /// Reads up to `qty` messages.
     fn read(&mut self, qty: i32) -> impl Future<Output = Result<Vec<Taken>>> + Send;
@@ -45,7 +45,7 @@ pub(crate) trait Verbs: Send + Sync + Sized + 'static {
     fn settle(&mut self, taken: &[(i64, i32)]) -> impl Future<Output = Result<()>> + Send;
 
     /// Does what is to be done now and then.
-    fn upkeep(&mut self) -> impl Future<Output = Result<()>> + Send {
+    fn maintain(&mut self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
 }
@@ -87,11 +87,11 @@ pub(crate) fn taken(row: &Row, id: &str, read_ct: Option<&str>) -> Result<Taken>
 /// Runs the pollers until they are told to stop, or one of them fails.
 pub(crate) async fn run<V: Verbs>(consume: Consume) -> Result<()> {
     let mut pollers = JoinSet::new();
-    for number in 0..consume.shape.pollers {
+    for number in 0..consume.config.pollers {
         let consume = consume.clone();
         pollers.spawn(async move {
             let client = connect(&consume.url).await?;
-            let verbs = V::prepare(client, consume.on_ack, consume.shape.is_patient).await?;
+            let verbs = V::prepare(client, consume.on_ack, consume.config.long_polls).await?;
             let stop = consume.stop.clone();
             stop.run_until_cancelled(poll(verbs, &consume, number == 0)).await.unwrap_or(Ok(()))
         });
@@ -102,13 +102,13 @@ pub(crate) async fn run<V: Verbs>(consume: Consume) -> Result<()> {
     Ok(())
 }
 
-async fn poll<V: Verbs>(mut verbs: V, consume: &Consume, keeps_up: bool) -> Result<()> {
-    let mut upkeep_due = Instant::now() + UPKEEP;
-    let qty = i32::try_from(consume.shape.batch)?;
+async fn poll<V: Verbs>(mut verbs: V, consume: &Consume, maintains: bool) -> Result<()> {
+    let mut maintenance_due = Instant::now() + MAINTENANCE_INTERVAL;
+    let qty = i32::try_from(consume.config.batch)?;
     loop {
-        if keeps_up && Instant::now() > upkeep_due {
-            verbs.upkeep().await?;
-            upkeep_due = Instant::now() + UPKEEP;
+        if maintains && Instant::now() > maintenance_due {
+            verbs.maintain().await?;
+            maintenance_due = Instant::now() + MAINTENANCE_INTERVAL;
         }
         let batch = verbs.read(qty).await?;
         if batch.is_empty() {

@@ -22,7 +22,7 @@ pub(crate) enum OnAck {
 #[derive(Debug, Clone)]
 pub(crate) struct Consume {
     pub(crate) url: String,
-    pub(crate) shape: Shape,
+    pub(crate) config: ConsumerConfig,
     pub(crate) on_ack: OnAck,
     pub(crate) handler: Handler,
     pub(crate) stop: CancellationToken,
@@ -30,7 +30,7 @@ pub(crate) struct Consume {
 
 /// How consumers work, where a workload does not say.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shape {
+pub(crate) struct ConsumerConfig {
     /// Connections that read, for peers driven by the client loop.
     pub(crate) pollers: usize,
     /// How many messages each of them reads at once.
@@ -38,7 +38,7 @@ pub(crate) struct Shape {
     /// Handlers at once, for peers with a worker of their own.
     pub(crate) concurrency: usize,
     /// Whether a poller that finds nothing waits the way the peer recommends to quiet consumers.
-    pub(crate) is_patient: bool,
+    pub(crate) long_polls: bool,
 }
 
 /// What lies in the queue beforehand.

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// How early a sleeper may be woken, so that one wake-up serves those that are due at nearly the same time.
-const TOGETHER: Duration = Duration::from_micros(20);
+const SLACK: Duration = Duration::from_micros(20);
 
 #[derive(Default)]
 struct Timer {
     sleepers: Mutex<Sleepers>,
-    came: Condvar,
+    changed: Condvar,
 }
 
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Timer {
         let key = (due, sleepers.count);
         sleepers.by_due.insert(key, wake);
         if sleepers.by_due.first_key_value().is_some_and(|(first, _)| *first == key) {
-            self.came.notify_one();
+            self.changed.notify_one();
         }
     }
 
@@ -58,7 +58,7 @@ impl Timer {
         let mut sleepers = self.lock();
         loop {
             let now = Instant::now();
-            let later = sleepers.by_due.split_off(&(now + TOGETHER, u64::MAX));
+            let later = sleepers.by_due.split_off(&(now + SLACK, u64::MAX));
             let due = std::mem::replace(&mut sleepers.by_due, later);
             let next = sleepers.by_due.first_key_value().map(|((due, _), _)| *due);
             for wake in due.into_values() {
@@ -68,9 +68,9 @@ impl Timer {
             sleepers = match next {
                 Some(next) => {
                     let wait = next.saturating_duration_since(Instant::now());
-                    self.came.wait_timeout(sleepers, wait).unwrap_or_else(PoisonError::into_inner).0
+                    self.changed.wait_timeout(sleepers, wait).unwrap_or_else(PoisonError::into_inner).0
                 }
-                None => self.came.wait(sleepers).unwrap_or_else(PoisonError::into_inner),
+                None => self.changed.wait(sleepers).unwrap_or_else(PoisonError::into_inner),
             };
         }
     }
@@ -107,6 +107,6 @@ mod tests {
 
         sleep(length).await;
 
-        assert!(started.elapsed() + TOGETHER >= length);
+        assert!(started.elapsed() + SLACK >= length);
     }
 }

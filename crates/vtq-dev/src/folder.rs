@@ -27,7 +27,7 @@ const LOCK: &str = "lock";
 const KEPT: &str = "kept";
 
 /// A folder without a lock may be one that is just being made.
-const NEWBORN: Duration = Duration::from_secs(60);
+const CREATION_GRACE: Duration = Duration::from_secs(60);
 
 /// The path of a Unix socket may have 107 bytes on Linux and 103 on macOS.
 const LONGEST_SOCKET: usize = 103;
@@ -160,7 +160,7 @@ fn abandoned(path: &Path, account: &Account) -> Option<Option<Flock<File>>> {
         Ok(lock) => Some(Some(lock)),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let age = SystemTime::now().duration_since(metadata.modified().ok()?).ok()?;
-            (age > NEWBORN).then_some(None)
+            (age > CREATION_GRACE).then_some(None)
         }
         Err(_) => None,
     }

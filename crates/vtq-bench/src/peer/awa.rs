@@ -74,9 +74,9 @@ pub(super) async fn install(url: &str) -> Result<()> {
 /// Runs its client.
 pub(super) async fn work(consume: Consume) -> Result<()> {
     let pool = pool(&consume.url, POOL).await?;
-    let Consume { handler, shape, stop, .. } = consume;
+    let Consume { handler, config, stop, .. } = consume;
     let queue = QueueConfig {
-        max_workers: u32::try_from(shape.concurrency)?,
+        max_workers: u32::try_from(config.concurrency)?,
         poll_interval: Duration::from_millis(50),
         deadline_duration: Duration::ZERO,
         ..QueueConfig::default()

@@ -27,7 +27,7 @@ impl Verbs for Sql {
     const SEND: &'static str =
         "INSERT INTO bench (message) SELECT m FROM unnest($1::jsonb[]) AS m RETURNING id";
 
-    async fn prepare(client: Client, _on_ack: OnAck, _is_patient: bool) -> Result<Self> {
+    async fn prepare(client: Client, _on_ack: OnAck, _long_polls: bool) -> Result<Self> {
         let take = client
             .prepare(
                 "DELETE FROM bench WHERE ctid = ANY (ARRAY( \

@@ -73,11 +73,11 @@ pub(super) async fn install(url: &str) -> Result<()> {
 /// Runs its worker.
 pub(super) async fn work(consume: Consume) -> Result<()> {
     let pool = pool(&consume.url).await?;
-    let Consume { handler, shape, stop, .. } = consume;
-    let local_queue = LocalQueueConfig::default().with_size(shape.concurrency.max(LEAST_FETCHED));
+    let Consume { handler, config, stop, .. } = consume;
+    let local_queue = LocalQueueConfig::default().with_size(config.concurrency.max(LEAST_FETCHED));
     let worker = WorkerOptions::default()
         .pg_pool(pool.clone())
-        .concurrency(shape.concurrency)
+        .concurrency(config.concurrency)
         .define_job::<Job>()
         .add_extension(handler)
         .local_queue(local_queue)

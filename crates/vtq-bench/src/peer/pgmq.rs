@@ -75,8 +75,8 @@ pub(super) fn fill(backlog: Backlog) -> Option<&'static [&'static str]> {
 impl<const ON_VTQ: bool> Verbs for Sql<ON_VTQ> {
     const SEND: &'static str = "SELECT pgmq.send_batch('bench', $1::jsonb[])";
 
-    async fn prepare(client: Client, on_ack: OnAck, is_patient: bool) -> Result<Self> {
-        let read = client.prepare(if is_patient { READ_WITH_POLL } else { READ }).await?;
+    async fn prepare(client: Client, on_ack: OnAck, long_polls: bool) -> Result<Self> {
+        let read = client.prepare(if long_polls { READ_WITH_POLL } else { READ }).await?;
         let settle = match on_ack {
             OnAck::Delete => "SELECT pgmq.delete($1, $2::bigint[])",
             OnAck::Archive => "SELECT pgmq.archive($1, $2::bigint[])",
@@ -97,7 +97,7 @@ impl<const ON_VTQ: bool> Verbs for Sql<ON_VTQ> {
         Ok(())
     }
 
-    async fn upkeep(&mut self) -> Result<()> {
+    async fn maintain(&mut self) -> Result<()> {
         if ON_VTQ { vtq::maintain(&self.client).await } else { Ok(()) }
     }
 }

@@ -64,7 +64,7 @@ pub(super) async fn install(url: &str) -> Result<()> {
 /// Runs its runner.
 pub(super) async fn work(consume: Consume) -> Result<()> {
     let pool: PgPool = PgPoolOptions::new().max_connections(POOL).connect(&consume.url).await?;
-    let Consume { handler, shape, stop, .. } = consume;
+    let Consume { handler, config, stop, .. } = consume;
     let failed = std::sync::Arc::new(std::sync::OnceLock::<String>::new());
     let failures = failed.clone();
     let end = stop.clone();
@@ -83,7 +83,7 @@ pub(super) async fn work(consume: Consume) -> Result<()> {
             }
         });
     });
-    runner.set_concurrency(shape.concurrency.div_ceil(2), shape.concurrency).set_channel_names(&["bench"]);
+    runner.set_concurrency(config.concurrency.div_ceil(2), config.concurrency).set_channel_names(&["bench"]);
     let mut running = runner.run().await?;
     stop.cancelled().await;
     running.stop().await;

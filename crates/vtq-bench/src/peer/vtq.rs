@@ -20,8 +20,8 @@ FROM (SELECT set_config('synchronous_commit', 'off', true) AS set) AS s \
 CROSS JOIN LATERAL vtq.read(CASE s.set WHEN 'off' THEN 'bench' END, '30 s', $1, $2, $3) AS r";
 
 /// Between two reads from the front of the line: the worker's numbers.
-const LEAST_BETWEEN_FULL: Duration = Duration::from_millis(20);
-const MOST_BETWEEN_FULL: Duration = Duration::from_secs(10);
+const MIN_BETWEEN_FULL: Duration = Duration::from_millis(20);
+const MAX_BETWEEN_FULL: Duration = Duration::from_secs(10);
 
 /// The statements of a poller, and what it remembers of the line.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Sql {
     client: Client,
     claim: Statement,
     ack: Statement,
-    floor: Option<(DateTime<Utc>, i64)>,
+    position: Option<(DateTime<Utc>, i64)>,
     full_due: Instant,
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn send(queue: &vtq::Queue, bodies: Vec<Body>) -> Result<()> {
 /// Runs the library's worker.
 pub(super) async fn work(consume: Consume) -> Result<()> {
     let vtq = connect(&consume.url).await?;
-    let Consume { handler, shape, stop, .. } = consume;
+    let Consume { handler, config, stop, .. } = consume;
     let handle = vtq::json(move |body: Body, _| {
         let handler = handler.clone();
         async move {
@@ -75,7 +75,7 @@ pub(super) async fn work(consume: Consume) -> Result<()> {
         }
     });
     let worker = Worker::builder(&vtq)
-        .capsule(Capsule::new([QUEUE], handle).concurrency(shape.concurrency))
+        .capsule(Capsule::new([QUEUE], handle).concurrency(config.concurrency))
         .build()?;
     let stopped = worker.run(stop.cancelled_owned()).await?;
     anyhow::ensure!(
@@ -120,25 +120,25 @@ pub(super) fn fill(backlog: Backlog) -> Option<&'static [&'static str]> {
 impl Verbs for Sql {
     const SEND: &'static str = "SELECT vtq.send_batch('bench', $1)";
 
-    async fn prepare(client: Client, _on_ack: OnAck, _is_patient: bool) -> Result<Self> {
+    async fn prepare(client: Client, _on_ack: OnAck, _long_polls: bool) -> Result<Self> {
         let claim = client.prepare(CLAIM).await?;
         let ack = client.prepare("SELECT vtq.ack($1, $2, $3)").await?;
-        Ok(Self { client, claim, ack, floor: None, full_due: Instant::now() })
+        Ok(Self { client, claim, ack, position: None, full_due: Instant::now() })
     }
 
     async fn read(&mut self, qty: i32) -> Result<Vec<Taken>> {
         let started = Instant::now();
         let is_full = self.full_due <= started;
-        let floor = self.floor.filter(|_| !is_full);
-        let after_ready_at = floor.map(|(ready_at, _)| vec![ready_at]);
-        let after_msg_id = floor.map(|(_, msg_id)| vec![msg_id]);
+        let position = self.position.filter(|_| !is_full);
+        let after_ready_at = position.map(|(ready_at, _)| vec![ready_at]);
+        let after_msg_id = position.map(|(_, msg_id)| vec![msg_id]);
         let rows = self.client.query(&self.claim, &[&qty, &after_ready_at, &after_msg_id]).await?;
         if is_full {
-            let wait = (started.elapsed() * 100).clamp(LEAST_BETWEEN_FULL, MOST_BETWEEN_FULL);
+            let wait = (started.elapsed() * 100).clamp(MIN_BETWEEN_FULL, MAX_BETWEEN_FULL);
             self.full_due = Instant::now() + wait;
         }
         for row in &rows {
-            self.floor = self.floor.max(Some((row.try_get("ready_at")?, row.try_get("msg_id")?)));
+            self.position = self.position.max(Some((row.try_get("ready_at")?, row.try_get("msg_id")?)));
         }
         rows.iter().map(|row| client_loop::taken(row, "msg_id", Some("read_ct"))).collect()
     }
@@ -150,7 +150,7 @@ impl Verbs for Sql {
         Ok(())
     }
 
-    async fn upkeep(&mut self) -> Result<()> {
+    async fn maintain(&mut self) -> Result<()> {
         maintain(&self.client).await
     }
 }

@@ -11,7 +11,7 @@ use crate::body::Body;
 use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section, Who};
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 use crate::tally::{Handler, Tally};
 
 const SLOTS: [usize; 6] = [4, 16, 64, 128, 256, 512];
@@ -60,14 +60,14 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
 }
 
 async fn drain(bench: &Bench, args: &Args, peer: Peer, slots: usize) -> Result<Vec<(Metric, f64)>> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
     let most_rate = (slots as f64 * 1000.0).min(most_rate(peer));
     let backlog = (most_rate * args.span().as_secs_f64() * 1.5) as u64;
-    stage.fill(usize::try_from(backlog)?).await?;
-    let shape = Shape { pollers: 1, batch: slots, concurrency: slots, is_patient: false };
-    stage.consume(shape, stage.handler(HANDLER));
-    let reading = stage.measure_most(args.span(), backlog).await?;
-    stage.end().await?;
+    scenario.fill(usize::try_from(backlog)?).await?;
+    let config = ConsumerConfig { pollers: 1, batch: slots, concurrency: slots, long_polls: false };
+    scenario.consume(config, scenario.handler(HANDLER));
+    let reading = scenario.measure_most(args.span(), backlog).await?;
+    scenario.end().await?;
     Ok(vec![
         (Metric::Rate, reading.rate()),
         (Metric::CpuPerMessage, reading.cpu_s * 1e6 / reading.handled as f64),

@@ -8,10 +8,11 @@ use crate::args::Args;
 use crate::cluster::{Bench, connect, hold_snapshot};
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
 const PEERS: [Peer; 2] = [Peer::VtqWorker, Peer::Pgmq];
-const SHAPE: Shape = Shape { pollers: 4, batch: 100, concurrency: 100, is_patient: false };
+const CONSUMER: ConsumerConfig =
+    ConsumerConfig { pollers: 4, batch: 100, concurrency: 100, long_polls: false };
 /// Batches a second: small ones, as they come when many requests send.
 const TICKS: u32 = 100;
 const PRODUCERS: u32 = 2;
@@ -54,21 +55,21 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
 }
 
 async fn steady(bench: &Bench, args: &Args, peer: Peer, is_held: bool) -> Result<Vec<(Metric, f64)>> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
-    let holder = connect(&stage.url).await?;
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
+    let holder = connect(&scenario.url).await?;
     if is_held {
         hold_snapshot(&holder).await?;
     }
-    stage.consume(SHAPE, stage.handler(Duration::ZERO));
+    scenario.consume(CONSUMER, scenario.handler(Duration::ZERO));
     for _ in 0..PRODUCERS {
-        let producer = peer.producer(&stage.url).await?;
-        stage.pump.steadily(producer, every(args), batch(args), |_, _| {});
+        let producer = peer.producer(&scenario.url).await?;
+        scenario.load.steadily(producer, every(args), batch(args), |_, _| {});
     }
-    let reading = stage.measure(args.long_span()).await?;
+    let reading = scenario.measure(args.long_span()).await?;
     let mut values = vec![(Metric::Rate, reading.rate()), (Metric::CpuPercent, reading.cpu_percent())];
-    values.extend(stage.latencies()?);
-    values.push((Metric::TableBytes, stage.table_mb().await?));
-    stage.end().await?;
+    values.extend(scenario.latencies()?);
+    values.push((Metric::TableBytes, scenario.table_mb().await?));
+    scenario.end().await?;
     Ok(values)
 }
 

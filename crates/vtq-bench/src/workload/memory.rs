@@ -10,9 +10,9 @@ use crate::child::Child;
 use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::peer::Peer;
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
-const SHAPE: Shape = Shape { pollers: 1, batch: 10, concurrency: 10, is_patient: false };
+const CONSUMER: ConsumerConfig = ConsumerConfig { pollers: 1, batch: 10, concurrency: 10, long_polls: false };
 /// Slow enough that the messages keep waiting.
 const HANDLER: Duration = Duration::from_millis(100);
 
@@ -24,7 +24,7 @@ pub(super) fn section(args: &Args) -> Section {
         about: format!(
             "The resident set of a process that runs vtq's worker with {} slots and handlers of 100 ms, with nothing \
              and with {} messages waiting. The program holds the peers' code as well.",
-            SHAPE.concurrency,
+            CONSUMER.concurrency,
             args.backlog()
         ),
         ratios: vec![Ratio::new(
@@ -42,14 +42,14 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
     }
     for backlog in CASES {
         let url = backlog.database(bench, Peer::VtqWorker, args.backlog()).await?;
-        let mut stage = Stage::at(bench, Peer::VtqWorker, url);
-        let child = Child::start(&mut stage, SHAPE, HANDLER)?;
-        stage.pump.work(args.span().max(Duration::from_secs(2))).await?;
+        let mut scenario = Scenario::at(bench, Peer::VtqWorker, url);
+        let child = Child::start(&mut scenario, CONSUMER, HANDLER)?;
+        scenario.load.work(args.span().max(Duration::from_secs(2))).await?;
         let memory = child.memory_mb()?;
-        let has_run = stage.tally.handled() > 0;
+        let has_run = scenario.tally.handled() > 0;
         ensure!(has_run || backlog == Backlog::Nothing, "the worker has handled nothing");
         child.end().await?;
-        stage.end().await?;
+        scenario.end().await?;
         figures.add(backlog.name(), Peer::VtqWorker, vec![(Metric::Memory, memory)]);
     }
     Ok(())

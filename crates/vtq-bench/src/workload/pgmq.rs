@@ -10,7 +10,7 @@ use crate::cluster::{Bench, connect, hold_snapshot};
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::meter::Reading;
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
 const BATCH: usize = 100;
 const IN_FLIGHT: u32 = 20_000;
@@ -73,18 +73,19 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
 }
 
 async fn flat_out(bench: &Bench, args: &Args, peer: Peer, case: Case) -> Result<Reading> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
-    let other = connect(&stage.url).await?;
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
+    let other = connect(&scenario.url).await?;
     if case.in_flight > 0 {
         Backlog::InFlight.fill(&other, peer, case.in_flight).await?;
     }
     if case.is_held {
         hold_snapshot(&other).await?;
     }
-    stage.flat_out(args.producers.into(), BATCH).await?;
-    let shape = Shape { pollers: case.pollers, batch: BATCH, concurrency: BATCH, is_patient: false };
-    stage.consume(shape, stage.handler(Duration::ZERO));
-    let reading = stage.measure(if case.is_held { args.long_span() } else { args.span() }).await?;
-    stage.end().await?;
+    scenario.flat_out(args.producers.into(), BATCH).await?;
+    let config =
+        ConsumerConfig { pollers: case.pollers, batch: BATCH, concurrency: BATCH, long_polls: false };
+    scenario.consume(config, scenario.handler(Duration::ZERO));
+    let reading = scenario.measure(if case.is_held { args.long_span() } else { args.span() }).await?;
+    scenario.end().await?;
     Ok(reading)
 }

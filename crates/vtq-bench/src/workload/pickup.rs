@@ -12,11 +12,11 @@ use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::notify::Listener;
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 use crate::tally::histogram;
 use crate::{plot, table};
 
-const SHAPE: Shape = Shape { pollers: 1, batch: 32, concurrency: 32, is_patient: true };
+const CONSUMER: ConsumerConfig = ConsumerConfig { pollers: 1, batch: 32, concurrency: 32, long_polls: true };
 /// Messages a second, and in how many sends: each single up to 500 a second, then in small batches.
 const RATES: [(u32, u32); 5] = [(10, 10), (100, 100), (500, 500), (2000, 100), (10_000, 100)];
 /// How long a queue is left alone before it counts as idle: twice what vtq's worker lingers before it sleeps.
@@ -91,25 +91,25 @@ async fn pick_up(
     batch: usize,
     span: Duration,
 ) -> Result<Vec<(Metric, f64)>> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
     let (committed, started) = (Times::default(), Times::default());
     let starts = started.clone();
-    let handler = stage.handler(Duration::ZERO).on_start(move |body: &Body| {
+    let handler = scenario.handler(Duration::ZERO).on_start(move |body: &Body| {
         lock(&starts).insert(body.n, now_us());
     });
-    stage.consume(SHAPE, handler);
+    scenario.consume(CONSUMER, handler);
     // The worker has to be there, and, when the queue is idle, asleep.
-    stage.pump.work(every.max(Duration::from_millis(500))).await?;
-    let listener = if peer == Peer::VtqWorker { Some(Listener::start(&stage.url).await?) } else { None };
+    scenario.load.work(every.max(Duration::from_millis(500))).await?;
+    let listener = if peer == Peer::VtqWorker { Some(Listener::start(&scenario.url).await?) } else { None };
     let commits = committed.clone();
-    let producer = peer.producer(&stage.url).await?;
-    stage.pump.steadily(producer, every, batch, move |first, count| {
+    let producer = peer.producer(&scenario.url).await?;
+    scenario.load.steadily(producer, every, batch, move |first, count| {
         let now = now_us();
         lock(&commits).extend((first..).take(count).map(|n| (n, now)));
     });
-    stage.pump.work(span).await?;
+    scenario.load.work(span).await?;
     let heard = listener.map(|listener| listener.heard());
-    stage.end().await?;
+    scenario.end().await?;
 
     let mut values = quantiles(&lock(&committed), &lock(&started))?;
     if let Some(heard) = heard {

@@ -10,7 +10,7 @@ use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::meter::Reading;
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
 const COUNTS: [usize; 4] = [1, 2, 4, 8];
 const BATCH: usize = 100;
@@ -21,7 +21,8 @@ const WARM_UP: Duration = Duration::from_secs(12);
 const TURNS: u32 = 10;
 /// How long until a worker that has nothing to do is asleep.
 const FALL_ASLEEP: Duration = Duration::from_millis(1500);
-const SHAPE: Shape = Shape { pollers: 1, batch: BATCH, concurrency: 100, is_patient: false };
+const CONSUMER: ConsumerConfig =
+    ConsumerConfig { pollers: 1, batch: BATCH, concurrency: 100, long_polls: false };
 
 fn peers() -> impl Iterator<Item = Peer> {
     Peer::ALL.into_iter().filter(|peer| !peer.is_sql() || *peer == Peer::Pgmq)
@@ -46,7 +47,7 @@ pub(super) fn section(_args: &Args) -> Section {
              each count with a database of its own, and work in {TURNS} short turns, so that what else the machine does \
              slows all alike. Those of a peer that polls are measured one count after the other: the ratio to them is a \
              rough one.",
-            SHAPE.concurrency,
+            CONSUMER.concurrency,
             WARM_UP.as_secs()
         ),
         ratios,
@@ -72,11 +73,11 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
 async fn one_by_one(bench: &Bench, args: &Args, peer: Peer, counts: &[usize]) -> Result<Vec<Reading>> {
     let mut readings = Vec::new();
     for count in counts {
-        let stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
-        let mut crew = Crew::start(stage, args, *count).await?;
-        crew.warm_up(args).await?;
-        readings.push(crew.stage.measure(args.span()).await?);
-        crew.end().await?;
+        let scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
+        let mut fleet = Fleet::start(scenario, args, *count).await?;
+        fleet.warm_up(args).await?;
+        readings.push(fleet.scenario.measure(args.span()).await?);
+        fleet.end().await?;
     }
     Ok(readings)
 }
@@ -91,63 +92,63 @@ async fn in_turns(
     counts: &[usize],
     run: u32,
 ) -> Result<Vec<Reading>> {
-    let mut crews = Vec::new();
+    let mut fleets = Vec::new();
     for count in counts {
         let (url, _) = bench.kept(peer, &format!("processes_{run}_{count}")).await?;
         peer.set_on_ack(&url, OnAck::Delete).await?;
-        let mut crew = Crew::start(Stage::at(bench, peer, url), args, *count).await?;
-        crew.warm_up(args).await?;
-        crew.stage.pump.is_paused.send_replace(true);
-        crews.push(crew);
+        let mut fleet = Fleet::start(Scenario::at(bench, peer, url), args, *count).await?;
+        fleet.warm_up(args).await?;
+        fleet.scenario.load.is_paused.send_replace(true);
+        fleets.push(fleet);
     }
     let turns = if args.quick { 1 } else { TURNS };
-    let mut readings: Vec<Option<Reading>> = vec![None; crews.len()];
+    let mut readings: Vec<Option<Reading>> = vec![None; fleets.len()];
     for nth in 0..turns {
-        let mut places: Vec<usize> = (0..crews.len()).collect();
+        let mut places: Vec<usize> = (0..fleets.len()).collect();
         if nth % 2 == 1 {
             // Each follows now the one, now the other.
             places.reverse();
         }
         for place in places {
-            let (crew, reading) = (&mut crews[place], &mut readings[place]);
-            crew.stage.pump.is_paused.send_replace(false);
+            let (fleet, reading) = (&mut fleets[place], &mut readings[place]);
+            fleet.scenario.load.is_paused.send_replace(false);
             // The others fall asleep meanwhile.
-            crew.stage.pump.work(if args.quick { Duration::ZERO } else { FALL_ASLEEP }).await?;
-            let turn = crew.stage.measure(args.span() / turns).await?;
-            crew.stage.pump.is_paused.send_replace(true);
+            fleet.scenario.load.work(if args.quick { Duration::ZERO } else { FALL_ASLEEP }).await?;
+            let turn = fleet.scenario.measure(args.span() / turns).await?;
+            fleet.scenario.load.is_paused.send_replace(true);
             *reading = Some(reading.map_or(turn, |before| before + turn));
         }
     }
-    for crew in crews {
-        crew.end().await?;
+    for fleet in fleets {
+        fleet.end().await?;
     }
     Ok(readings.into_iter().flatten().collect())
 }
 
 /// Producers, and some processes that consume.
-struct Crew<'a> {
-    stage: Stage<'a>,
+struct Fleet<'a> {
+    scenario: Scenario<'a>,
     children: Vec<Child>,
 }
 
-impl<'a> Crew<'a> {
-    async fn start(mut stage: Stage<'a>, args: &Args, count: usize) -> Result<Self> {
+impl<'a> Fleet<'a> {
+    async fn start(mut scenario: Scenario<'a>, args: &Args, count: usize) -> Result<Self> {
         let mut children = Vec::new();
         for _ in 0..count {
-            children.push(Child::start(&mut stage, SHAPE, Duration::ZERO)?);
+            children.push(Child::start(&mut scenario, CONSUMER, Duration::ZERO)?);
         }
-        stage.flat_out(args.producers.into(), BATCH).await?;
-        Ok(Self { stage, children })
+        scenario.flat_out(args.producers.into(), BATCH).await?;
+        Ok(Self { scenario, children })
     }
 
     async fn warm_up(&mut self, args: &Args) -> Result<()> {
-        self.stage.pump.work(if args.quick { Duration::ZERO } else { WARM_UP }).await
+        self.scenario.load.work(if args.quick { Duration::ZERO } else { WARM_UP }).await
     }
 
     async fn end(self) -> Result<()> {
         for child in self.children {
             child.end().await?;
         }
-        self.stage.end().await
+        self.scenario.end().await
     }
 }

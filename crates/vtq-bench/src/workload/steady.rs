@@ -8,7 +8,7 @@ use crate::args::Args;
 use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
 /// Messages come in small batches, as under `pickup`: sent one by one, their commits alone take more of the server than
 /// anything that reads them.
@@ -18,8 +18,10 @@ const HANDLERS: usize = 32;
 const HANDLER: Duration = Duration::from_millis(1);
 
 /// One poller for each handler, as most client loops are written; and one that reads for all of them.
-const EACH: Shape = Shape { pollers: HANDLERS, batch: 1, concurrency: HANDLERS, is_patient: true };
-const ONE: Shape = Shape { pollers: 1, batch: HANDLERS, concurrency: HANDLERS, is_patient: true };
+const EACH: ConsumerConfig =
+    ConsumerConfig { pollers: HANDLERS, batch: 1, concurrency: HANDLERS, long_polls: true };
+const ONE: ConsumerConfig =
+    ConsumerConfig { pollers: 1, batch: HANDLERS, concurrency: HANDLERS, long_polls: true };
 const CASE_EACH: &str = "a poller for each handler";
 const CASE_ONE: &str = "one reader";
 
@@ -46,44 +48,49 @@ pub(super) fn section(_args: &Args) -> Section {
     }
 }
 
-fn cases() -> impl Iterator<Item = (&'static str, Shape, Peer)> {
+fn cases() -> impl Iterator<Item = (&'static str, ConsumerConfig, Peer)> {
     let workers = Peer::ALL.into_iter().filter(|peer| !peer.is_sql()).map(|peer| (CASE_ONE, ONE, peer));
     let loops = [(CASE_EACH, EACH, Peer::Pgmq), (CASE_ONE, ONE, Peer::Pgmq), (CASE_ONE, ONE, Peer::Bare)];
     workers.chain(loops)
 }
 
 pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -> Result<()> {
-    for (case, shape, peer) in cases().filter(|(_, _, peer)| args.wants(*peer)) {
+    for (case, config, peer) in cases().filter(|(_, _, peer)| args.wants(*peer)) {
         let values =
-            steady(bench, args, shape, peer).await.with_context(|| format!("{case}, {}", peer.name()))?;
+            steady(bench, args, config, peer).await.with_context(|| format!("{case}, {}", peer.name()))?;
         figures.add(case, peer, values);
     }
     Ok(())
 }
 
-async fn steady(bench: &Bench, args: &Args, shape: Shape, peer: Peer) -> Result<Vec<(Metric, f64)>> {
+async fn steady(
+    bench: &Bench,
+    args: &Args,
+    config: ConsumerConfig,
+    peer: Peer,
+) -> Result<Vec<(Metric, f64)>> {
     let mut unread = sending(bench, peer).await?;
     let of_sends = unread.cpu_percent(args.span()).await?;
     unread.end().await?;
 
-    let mut stage = sending(bench, peer).await?;
-    stage.consume(shape, stage.handler(HANDLER));
-    let reading = stage.measure(args.span()).await?;
+    let mut scenario = sending(bench, peer).await?;
+    scenario.consume(config, scenario.handler(HANDLER));
+    let reading = scenario.measure(args.span()).await?;
     let of_all = reading.cpu_percent();
     let mut values = vec![
         (Metric::CpuPercent, of_all),
         (Metric::CpuWithoutSends, of_all - of_sends),
         (Metric::Rate, reading.rate()),
     ];
-    values.extend(stage.latencies()?);
-    stage.end().await?;
+    values.extend(scenario.latencies()?);
+    scenario.end().await?;
     Ok(values)
 }
 
 /// A fresh queue, and producers at work.
-async fn sending(bench: &Bench, peer: Peer) -> Result<Stage<'_>> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
-    let producer = peer.producer(&stage.url).await?;
-    stage.pump.steadily(producer, Duration::from_secs(1) / SENDS, BATCH, |_, _| {});
-    Ok(stage)
+async fn sending(bench: &Bench, peer: Peer) -> Result<Scenario<'_>> {
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
+    let producer = peer.producer(&scenario.url).await?;
+    scenario.load.steadily(producer, Duration::from_secs(1) / SENDS, BATCH, |_, _| {});
+    Ok(scenario)
 }

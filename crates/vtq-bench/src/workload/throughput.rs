@@ -9,7 +9,7 @@ use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
 use crate::meter::Reading;
 use crate::peer::{OnAck, Peer};
-use crate::stage::{Shape, Stage};
+use crate::scenario::{ConsumerConfig, Scenario};
 
 const BATCH: usize = 100;
 /// Slots of a peer with a worker of its own.
@@ -71,20 +71,21 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
 }
 
 async fn sends(bench: &Bench, args: &Args, peer: Peer) -> Result<Reading> {
-    let mut stage = Stage::fresh(bench, peer, OnAck::Delete).await?;
-    stage.flat_out(args.producers.into(), BATCH).await?;
-    stage.pump.count_sent(stage.tally.clone());
-    let reading = stage.measure(args.span()).await?;
-    stage.end().await?;
+    let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
+    scenario.flat_out(args.producers.into(), BATCH).await?;
+    scenario.load.count_sent(scenario.tally.clone());
+    let reading = scenario.measure(args.span()).await?;
+    scenario.end().await?;
     Ok(reading)
 }
 
 async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Result<Reading> {
-    let mut stage = Stage::fresh(bench, peer, on_ack).await?;
-    stage.flat_out(args.producers.into(), BATCH).await?;
-    let shape = Shape { pollers: args.pollers.into(), batch: BATCH, concurrency: SLOTS, is_patient: false };
-    stage.consume(shape, stage.handler(Duration::ZERO));
-    let reading = stage.measure(args.span()).await?;
-    stage.end().await?;
+    let mut scenario = Scenario::fresh(bench, peer, on_ack).await?;
+    scenario.flat_out(args.producers.into(), BATCH).await?;
+    let config =
+        ConsumerConfig { pollers: args.pollers.into(), batch: BATCH, concurrency: SLOTS, long_polls: false };
+    scenario.consume(config, scenario.handler(Duration::ZERO));
+    let reading = scenario.measure(args.span()).await?;
+    scenario.end().await?;
     Ok(reading)
 }

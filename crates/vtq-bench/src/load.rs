@@ -15,13 +15,13 @@ use crate::peer::{Consume, Peer, Producer};
 use crate::tally::Tally;
 
 /// How many messages may wait before producers that send flat out pause: a backlog, and never a growing one.
-const MOST_WAITING: i64 = 5000;
+const MAX_WAITING: i64 = 5000;
 
 const FILL_BATCH: usize = 1000;
 
 /// Some tasks, and how they are ended.
 #[derive(Debug, Default)]
-pub(crate) struct Pump {
+pub(crate) struct Load {
     tasks: JoinSet<Result<()>>,
     pub(crate) stop: CancellationToken,
     /// Messages that were sent or are being sent.
@@ -30,7 +30,7 @@ pub(crate) struct Pump {
     pub(crate) is_paused: watch::Sender<bool>,
 }
 
-impl Pump {
+impl Load {
     /// Adds a consumer.
     pub(crate) fn consume(&mut self, peer: Peer, consume: Consume) {
         self.tasks.spawn(peer.consume(consume));
@@ -52,7 +52,7 @@ impl Pump {
                     continue;
                 }
                 let handled = i64::try_from(tally.handled())?;
-                if sent.load(Ordering::Relaxed) - handled > MOST_WAITING {
+                if sent.load(Ordering::Relaxed) - handled > MAX_WAITING {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                     continue;
                 }

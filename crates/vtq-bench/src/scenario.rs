@@ -7,27 +7,27 @@ use anyhow::{Context, Result};
 
 use crate::cluster::{Bench, connect};
 use crate::figure::Metric;
+use crate::load::Load;
 use crate::meter::{Meter, Reading, cpu_seconds};
 use crate::peer::{Consume, OnAck, Peer};
-use crate::pump::Pump;
 use crate::tally::{Handler, Tally};
-pub(crate) use crate::terms::Shape;
+pub(crate) use crate::terms::ConsumerConfig;
 
 /// How long it may take until a message is handled.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
 /// The place and those who work.
 #[derive(Debug)]
-pub(crate) struct Stage<'a> {
+pub(crate) struct Scenario<'a> {
     bench: &'a Bench,
     pub(crate) peer: Peer,
     pub(crate) url: String,
     pub(crate) tally: Arc<Tally>,
-    pub(crate) pump: Pump,
+    pub(crate) load: Load,
     on_ack: OnAck,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> Scenario<'a> {
     /// Sets it up in a fresh database.
     pub(crate) async fn fresh(bench: &'a Bench, peer: Peer, on_ack: OnAck) -> Result<Self> {
         let url = bench.fresh(peer).await?;
@@ -37,7 +37,7 @@ impl<'a> Stage<'a> {
 
     /// Takes a database that is there already.
     pub(crate) fn at(bench: &'a Bench, peer: Peer, url: String) -> Self {
-        Self { bench, peer, url, tally: Arc::default(), pump: Pump::default(), on_ack: OnAck::Delete }
+        Self { bench, peer, url, tally: Arc::default(), load: Load::default(), on_ack: OnAck::Delete }
     }
 
     /// Makes the handler that counts here.
@@ -46,29 +46,29 @@ impl<'a> Stage<'a> {
     }
 
     /// Adds a consumer.
-    pub(crate) fn consume(&mut self, shape: Shape, handler: Handler) {
+    pub(crate) fn consume(&mut self, config: ConsumerConfig, handler: Handler) {
         let consume = Consume {
             url: self.url.clone(),
-            shape,
+            config,
             on_ack: self.on_ack,
             handler,
-            stop: self.pump.stop.clone(),
+            stop: self.load.stop.clone(),
         };
-        self.pump.consume(self.peer, consume);
+        self.load.consume(self.peer, consume);
     }
 
     /// Adds producers that send flat out.
     pub(crate) async fn flat_out(&mut self, producers: usize, batch: usize) -> Result<()> {
         for _ in 0..producers {
             let producer = self.peer.producer(&self.url).await?;
-            self.pump.flat_out(producer, batch, self.tally.clone());
+            self.load.flat_out(producer, batch, self.tally.clone());
         }
         Ok(())
     }
 
     /// Puts messages into the queue before anything is measured.
     pub(crate) async fn fill(&self, count: usize) -> Result<()> {
-        self.pump.fill(&self.peer.producer(&self.url).await?, count).await
+        self.load.fill(&self.peer.producer(&self.url).await?, count).await
     }
 
     /// Waits for the first message, lets them work for a quarter of `span`, and measures the `span` that follows.
@@ -79,21 +79,21 @@ impl<'a> Stage<'a> {
     /// As [`measure`](Self::measure), but ends early once `most` messages have been handled: all that there are.
     pub(crate) async fn measure_most(&mut self, span: Duration, most: u64) -> Result<Reading> {
         let tally = self.tally.clone();
-        self.pump.work_until(STALL_LIMIT, || tally.handled() > 0).await?;
-        self.pump.work(span / 4).await?;
+        self.load.work_until(STALL_LIMIT, || tally.handled() > 0).await?;
+        self.load.work(span / 4).await?;
         let meter = Meter::start(self.bench.postmaster()?, &self.bench.admin, &self.tally).await?;
         let before = self.tally.handled();
-        self.pump.work_until(span, || tally.handled() >= most).await?;
+        self.load.work_until(span, || tally.handled() >= most).await?;
         // A disk that others use may stand still for as long as a short measurement lasts: then it lasts longer.
-        self.pump.work_until(STALL_LIMIT, || tally.handled() > before || tally.handled() >= most).await?;
+        self.load.work_until(STALL_LIMIT, || tally.handled() > before || tally.handled() >= most).await?;
         meter.stop(&self.bench.admin, &self.tally).await
     }
 
     /// Server CPU in percent of one core, whatever they do.
     pub(crate) async fn cpu_percent(&mut self, span: Duration) -> Result<f64> {
-        self.pump.work(span / 4).await?;
+        self.load.work(span / 4).await?;
         let (started, before) = (Instant::now(), cpu_seconds(self.bench.postmaster()?)?);
-        self.pump.work(span).await?;
+        self.load.work(span).await?;
         let used = cpu_seconds(self.bench.postmaster()?)? - before;
         Ok(used * 100.0 / started.elapsed().as_secs_f64())
     }
@@ -115,6 +115,6 @@ impl<'a> Stage<'a> {
 
     /// Ends all work.
     pub(crate) async fn end(self) -> Result<()> {
-        self.pump.end().await
+        self.load.end().await
     }
 }
