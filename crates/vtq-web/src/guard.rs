@@ -1,4 +1,4 @@
-//! Who may see the page, and what else they may do.
+//! Access control: checks the host name, the origin and the token of each request.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -15,18 +15,19 @@ use sha2::{Digest, Sha256};
 use crate::Rights;
 use crate::view;
 
-/// What is known of a visitor.
+/// The access that the guard grants to a request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Access {
     pub(crate) rights: Rights,
-    /// Somebody with the token may do more.
+    /// Whether the visitor would have more rights with the token.
     pub(crate) lacks_token: bool,
 }
 
-/// Compares what a request brings with what is allowed.
+/// The access rules of the page.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Guard {
-    /// The digest of the token: comparing digests tells nobody how much of a guess was right.
+    /// The SHA-256 digest of the token. Digests are compared so that timing does not reveal how much of a guess was
+    /// right.
     token: Option<[u8; 32]>,
     rights: Rights,
     pub(crate) is_private: bool,
@@ -42,7 +43,7 @@ impl Guard {
         self.token == Some(digest(token))
     }
 
-    /// Tells whether a request names this server by a name that is ours.
+    /// Returns whether the `Host` header is an IP address, `localhost` or a configured name.
     fn is_allowed_host(&self, headers: &HeaderMap) -> bool {
         let Some(host) = text(headers, &header::HOST) else { return false };
         let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
@@ -51,7 +52,7 @@ impl Guard {
         is_address || name == "localhost" || self.hosts.contains(&name)
     }
 
-    /// Cookies know no ports: each page on a machine has a name of its own for its token.
+    /// Derives the cookie name from the token, because browsers share cookies among all ports of a host.
     fn cookie_name(&self) -> String {
         let digest = self.token.unwrap_or_default();
         format!("vtq_token_{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2])
@@ -80,10 +81,11 @@ pub(crate) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
     percent_encoding::percent_decode_str(value).decode_utf8().ok().map(Into::into)
 }
 
-/// Refuses what comes from elsewhere, takes the token out of the address, and leaves the visitor's rights to the routes.
+/// Rejects unknown hosts and cross-site writes, moves a token from the URL into a cookie, and attaches the visitor's
+/// [`Access`] to the request.
 pub(crate) async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
     let headers = request.headers();
-    // Where nothing is shown without the token, the name does not matter: no other site has the browser send it.
+    // A private page needs no host check, because a browser does not send the token cookie to another host name.
     if !guard.is_private && !guard.is_allowed_host(headers) {
         let text = "This page does not know that name. Use localhost or the address; vtq serve --host adds a name.\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
@@ -116,7 +118,7 @@ pub(crate) async fn check(State(guard): State<Arc<Guard>>, mut request: Request,
     response
 }
 
-/// A browser says where a request comes from. What is no browser has to bring the token with each request.
+/// Checks the `Origin` header against cross-site requests. A client that sends none must send `Authorization`.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     match (text(headers, &header::ORIGIN), text(headers, &header::HOST)) {
         (Some(origin), Some(host)) => origin.split_once("://").is_some_and(|(_, from)| from == host),
@@ -135,7 +137,7 @@ fn token_in(uri: &Uri) -> Option<(String, String)> {
         }
     }
     let query = if rest.is_empty() { String::new() } else { format!("?{}", rest.join("&")) };
-    // Never "//host", which would lead elsewhere.
+    // A path that starts with "//" would redirect to another host.
     Some((token?.into(), format!("/{}{query}", uri.path().trim_start_matches('/'))))
 }
 
@@ -152,7 +154,7 @@ fn unauthorized(text: &str) -> Response {
     response
 }
 
-/// Only the style and the script of the page itself run, whatever a message says.
+/// The Content Security Policy. It allows only the page's own style and script.
 static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     let hash = |text: &str| format!("'sha256-{}'", BASE64_STANDARD.encode(Sha256::digest(text)));
     let policy = format!(

@@ -1,6 +1,6 @@
-//! `/livez` and `/readyz`: whether this very process works, for whoever restarts it or sends it traffic.
+//! `/livez` and `/readyz`: the liveness and readiness probes of this process.
 //!
-//! Neither asks the database: a probe must not fail, or cost anything, because that is slow.
+//! Neither queries the database, so a slow database does not make a probe slow or expensive.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ type Answer = (StatusCode, &'static str);
 
 const OK: Answer = (StatusCode::OK, "ok\n");
 
-/// Fails for a worker that hangs: a restart mends that. It does not fail while the database is away, since a restart would
-/// not bring it back.
+/// Fails if the worker is stalled. It does not fail while the database is unavailable, because a restart would not
+/// help.
 pub(crate) async fn live(State(watch): State<Arc<Watch>>) -> Answer {
     match watch.worker.as_ref().map(|worker| worker.condition()) {
         Some(Condition::Stalled) => stalled(),

@@ -22,7 +22,7 @@ pub use crate::mcp::serve_assistant;
 use crate::guard::Guard;
 use crate::watch::Watch;
 
-/// What a visitor may do beside looking at numbers.
+/// What a visitor may do in addition to viewing statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Rights {
     /// See messages, their headers, and the texts of errors, which may quote a message.
@@ -31,7 +31,7 @@ pub struct Rights {
     pub may_act: bool,
 }
 
-/// The page, before it is served.
+/// A builder for the web page.
 #[derive(Debug, Clone)]
 pub struct Page {
     vtq: Vtq,
@@ -40,48 +40,48 @@ pub struct Page {
 }
 
 impl Page {
-    /// A page that shows numbers to whoever reaches it, and lets nobody do more.
+    /// Creates a read-only page that shows statistics to every visitor.
     pub fn new(vtq: &Vtq) -> Self {
         Self { vtq: vtq.clone(), guard: Guard::default(), worker: None }
     }
 
-    /// Gives rights to whoever brings this token: once in the address, as `/?token=...`, or with each request as
-    /// `Authorization: Bearer ...`.
+    /// Grants rights to visitors who present this token, either once in the URL as `/?token=...` or with each request
+    /// as `Authorization: Bearer ...`.
     #[must_use]
     pub fn token(mut self, token: &str, rights: Rights) -> Self {
         self.guard.set_token(token, rights);
         self
     }
 
-    /// Shows nothing without the token, but `/metrics`, `/livez` and `/readyz`.
+    /// Requires the token for everything except `/metrics`, `/livez` and `/readyz`.
     #[must_use]
     pub fn private(mut self) -> Self {
         self.guard.is_private = true;
         self
     }
 
-    /// Answers under this name too, beside `localhost` and IP addresses. Others are refused: a site whose name leads here
-    /// could else read the page through its visitors' browsers.
+    /// Allows this host name in addition to `localhost` and IP addresses. Other names are refused to prevent DNS
+    /// rebinding.
     #[must_use]
     pub fn host(mut self, name: impl Into<String>) -> Self {
         self.guard.hosts.push(name.into().to_lowercase());
         self
     }
 
-    /// Has `/livez` and `/readyz` speak of the worker in this process, and `/metrics` of what it has done.
+    /// Makes `/livez`, `/readyz` and `/metrics` report on a worker in this process.
     #[must_use]
     pub fn worker(mut self, worker: WorkerHealth) -> Self {
         self.worker = Some(worker);
         self
     }
 
-    /// The page as a service, to run alone or beside other routes of a host of its own.
+    /// Builds the router. It can run alone or with other routes, and needs a host of its own.
     pub fn router(self) -> Router {
         routes::router(Arc::new(Watch::new(self.vtq, self.worker)), Arc::new(self.guard))
     }
 }
 
-/// Locks for a moment. What a panic has left half changed is numbers to show, and still worth showing.
+/// Locks a mutex and ignores poisoning, because partly updated statistics are still worth showing.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! The page's questions for assistants, by the Model Context Protocol. Nothing here changes anything.
+//! Read-only tools for assistants, served over the Model Context Protocol.
 
 use std::sync::Arc;
 
@@ -28,17 +28,17 @@ message without attempts left is a dead letter. Begin with `doctor` and `queues`
 and `explain` for one of them. Nothing here changes anything: name the command `vtq dlq retry-all QUEUE --cause CAUSE --trial 5` \
 to whoever may.";
 
-/// Answers an assistant on standard input and output until it leaves.
+/// Serves the Model Context Protocol on standard input and output until the client disconnects.
 ///
 /// # Errors
-/// When the assistant does not speak the protocol.
+/// When the client does not follow the protocol.
 pub async fn serve_assistant(vtq: &Vtq, rights: Rights) -> std::io::Result<()> {
     let tools = Tools::new(Arc::new(Watch::new(vtq.clone(), None)), rights);
     let running = tools.serve(rmcp::transport::stdio()).await.map_err(std::io::Error::other)?;
     running.waiting().await.map(drop).map_err(std::io::Error::other)
 }
 
-/// The same at an address of the page. The guard has checked who asks.
+/// Serves the tools over HTTP. The guard has already checked the host and the token.
 pub(crate) fn service(watch: Arc<Watch>) -> StreamableHttpService<Tools, NeverSessionManager> {
     let config = StreamableHttpServerConfig::default()
         .disable_allowed_hosts()
@@ -48,7 +48,7 @@ pub(crate) fn service(watch: Arc<Watch>) -> StreamableHttpService<Tools, NeverSe
     StreamableHttpService::new(tools, Arc::default(), config)
 }
 
-/// What an assistant can ask.
+/// The tools that an assistant can call.
 #[derive(Clone)]
 pub(crate) struct Tools {
     watch: Arc<Watch>,
@@ -99,7 +99,8 @@ impl Tools {
         Self { watch, rights, tool_router: Self::tool_router() }
     }
 
-    /// Those of whoever brought the token, or of whoever started the program.
+    /// Returns whether the caller may read messages. Over HTTP the token decides, otherwise the rights given at the
+    /// start.
     fn may_read(&self, context: &RequestContext<RoleServer>) -> bool {
         let parts = context.extensions.get::<Parts>();
         parts
@@ -294,7 +295,7 @@ impl ServerHandler for Tools {
     }
 }
 
-/// An error is an answer too: the assistant can read it, and ask better.
+/// Builds a tool result. An error is returned as content, so that the assistant can read it and correct its request.
 fn answer(found: Result<Value, QueryError>) -> Answer {
     Ok(match found {
         Ok(value) => CallToolResult::structured(value),
@@ -326,13 +327,13 @@ fn cause_json(cause: &Cause, may_read: bool) -> Value {
     })
 }
 
-/// Takes out what may quote a message, or name whom it is about.
+/// Removes the fields that may quote a message or identify a person.
 fn redact(document: &mut Value) {
     const TEXTS: [&str; 7] =
         ["error_message", "error_detail", "backtrace", "why", "group_key", "exclusive_key", "unique_key"];
     match document {
         Value::Object(facts) => {
-            // An attempt's reason is what a handler wrote; a dead letter's is one of ours.
+            // An attempt's reason is free text from a handler. A dead letter's reason is a fixed word and can stay.
             if facts.contains_key("outcome") {
                 facts.remove("reason");
             }

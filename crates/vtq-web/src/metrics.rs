@@ -53,7 +53,7 @@ pub(crate) async fn show(State(watch): State<Arc<Watch>>) -> Response {
     }
 }
 
-/// All that is known now. Nothing is kept between two scrapes: PostgreSQL does that.
+/// Builds a new registry for each scrape, because the state is kept in PostgreSQL.
 fn registry(snapshot: Option<&Snapshot>, worker: Option<&WorkerHealth>) -> Registry {
     let mut registry = Registry::with_prefix("vtq");
     let up = Number::default();

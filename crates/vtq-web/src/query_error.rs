@@ -1,4 +1,4 @@
-//! What went wrong with the database, for all who asked the same.
+//! A database error that can be cloned, so that all requests waiting for one query can receive it.
 
 use std::error::Error as _;
 use std::fmt;
@@ -13,12 +13,12 @@ pub(crate) struct QueryError {
 }
 
 impl QueryError {
-    /// There was no answer at all.
+    /// Returns the error for a query that did not finish in time.
     pub(crate) fn no_answer() -> Self {
         Self { kind: ErrorKind::Timeout, text: "the database has not answered for a minute".into() }
     }
 
-    /// Whether the database is away, and comes back by itself.
+    /// Whether the database is temporarily unavailable.
     pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
     }

@@ -1,7 +1,8 @@
-//! Sending dead letters back from the page: a few first, then the rest at a pace, until too many fail again.
+//! Redrives dead letters from the page: first a small trial, then the rest at a limited rate unless too many fail
+//! again.
 //!
-//! The order is kept here, not in a browser: every open page shows it, and closing one ends nothing. If this process ends,
-//! what has not gone back is still a dead letter.
+//! The state is kept in this process, so every open page shows it and closing a page does not stop it. If the process
+//! ends, the remaining messages stay dead letters.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -15,22 +16,22 @@ use vtq::{Became, Cause, MessageId, MessageOutcome, Queue, RedriveFilter, Redriv
 use crate::lock;
 use crate::query_error::QueryError;
 
-/// How many are tried before the rest.
+/// The number of dead letters in a trial.
 const TRIAL: usize = 5;
-/// How long an order to send the rest can be taken back, before anything moves.
+/// The delay before the rest is sent, during which the user can cancel.
 const HOLD: Duration = Duration::from_secs(10);
-/// How often to look what became of them.
+/// How often the outcomes of redriven messages are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The rest stops by itself when so many fail again ...
+/// A redrive stops at this many failures within the window.
 const MAX_FAILURES: usize = 5;
-/// ... of the last so many.
+/// The number of recent outcomes in which failures are counted.
 const FAILURE_WINDOW: usize = 50;
-/// No more go back while so many have not ended: else all would be in the queue before the first ones have failed.
+/// The limit on redriven messages without an outcome. Without it, all could be queued before the first failure is seen.
 const MAX_PENDING: usize = 200;
-/// How long an order is remembered in which nothing happens.
+/// How long an inactive redrive is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How many letters of a cause are tried. What killed its worker may kill the next one, and so goes alone.
+/// Returns the trial size for a cause. It is one if the messages may have killed their worker.
 pub(crate) fn trial_size(cause: &Cause) -> usize {
     match cause.reason.as_str() {
         "worker_died" | "never_started" => 1,
@@ -38,7 +39,8 @@ pub(crate) fn trial_size(cause: &Cause) -> usize {
     }
 }
 
-/// The letters of a cause as it is known. The instants also spare the database a walk through all others.
+/// Returns a filter for the dead letters counted in a cause. Its time bounds also keep the database from scanning all
+/// others.
 pub(crate) fn letters_of(cause: &Cause) -> RedriveFilter {
     let instant = TimeDelta::microseconds(1);
     RedriveFilter::new()
@@ -47,52 +49,52 @@ pub(crate) fn letters_of(cause: &Cause) -> RedriveFilter {
         .dead_before(cause.last_dead_at + instant)
 }
 
-/// What is being done with the dead letters of one cause.
+/// The progress of redriving the dead letters of one cause.
 #[derive(Debug, Clone)]
 pub(crate) struct Redrive {
-    /// The cause as it was before anything went back. Letters that died later are not part of the order.
+    /// The cause at the start of the redrive. Messages that die later are not included.
     pub(crate) cause: Cause,
     pub(crate) phase: Phase,
     pub(crate) tried: Vec<Tried>,
-    /// How many of the rest are back in the queue, were done since, and failed again.
+    /// How many messages were sent after the trial. `done` and `failed` count their outcomes.
     pub(crate) sent: u64,
     pub(crate) done: u64,
     pub(crate) failed: u64,
     pace: u16,
-    /// Those of the rest that have not ended.
+    /// The messages sent after the trial that have no outcome yet.
     pending: VecDeque<MessageId>,
-    /// Whether each of the last that ended has failed.
+    /// The most recent outcomes, with `true` for a failure.
     last: VecDeque<bool>,
     changed_at: Instant,
 }
 
-/// How far an order has come.
+/// The phase of a redrive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Phase {
     Trying,
-    /// All that were tried are done.
+    /// The trial succeeded.
     Tried,
-    /// One of them failed again, and nothing else was sent.
+    /// A message of the trial failed, and no more were sent.
     Failed,
-    /// The rest goes back from this instant on, unless that is taken back.
+    /// The rest will be sent at this instant, unless the user cancels.
     Held(Instant),
     Going,
     Stopped(StopReason),
     Done,
 }
 
-/// Why an order ended before its end.
+/// Why a redrive stopped early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StopReason {
     Asked,
     FailsAgain,
     /// Other messages have the unique keys of all that are left.
     KeysTaken,
-    /// The database refused, with this sentence.
+    /// The database returned this error.
     Refused(String),
 }
 
-/// A dead letter that went back first.
+/// A message of the trial.
 #[derive(Debug, Clone)]
 pub(crate) struct Tried {
     pub(crate) id: MessageId,
@@ -126,7 +128,7 @@ impl Redrive {
         matches!(self.phase, Phase::Trying | Phase::Held(_) | Phase::Going)
     }
 
-    /// How many of those that went back, first or later, are done.
+    /// How many redriven messages are done, including those of the trial.
     pub(crate) fn all_done(&self) -> u64 {
         self.done + self.tried.iter().filter(|one| one.became() == Became::Done).count() as u64
     }
@@ -140,11 +142,11 @@ impl Redrive {
         (self.phase, self.changed_at) = (phase, Instant::now());
     }
 
-    /// Takes note of what became of some of the rest.
+    /// Records outcomes, and stops the redrive if too many are failures.
     fn count(&mut self, outcomes: Vec<MessageOutcome>) {
         for outcome in outcomes {
             let has_failed = match outcome.became {
-                // Behind the others, so that those are looked at too.
+                // Poll this message again next time.
                 Became::Waiting | Became::Running => {
                     self.pending.push_back(outcome.id);
                     continue;
@@ -165,29 +167,29 @@ impl Redrive {
     }
 }
 
-/// An order, and what wakes its task when somebody changes it.
+/// The state that the request handlers share with the task of a redrive.
 #[derive(Debug)]
 struct Shared {
     redrive: Mutex<Redrive>,
-    /// Makes all that the order sends back one act, which `vtq undo` takes back.
+    /// Groups all batches into one act, so that `vtq undo` reverts them together.
     act: RedriveOptions,
     changed: Notify,
 }
 
-/// The orders, one a queue.
+/// The current redrive of each queue.
 #[derive(Debug, Default)]
 pub(crate) struct Redrives(Mutex<HashMap<String, Arc<Shared>>>);
 
 impl Redrives {
-    /// The order of a queue, as it is now.
+    /// Returns a copy of the state of a queue's redrive.
     pub(crate) fn redrive(&self, queue: &str) -> Option<Redrive> {
         let shared = lock(&self.0).get(queue).cloned()?;
         let redrive = lock(&shared.redrive).clone();
         Some(redrive)
     }
 
-    /// Sends the first few back, one after the other; the first that fails ends it. Does nothing while another order of
-    /// this queue is at work.
+    /// Starts a trial, which sends messages one at a time and stops at the first failure. Does nothing if the queue
+    /// already has an active redrive.
     pub(crate) fn start_trial(self: &Arc<Self>, queue: Queue, cause: Cause, now: DateTime<Utc>) {
         let act = RedriveOptions::new().together(now);
         let shared =
@@ -211,7 +213,7 @@ impl Redrives {
         });
     }
 
-    /// Sends the rest back at so many a second, after a moment in which that can be taken back.
+    /// Sends the rest at `pace` messages per second, after a delay in which the user can cancel.
     pub(crate) fn send_rest(&self, queue: &str, cause: &str, pace: u16) {
         self.change(queue, |redrive| {
             let may_go = matches!(redrive.phase, Phase::Tried | Phase::Stopped(_));
@@ -223,7 +225,7 @@ impl Redrives {
         });
     }
 
-    /// Takes back what is held, or stops what goes on.
+    /// Cancels a held redrive, or stops a running one.
     pub(crate) fn stop(&self, queue: &str) {
         self.change(queue, |redrive| match redrive.phase {
             Phase::Held(_) if redrive.sent == 0 => redrive.go_to(Phase::Tried),
@@ -238,7 +240,7 @@ impl Redrives {
         shared.changed.notify_one();
     }
 
-    /// Whether this is still the order of its queue. One in which nothing happens any more is forgotten.
+    /// Returns whether this is still the queue's redrive, and removes it if it has been idle for too long.
     fn is_current(&self, queue: &str, shared: &Arc<Shared>) -> bool {
         let mut redrives = lock(&self.0);
         if !redrives.get(queue).is_some_and(|held| Arc::ptr_eq(held, shared)) {
@@ -253,7 +255,7 @@ impl Redrives {
     }
 }
 
-/// Does what is next, and waits until there is more to do.
+/// Advances the redrive by one step, then waits until the next is due.
 async fn step(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let began = Instant::now();
     let phase = lock(&shared.redrive).phase.clone();
@@ -267,17 +269,17 @@ async fn step(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let wait = {
         let redrive = lock(&shared.redrive);
         match redrive.is_active() || !redrive.pending.is_empty() {
-            // Where an answer takes long, the questions are fewer.
+            // Poll less often if the database is slow.
             true => POLL_INTERVAL.max(10 * began.elapsed()),
             false => IDLE_TIMEOUT,
         }
     };
-    // Whoever changes the order ends the wait.
+    // A change by the user ends the wait early.
     let _ = timeout(wait, shared.changed.notified()).await;
     Ok(())
 }
 
-/// Sends the next one back when the one before is done.
+/// Sends the next message of the trial once the previous one is done.
 async fn try_next(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let last = lock(&shared.redrive).tried.last().map(|one| one.id);
     if let Some(id) = last {
@@ -310,7 +312,7 @@ async fn try_next(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     Ok(())
 }
 
-/// Sends as many of the rest back as the pace has it.
+/// Sends one batch, limited by the pace and by the number of pending messages.
 async fn send_some(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let (filter, batch) = {
         let redrive = lock(&shared.redrive);
@@ -330,7 +332,7 @@ async fn send_some(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     Ok(())
 }
 
-/// Looks what became of the rest that went back.
+/// Fetches and records the outcomes of the pending messages.
 async fn poll_outcomes(queue: &Queue, shared: &Shared) -> vtq::Result<()> {
     let ids: Vec<MessageId> = lock(&shared.redrive).pending.iter().copied().collect();
     if ids.is_empty() {

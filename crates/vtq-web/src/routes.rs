@@ -1,4 +1,4 @@
-//! Which address shows what.
+//! Maps URLs to their handlers.
 
 mod dead;
 mod message;
@@ -52,7 +52,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>) -> Router {
         .layer(middleware::from_fn_with_state(watch.clone(), render_refusal))
         .route("/metrics", get(metrics::show))
         .layer(middleware::from_fn_with_state(guard, guard::check))
-        // Whoever restarts a container asks by its address and has no token. The answer is a word.
+        // The probes are outside the guard, because an orchestrator has no token. They reveal only a short status.
         .route("/livez", get(health::live))
         .route("/readyz", get(health::ready))
         .with_state(watch)
@@ -84,7 +84,7 @@ struct Goal {
     to: String,
 }
 
-/// Leads to a queue or a message, as people type or paste it: `orders`, `orders/42`, `/q/orders/42`.
+/// Redirects to the queue or message that the user typed: `orders`, `orders/42`, `/q/orders/42`.
 async fn go(Query(goal): Query<Goal>) -> Redirect {
     let to = goal.to.trim().trim_start_matches("/q/").trim_matches('/');
     let path: Vec<String> = to
@@ -99,7 +99,7 @@ async fn not_found() -> Refusal {
     Refusal::new(StatusCode::NOT_FOUND, "There is no such page.".into(), text, "vtq queues".into())
 }
 
-/// Gives a refusal its head and foot; when the database is away, the last picture instead.
+/// Renders a [`Refusal`] as a full page, or shows the last snapshot if the database is unavailable.
 async fn render_refusal(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
@@ -117,18 +117,18 @@ async fn render_refusal(
     }
 }
 
-/// Leads to where an act shows, which is looked up anew.
+/// Invalidates the caches after a change, and redirects to the page that shows it.
 fn done(watch: &Watch, address: &str) -> Response {
     watch.invalidate();
     Redirect::to(address).into_response()
 }
 
-/// Puts head and foot around a view.
+/// Renders a view as a full page.
 fn render(watch: &Watch, visitor: &Visitor, view: &View) -> Response {
     view::frame(view, &watch.database(), visitor, false).into_response()
 }
 
-/// What there is to show while the database does not answer: the last picture, without colour.
+/// Renders the last snapshot, greyed out, while the database is unavailable.
 fn unavailable(watch: &Watch, visitor: &Visitor, error: &QueryError) -> Response {
     let last = watch.last_snapshot();
     let snapshot = last

@@ -1,4 +1,4 @@
-//! Numbers, lengths and instants as people read them.
+//! Formats numbers, durations and timestamps for display.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use chrono::{DateTime, NaiveDateTime, Utc};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// A number with its thousands apart: `1,243`.
+/// Formats a number with thousands separators: `1,243`.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -36,7 +36,7 @@ pub(crate) fn several(number: u64, thing: &str) -> String {
     format!("{} {thing}{}", count(number), if number == 1 { "" } else { "s" })
 }
 
-/// The first letter of a sentence.
+/// Capitalizes the first letter.
 pub(crate) fn capital(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
@@ -61,7 +61,7 @@ pub(crate) fn length(length: Duration) -> String {
     }
 }
 
-/// The time of whoever looks at the page.
+/// The current time and the visitor's time zone.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
     now: Timestamp,
@@ -85,7 +85,7 @@ impl Clock {
         self.write(at, "%H:%M:%S")
     }
 
-    /// `02:52:04.118`, for lists in which the day is plain.
+    /// Formats `02:52:04.118`, for lists in which the date is obvious.
     pub(crate) fn to_the_millisecond(&self, at: DateTime<Utc>) -> String {
         self.local(at).strftime("%H:%M:%S%.3f").to_string()
     }
@@ -95,7 +95,8 @@ impl Clock {
         self.now.to_zoned_datetime(self.zone.clone()).strftime("%H:%M:%S %Z").to_string()
     }
 
-    /// A sentence of the database with its instants in the viewer's time: `2026-01-31 01:30 UTC` and `2026-01-31T01:30:00Z`.
+    /// Converts the timestamps in a text to the visitor's zone. It recognizes `2026-01-31 01:30 UTC` and
+    /// `2026-01-31T01:30:00Z`.
     pub(crate) fn localized(&self, text: &str) -> String {
         let instant = |word: &str| {
             let word = word.trim_end_matches([',', ';', ':', '.']);
@@ -152,7 +153,7 @@ impl Clock {
     }
 }
 
-/// Instants of the far future, as PostgreSQL has them, become the last one that there is.
+/// Converts a timestamp. PostgreSQL's far-future values are clamped to the maximum.
 fn timestamp(at: DateTime<Utc>) -> Timestamp {
     Timestamp::from_microsecond(at.timestamp_micros()).unwrap_or(Timestamp::MAX)
 }

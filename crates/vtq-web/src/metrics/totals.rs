@@ -10,8 +10,8 @@ use vtq::{Histogram, Totals};
 
 use super::Queue;
 
-/// The bounds that are shown, in seconds as powers of two: 4 ms to 68 min. The database has four times as many, and on both
-/// sides more; each is a series of its own here.
+/// The exported bucket bounds in seconds, as powers of two: 4 ms to 68 min. The database has four times the resolution
+/// and a wider range, but each exported bucket costs a time series.
 const BOUNDS: std::ops::RangeInclusive<i32> = -8..=12;
 
 type Counted = fn(&Totals) -> u64;
@@ -57,12 +57,13 @@ impl Collector for All {
     }
 }
 
-/// The buckets that are shown, and how many are in each.
+/// Merges the database's buckets into the exported ones.
 fn coarse(lengths: &Histogram) -> Vec<(f64, u64)> {
     let mut buckets: Vec<(f64, u64)> = BOUNDS.map(|power| (f64::from(power).exp2(), 0)).collect();
     buckets.push((f64::INFINITY, 0));
     for (bound, count) in &lengths.buckets {
-        // Both are powers of two, and those of the database are a fifth apart or more.
+        // The factor allows for rounding errors. It is safe because the database's bounds are about a fifth apart or
+        // more.
         let place = buckets.partition_point(|(most, _)| *most < bound * 0.99);
         buckets[place].1 += count;
     }

@@ -1,4 +1,4 @@
-//! `/q/NAME/dead` and `/q/NAME/letters`, and the orders that are given there.
+//! The handlers that show, redrive and purge dead letters: `/q/NAME/dead`, `/q/NAME/letters` and `/q/NAME/purge`.
 
 use std::sync::Arc;
 
@@ -62,7 +62,7 @@ pub(super) async fn list(
 #[derive(Deserialize)]
 pub(super) struct Purge {
     cause: String,
-    /// As a person has typed it: the number that the page showed.
+    /// The number of dead letters, which the user types as confirmation.
     number: String,
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn purge(
     Ok(done(&watch, &format!("/q/{name}")))
 }
 
-/// An order, as the forms of the page give it.
+/// The form that starts, continues or stops a redrive.
 #[derive(Deserialize)]
 pub(super) struct RedriveForm {
     act: Action,

@@ -1,4 +1,4 @@
-//! `/q/NAME/ID`, and what can be done with that one.
+//! The handlers of `/q/NAME/ID` and of the actions on a message.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(super) async fn show(
     Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
 }
 
-/// The number of a message, as people type it.
+/// Parses a message id from the URL.
 fn number(queue: &str, text: &str) -> Result<i64, Refusal> {
     text.trim().parse().map_err(|_| {
         let title = format!("“{text}” is no number of a message.");
@@ -68,7 +68,7 @@ pub(super) async fn redrive(
     Ok(done(&watch, &format!("/q/{name}/{id}")))
 }
 
-/// Makes a message due that waits for its time.
+/// Makes a delayed or retrying message due now.
 pub(super) async fn run_now(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
@@ -79,7 +79,7 @@ pub(super) async fn run_now(
     Ok(done(&watch, &format!("/q/{name}/{id}")))
 }
 
-/// Removes a live message, and leads to where that can be taken back.
+/// Cancels a live message and redirects to the queue's page, which offers the undo.
 pub(super) async fn cancel(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
@@ -88,7 +88,7 @@ pub(super) async fn cancel(
     let queue = may_act(&watch, &visitor, &name)?;
     let batch = queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Alone).await?;
     if batch.locked > 0 {
-        // Its handler works on it in a transaction, for whose end this one waits; then nothing is kept.
+        // A handler's transaction has locked the message. This call waits for it to end, and cannot be undone.
         queue.cancel(id).await?;
     }
     tracing::info!(queue = %name, msg_id = id, "cancelled; the same by hand: vtq cancel {name}/{id}");

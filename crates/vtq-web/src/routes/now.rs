@@ -1,4 +1,4 @@
-//! `/`.
+//! The handler of the overview page, `/`.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::watch::Watch;
 
 pub(super) async fn show(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Refusal> {
     let snapshot = watch.snapshot().await?;
-    // A part that fails is left out: the others stand.
+    // If this query fails, the page is shown without findings.
     let findings = watch.findings().await.unwrap_or_default();
     let data = PageData { findings: &findings, error: None };
     Ok(render(&watch, &visitor, &now::view(&snapshot, &data, &visitor)))

@@ -1,4 +1,4 @@
-//! `/q/NAME`, and what can be done there.
+//! The handlers of `/q/NAME` and of the actions on a queue.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) async fn show(
     let snapshot = watch.snapshot().await?;
     let Some(found) = snapshot.queue(&name) else { return Err(Refusal::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
-    // A part that cannot be had is left out: the others stand.
+    // If one of these queries fails, the page is shown without that section.
     let (options, dlq_summary, acts, done) =
         tokio::join!(handle.options(), watch.dlq_summary_soon(&handle), handle.acts(), watch.done(&handle));
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
@@ -58,7 +58,7 @@ pub(super) struct Params {
     id: Option<i64>,
 }
 
-/// Its messages in one state.
+/// Lists the messages of a queue, optionally filtered by state.
 pub(super) async fn messages(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
@@ -75,7 +75,7 @@ pub(super) struct Undo {
     act: i64,
 }
 
-/// Takes back what was removed by hand.
+/// Undoes an operator's act.
 pub(super) async fn undo(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
@@ -88,7 +88,7 @@ pub(super) async fn undo(
     Ok(done(&watch, &format!("/q/{name}")))
 }
 
-/// The queue, for visitors who may change something.
+/// Returns the queue if the visitor has the right to change it.
 pub(super) fn may_act(watch: &Watch, visitor: &Visitor, name: &str) -> Result<Queue, Refusal> {
     if !visitor.rights.may_act {
         return Err(Refusal::forbidden());

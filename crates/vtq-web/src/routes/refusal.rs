@@ -1,4 +1,4 @@
-//! Answers for what cannot be shown or done: what is wrong, and what to do.
+//! Error pages, which say what is wrong and what to do about it.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::query_error::QueryError;
 use crate::view::{Place, View};
 use crate::watch::Snapshot;
 
-/// Why a request has no other answer. `routes::tell_refusal` gives it head and foot.
+/// An error response. `routes::render_refusal` turns it into a full page.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
@@ -20,12 +20,12 @@ pub(super) struct Refusal {
     /// Queues that may have been meant.
     queues: Vec<String>,
     command: String,
-    /// The database is away: the last picture says more than a sentence.
+    /// Set if the database is unavailable. The last snapshot is then shown instead of an error page.
     pub(super) unavailable: Option<Box<QueryError>>,
 }
 
 impl Refusal {
-    /// Names the queues that there are, those first that are written alike.
+    /// Reports an unknown queue and suggests existing ones, the most similar name first.
     pub(super) fn no_queue(name: &str, snapshot: &Snapshot) -> Self {
         let mut queues: Vec<String> = snapshot.queues.iter().map(|queue| queue.name().to_owned()).collect();
         queues.sort_by_key(|queue| strsim::damerau_levenshtein(queue, name));

@@ -1,4 +1,4 @@
-//! Drawings of an hour, in SVG that fits any width without a script: what lies along the time is in percent.
+//! SVG charts of the last hour. Positions on the time axis are percentages, so they fit any width without a script.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use super::Visitor;
 use crate::watch::outage::{HOUR, Hour, Outage};
 use crate::words::{Clock, count, length};
 
-/// Failed deliveries a minute, what died of them at the foot, and a bracket over the outage.
+/// Draws failed deliveries per minute, with deaths at the bottom and a bracket over the outage.
 pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
     let all: Vec<u64> = (0..HOUR).map(|minute| hour.failed(minute)).collect();
@@ -43,7 +43,7 @@ pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) 
     }
 }
 
-/// One bar a minute, for a line of a table.
+/// Draws a sparkline for a table row, with one bar per minute.
 pub(super) fn spark(values: &[u64], class: &str) -> Markup {
     let top = values.iter().copied().max().unwrap_or(0).max(8);
     let mut bars = String::new();
@@ -74,7 +74,7 @@ fn bracket(outage: &Outage, visitor: &Visitor) -> Markup {
     {
         let _ = write!(more, ": {why}");
     }
-    // The text stays within the chart, and near what it is about.
+    // Keep the label inside the chart and near the bracket.
     let (anchor, place) = match (from + to) / 2 {
         0..=19 => ("start", from),
         20..=41 => ("middle", (from + to) / 2),
@@ -91,7 +91,7 @@ fn bracket(outage: &Outage, visitor: &Visitor) -> Markup {
     }
 }
 
-/// Where full ten minutes are.
+/// Returns the position and time of each ten-minute tick.
 fn ticks(hour: &Hour) -> Vec<(f64, chrono::DateTime<chrono::Utc>)> {
     let first = (600 - hour.from.timestamp().rem_euclid(600)).rem_euclid(600) / 60;
     (first..HOUR as i64 - 1)
@@ -100,7 +100,7 @@ fn ticks(hour: &Hour) -> Vec<(f64, chrono::DateTime<chrono::Utc>)> {
         .collect()
 }
 
-/// The distance of three round lines that reach the top.
+/// Returns a round spacing at which three grid lines reach the largest value.
 fn scale(most: u64) -> u64 {
     let third = most.div_ceil(3).max(1);
     let power = 10_u64.pow(third.ilog10());

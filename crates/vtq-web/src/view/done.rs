@@ -39,7 +39,7 @@ fn number(number: u64, name: &str, tone: &str) -> Markup {
     html! { td class=(class) data-l=(name) { span class=[(number > 0).then_some(tone)] { (count(number)) } } }
 }
 
-/// How long half of them took at the most, and 95 %.
+/// Renders the cells for the median and the 95th percentile.
 fn lengths(lengths: Option<Percentiles>, name: &str) -> Markup {
     let shown = |part: fn(Percentiles) -> std::time::Duration| {
         lengths.map_or_else(|| "–".to_owned(), |lengths| length(part(lengths)))
@@ -50,7 +50,7 @@ fn lengths(lengths: Option<Percentiles>, name: &str) -> Markup {
     }
 }
 
-/// A bar a step: what was done, and above it what failed.
+/// Draws one bar per step, with failures stacked on successes.
 fn bars(steps: &[Figures]) -> Markup {
     let failed = |step: &Figures| step.failed + step.dead;
     let top = steps.iter().map(|step| step.done + failed(step)).max().unwrap_or(0).max(1) as f64;

@@ -39,7 +39,7 @@ pub(super) fn draw(total: u64, done: u64, failed: u64) -> Markup {
     }
 }
 
-/// What the dots from one to before another cover, row by row.
+/// Returns the SVG path that covers the dots `from..to` of the grid.
 fn area(from: u64, to: u64, columns: u64) -> String {
     let mut path = String::new();
     let mut at = from;

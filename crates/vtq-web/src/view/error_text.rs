@@ -1,4 +1,5 @@
-//! What failures are called. Texts of errors may quote a message: whoever may not read has the class and the code.
+//! Labels for errors. An error's text may quote a message, so visitors without the right to read see only its class and
+//! code.
 
 use maud::{Markup, html};
 use vtq::{Cause, FailedWith, Reason};
@@ -7,7 +8,7 @@ use super::Visitor;
 use crate::watch::outage::Outage;
 use crate::words::{capital, number};
 
-/// What a cause is called: the error as its handler left it; without one, why its messages died.
+/// Labels a cause with its error, or with its reason if it has no error.
 pub(super) fn cause_name(cause: &Cause, visitor: &Visitor) -> String {
     let name = name(&cause.error_class, &cause.error_code, &cause.error_message, visitor);
     name.unwrap_or_else(|| capital(Reason::in_words(&cause.reason)))
@@ -52,7 +53,7 @@ pub(super) fn failed_with(error: &FailedWith, visitor: &Visitor) -> Option<Strin
     name(&error.error_class, &error.error_code, &error.error_message, visitor)
 }
 
-/// At most so many characters, with a sign where some are missing, and none that would turn the text around them.
+/// Truncates text to `most` characters and an ellipsis, and removes control and bidirectional formatting characters.
 pub(super) fn cut(text: &str, most: usize) -> String {
     let turns = |letter: &char| matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
     let mut letters = text.chars().filter(|letter| !letter.is_control() && !turns(letter));

@@ -5,7 +5,7 @@ use vtq::{DeadLetter, Reason};
 
 use super::{Place, View, Visitor};
 
-/// So many a page.
+/// The number of rows on a page.
 pub(crate) const PAGE: u16 = 50;
 
 pub(crate) fn view(queue: &str, cause: Option<&str>, letters: &[DeadLetter], visitor: &Visitor) -> View {

@@ -10,17 +10,17 @@ use vtq::{Attempt, MessageId, Reason};
 use super::{Place, View, Visitor};
 use crate::words::{capital, count, length, number};
 
-/// So many deliveries are drawn and listed, the last ones.
+/// How many of the most recent deliveries are shown.
 pub(crate) const MAX_SHOWN_ATTEMPTS: usize = 50;
 
-/// A message, as far as it is known.
+/// The data of the message page.
 #[derive(Debug)]
 pub(crate) struct PageData<'a> {
     pub(crate) queue: &'a str,
     pub(crate) id: MessageId,
     /// What `vtq explain` says.
     pub(crate) facts: &'a Map<String, Value>,
-    /// The last of them, and how many came before.
+    /// The most recent attempts. `earlier` counts those that are left out.
     pub(crate) attempts: &'a [Attempt],
     pub(crate) earlier: usize,
     /// The headers and the message, if the visitor has asked for them.
@@ -153,7 +153,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     }
 }
 
-/// What an attempt failed with: its text for whoever may read it, else its class and code.
+/// Returns the error text of an attempt if the visitor may read it, and otherwise its class and code.
 fn error(attempt: &Attempt, visitor: &Visitor) -> Option<String> {
     let text =
         attempt.error_message.as_deref().filter(|text| visitor.rights.may_read && !text.trim().is_empty());
@@ -161,7 +161,7 @@ fn error(attempt: &Attempt, visitor: &Visitor) -> Option<String> {
         .or_else(|| super::error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
 }
 
-/// The deliveries on a line, to scale: one sees what a backoff is.
+/// Draws the deliveries on a time axis, which makes the backoff visible.
 fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
     let begins = |attempt: &Attempt| attempt.started_at.unwrap_or(attempt.ended_at);
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else { return html! {} };
@@ -269,7 +269,7 @@ fn outcome(outcome: &str) -> &str {
     }
 }
 
-/// The message itself: not even sent to the browser until it is asked for.
+/// Renders the payload and headers. They are sent to the browser only on request.
 fn content(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
     if data.text("where") == "gone" {
         return html! {};

@@ -5,7 +5,7 @@ use vtq::FoundMessage;
 
 use super::{Place, View, Visitor, error_text};
 
-/// So many a page.
+/// The number of rows on a page.
 pub(crate) const PAGE: u16 = 50;
 /// The states that can be asked for, as a link each.
 const STATES: [(&str, &str); 7] = [

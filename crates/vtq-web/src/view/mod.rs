@@ -1,4 +1,4 @@
-//! The pages, a file each. They are finished HTML: a script only brings them up to date.
+//! The pages, one per file. They are rendered on the server, and a script only refreshes them.
 
 mod chart;
 pub(crate) mod dead;
@@ -21,22 +21,22 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use crate::Rights;
 use crate::words::Clock;
 
-/// From then on the page says how old its numbers are.
+/// If a snapshot is older than this, the page says when it was taken.
 const OLD: Duration = Duration::from_secs(10);
 
 pub(crate) const STYLE: &str = include_str!("style.css");
 pub(crate) const SCRIPT: &str = include_str!("page.js");
 
-/// Whoever looks at a page.
+/// The time zone and rights of the person who views a page.
 #[derive(Debug, Clone)]
 pub(crate) struct Visitor {
     pub(crate) clock: Clock,
     pub(crate) rights: Rights,
-    /// Somebody with the token may do more.
+    /// Whether the visitor would have more rights with the token.
     pub(crate) lacks_token: bool,
 }
 
-/// The views that the head links to.
+/// The entries of the navigation bar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
     Now,
@@ -44,21 +44,21 @@ pub(crate) enum Place {
     Schedules,
 }
 
-/// One page without its head and foot.
+/// A page without its header and footer.
 pub(crate) struct View {
-    /// The answer, as the heading says it: the tab has it too.
+    /// The main heading, which is also the title of the browser tab.
     pub(crate) title: String,
     pub(crate) place: Place,
     pub(crate) body: Markup,
-    /// What says the same in a terminal.
+    /// The equivalent CLI command.
     pub(crate) command: String,
-    /// The instant of the picture that it was drawn from.
+    /// When the displayed snapshot was taken.
     pub(crate) as_of: Option<DateTime<Utc>>,
-    /// Whether the script asks again and again. A list that somebody reads stays as it is.
+    /// Whether the script refreshes the page. Lists are not refreshed, so that rows do not move while they are read.
     pub(crate) is_live: bool,
 }
 
-/// Puts head and foot around a view. `is_away`: the database does not answer, and all but the headline is as it was.
+/// Adds the header and footer to a view. With `is_unavailable`, everything but the headline is greyed out.
 pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailable: bool) -> Markup {
     let link = |place: Place, path: &str, name: &str| {
         html! { a href=(path) aria-current=[(view.place == place).then_some("page")] { (name) } }
@@ -123,14 +123,14 @@ fn command(text: &str) -> Markup {
     html! { button.cmd type="button" { (text) } }
 }
 
-/// A number of a table; a zero steps back.
+/// Renders a numeric table cell. A zero is dimmed.
 fn cell(number: Option<u64>, label: &str, class: Option<&str>) -> Markup {
     let text = number.map_or_else(|| "–".to_owned(), crate::words::count);
     let tone = if number.unwrap_or(0) == 0 { "z" } else { class.unwrap_or_default() };
     html! { td class=(format!("n {tone}")) data-l=(label) { (text) } }
 }
 
-/// What becomes of a queue's messages now, in a word or a few.
+/// Renders the table cell with the state of a queue.
 fn state(queue: &crate::watch::QueueSnapshot, visitor: &Visitor) -> Markup {
     let metrics = &queue.metrics;
     let calm = |text: &str| html! { td.why.g { (text) } };
@@ -160,7 +160,7 @@ fn were(messages: u64) -> String {
     format!("{} {}", crate::words::several(messages, "message"), if messages == 1 { "was" } else { "were" })
 }
 
-/// The button that acts; for whoever may not, the command that does the same.
+/// Renders an action button, or the equivalent command if the visitor lacks the right to act.
 fn act_button(action: &str, text: &str, is_main: bool, says: &str, visitor: &Visitor) -> Markup {
     html! {
         @if visitor.rights.may_act {

@@ -9,7 +9,7 @@ use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{Clock, capital, count, length, number, several};
 
-/// What the page knows beside the picture.
+/// The data that the overview needs in addition to the snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct PageData<'a> {
     pub(crate) findings: &'a [Diagnosis],
@@ -26,13 +26,13 @@ pub(crate) enum Headline<'a> {
     Failed(&'a QueueSnapshot, &'a Outage),
     Unserved(&'a QueueSnapshot),
     Dead(&'a QueueSnapshot, u64),
-    /// So many queues cannot be read; this is one of them.
+    /// One unreadable queue, and the number of such queues.
     Unreadable(&'a QueueSnapshot, usize),
     Well,
 }
 
 impl<'a> Headline<'a> {
-    /// Of all that is wrong, what cost most messages; what goes on now before what is over.
+    /// Chooses the most urgent problem. Ongoing outages rank above past ones, and then by the number of deaths.
     pub(crate) fn of(snapshot: &'a Snapshot) -> Self {
         let outages = || snapshot.queues.iter().filter_map(|queue| Some((queue, queue.outage.as_ref()?)));
         let worst = |goes_on: bool| {
@@ -46,7 +46,7 @@ impl<'a> Headline<'a> {
         if let Some((queue, outage)) = worst(true) {
             return Self::Failing(queue, outage);
         }
-        // Once its dead letters are gone, an outage that is over needs nobody.
+        // A past outage is reported only while some of its dead letters remain.
         if let Some((queue, outage)) = worst(false) {
             return Self::Failed(queue, outage);
         }
@@ -104,7 +104,7 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
     }
 }
 
-/// The heading, the lines below it, and what to do.
+/// Returns the title, the heading with its lead paragraph, and the suggested action.
 fn say(
     headline: &Headline<'_>,
     snapshot: &Snapshot,
@@ -246,7 +246,7 @@ fn say(
     }
 }
 
-/// What the doctor found, but for what the headline says.
+/// Renders the findings of `vtq doctor`, except those that the headline covers.
 fn findings(headline: &Headline<'_>, all: &[Diagnosis], clock: &Clock) -> Markup {
     let about = headline.queue().map(|(queue, _)| format!("queue {}", queue.name()));
     let is_told = |finding: &&Diagnosis| {
@@ -283,7 +283,7 @@ fn findings(headline: &Headline<'_>, all: &[Diagnosis], clock: &Clock) -> Markup
 
 fn queues(snapshot: &Snapshot, visitor: &Visitor) -> Markup {
     let mut queues: Vec<&QueueSnapshot> = snapshot.queues.iter().collect();
-    // What needs somebody comes first; the names are in order among equals.
+    // Queues that need attention come first. The sort is stable, so ties stay ordered by name.
     queues.sort_by_key(|queue| {
         std::cmp::Reverse((queue.metrics.error.is_some() || queue.is_unserved(), queue.metrics.dead))
     });

@@ -11,7 +11,7 @@ use crate::watch::done::Span;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capital, count, length, number, several};
 
-/// What the page knows beside the picture; nothing of what cannot be had now.
+/// The data that the queue page needs in addition to the snapshot. A field is empty if its query failed.
 #[derive(Debug)]
 pub(crate) struct PageData<'a> {
     pub(crate) options: Option<&'a Map<String, Value>>,
@@ -118,7 +118,7 @@ fn lead(queue: &QueueSnapshot) -> String {
     format!("{why}{workers}{oldest}")
 }
 
-/// What somebody has removed, moved or sent back within the last day, with the way back.
+/// Lists the operators' acts of the last day, each with an undo button.
 fn recent_acts(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
     html! {
         @if !acts.is_empty() {
@@ -151,7 +151,7 @@ fn describe_act(act: &Act) -> String {
     format!("{} {verb}", several(act.messages, noun))
 }
 
-/// The way of a message, with how many are where; the numbers lead to the messages.
+/// Draws the state diagram with a count for each state. The counts link to the messages.
 fn flow(queue: &QueueSnapshot) -> Markup {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
@@ -182,7 +182,7 @@ fn flow(queue: &QueueSnapshot) -> Markup {
                 (node("retry", metrics.retrying, "retrying", "retrying"))
                 (node("dead", metrics.dead, "dead", "dead"))
             }
-            // What joins them. On a narrow screen the numbers stand alone.
+            // These are the arrows between the states. They are hidden on narrow screens.
             div.to-ready aria-hidden="true" {} div.to-flight aria-hidden="true" {} div.to-done aria-hidden="true" {}
             div.failed aria-hidden="true" { "failed" } div.again aria-hidden="true" {}
             div.lost aria-hidden="true" { "no attempt left" }

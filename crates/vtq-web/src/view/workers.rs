@@ -37,7 +37,7 @@ pub(crate) fn view(workers: &[WorkerInfo], visitor: &Visitor) -> View {
     View { title, place: Place::Workers, body, command: "vtq status".into(), as_of: None, is_live: true }
 }
 
-/// A line for each. `serves`: with the queues that it serves.
+/// Renders one row per worker. `serves` adds a column with its queues.
 pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) -> Markup {
     if workers.is_empty() {
         return html! { p.why { "None that is known. Readers in plain SQL are not listed." } };

@@ -1,4 +1,4 @@
-//! An answer of the database that all viewers share.
+//! Caches the result of a query for all viewers.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -8,25 +8,25 @@ use tokio::time::timeout;
 use crate::lock;
 use crate::query_error::QueryError;
 
-/// How long an answer is good.
+/// The minimum time for which a result is cached.
 const MIN_TTL: Duration = Duration::from_secs(2);
-/// One that took long is good for longer: so many times what it took, up to a minute. So a question of half a second
-/// or less costs the database 1 % of a core at the most, however many ask it.
+/// A result is cached for this multiple of its query time, up to a minute. A query of half a second or less therefore
+/// costs at most 1 % of a core, regardless of the number of viewers.
 const TTL_FACTOR: u32 = 150;
 const LONGEST: Duration = Duration::from_secs(60);
-/// How much of the time of an answer may be chance.
+/// How much of a single query's time may be discounted as noise.
 const MAX_NOISE: Duration = Duration::from_millis(300);
-/// How long somebody waits for a new answer who could have the old one.
+/// How long a request waits for a refresh before it uses the expired result.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 
-/// The last answer to one question. Cheap to clone.
+/// The last result of one query. Cheap to clone.
 #[derive(Debug)]
 pub(crate) struct Cached<T>(Arc<Inner<T>>);
 
 #[derive(Debug)]
 struct Inner<T> {
     answer: Mutex<Answer<T>>,
-    /// Held by whoever asks the database: the others wait for that answer.
+    /// Held while the query runs, so that concurrent requests share one query.
     refreshing: tokio::sync::Mutex<()>,
     weight: fn(&T) -> u32,
 }
@@ -37,7 +37,7 @@ struct Answer<T> {
     error: Option<QueryError>,
     until: Option<Instant>,
     took: Duration,
-    /// Whether something was changed since the last question began: its answer may be from before that.
+    /// Whether the data has changed since the last query began, so that its result may be outdated.
     is_invalidated: bool,
 }
 
@@ -54,8 +54,7 @@ impl<T> Default for Cached<T> {
 }
 
 impl<T> Cached<T> {
-    /// For a question that costs much, or whose answer changes slowly: its answers are good so many times as long as
-    /// `weight` says.
+    /// Creates a cache whose lifetime is multiplied by `weight`, for expensive or slowly changing results.
     pub(crate) fn with_weight(weight: fn(&T) -> u32) -> Self {
         let answer = Mutex::new(Answer {
             value: None,
@@ -69,7 +68,8 @@ impl<T> Cached<T> {
 }
 
 impl<T: Send + Sync + 'static> Cached<T> {
-    /// Returns the last answer while it is good, else a new one; the old one again where the new one takes long.
+    /// Returns the cached result, or refreshes it if it has expired. Falls back to the expired result if the refresh is
+    /// slow.
     pub(crate) async fn get(
         &self,
         query: impl Future<Output = vtq::Result<T>> + Send + 'static,
@@ -78,7 +78,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
             return answer;
         }
         let inner = self.0.clone();
-        // A task, so that whoever goes away does not end what others wait for.
+        // The query runs in its own task, so that a dropped request does not cancel it for the others.
         let refresh = tokio::spawn(async move {
             let _turn = inner.refreshing.lock().await;
             if inner.fresh().is_none() {
@@ -101,7 +101,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
         }
     }
 
-    /// The same for somebody who would rather have nothing than wait for a first answer: that is there next time.
+    /// Like `get`, but returns `None` if the first query is slow. That query continues in the background.
     pub(crate) async fn get_soon(
         &self,
         query: impl Future<Output = vtq::Result<T>> + Send + 'static,
@@ -115,7 +115,7 @@ impl<T: Send + Sync + 'static> Cached<T> {
         lock(&self.0.answer).value.clone()
     }
 
-    /// Has the next viewer ask anew, since something was changed.
+    /// Makes the next request run the query again.
     pub(crate) fn invalidate(&self) {
         lock(&self.0.answer).is_invalidated = true;
     }
@@ -128,7 +128,7 @@ impl<T> Inner<T> {
         answer.error.clone().map(Err).or_else(|| answer.value.clone().map(Ok))
     }
 
-    /// Takes note that the database is asked. The last answer is not good any more.
+    /// Expires the cached result at the start of a refresh.
     fn begin(&self) {
         let mut answer = lock(&self.answer);
         (answer.until, answer.is_invalidated) = (None, false);
@@ -137,13 +137,14 @@ impl<T> Inner<T> {
     fn put(&self, new: vtq::Result<T>, took: Duration) {
         let mut answer = lock(&self.answer);
         let weight = new.as_ref().map_or(1, self.weight);
-        // One slow answer may be chance, as where a new session plans its statements. It counts in full when the next is slow too.
+        // One slow query may be an outlier, as when a new session plans its statements. Its time counts in full only if
+        // the previous query was slow too.
         let least = took.saturating_sub(MAX_NOISE).max(took / 4);
         let took = std::mem::replace(&mut answer.took, took).clamp(least, took);
         answer.until = Some(Instant::now() + MIN_TTL.max(took * TTL_FACTOR).min(LONGEST) * weight);
         match new {
             Ok(value) => (answer.value, answer.error) = (Some(Arc::new(value)), None),
-            // The next one tries again soon.
+            // An error is cached only briefly.
             Err(error) => {
                 answer.error = Some(error.into());
                 answer.until = Some(Instant::now() + MIN_TTL / 2);

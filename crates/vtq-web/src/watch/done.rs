@@ -6,14 +6,14 @@ use vtq::{Figures, Queue};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// A name, how far back, and how long one of the steps is that are drawn.
+/// The label, the total length and the chart step of each period.
 const SPANS: [(&str, Duration, Duration); 3] = [
     ("Last hour", MINUTE.saturating_mul(60), MINUTE),
     ("Last day", MINUTE.saturating_mul(24 * 60), MINUTE.saturating_mul(30)),
     ("Last week", MINUTE.saturating_mul(7 * 24 * 60), MINUTE.saturating_mul(180)),
 ];
 
-/// A time, as a whole and step by step.
+/// The figures of a period, in total and per step.
 #[derive(Debug)]
 pub(crate) struct Span {
     pub(crate) name: &'static str,
@@ -21,7 +21,7 @@ pub(crate) struct Span {
     pub(crate) steps: Vec<Figures>,
 }
 
-/// Asks the database. Empty where nothing has ended within the week.
+/// Fetches the figures of all periods. Returns none if no run has ended within the week.
 pub(super) async fn fetch(queue: Queue) -> vtq::Result<Vec<Span>> {
     let mut spans = Vec::new();
     for (name, last, step) in SPANS {

@@ -1,4 +1,4 @@
-//! What the page knows: all queues at a glance, looked up once for all who look.
+//! The queries behind the page, cached and shared by all viewers.
 
 mod cache;
 pub(crate) mod done;
@@ -52,7 +52,8 @@ impl QueueSnapshot {
         self.throughput.as_ref().and_then(|throughput| throughput.last_done_at).is_some_and(|last| last > at)
     }
 
-    /// Whether messages wait that nobody reads. A reader in plain SQL is no worker that is known, but shows by what it does.
+    /// Whether messages are ready and nothing reads them. Plain SQL readers are not registered as workers, so messages
+    /// in flight or recently done also count as evidence of a reader.
     pub(crate) fn is_unserved(&self) -> bool {
         let is_done =
             self.throughput.as_ref().and_then(|throughput| throughput.done).is_some_and(|done| done > 0);
@@ -75,18 +76,18 @@ impl Snapshot {
 /// Why the dead letters of one queue died.
 #[derive(Debug)]
 pub(crate) struct DlqSummary {
-    /// The causes of most, and those of the last hour; the cause of most first.
+    /// The largest causes in descending order, followed by further causes of the last hour.
     pub(crate) causes: Vec<Cause>,
     /// By cause and minute, within the last hour.
     pub(crate) deaths: Vec<Deaths>,
     pub(crate) max_attempts: Option<u64>,
     pub(crate) dead_after: Option<TimeToDeadLetter>,
-    /// How long after its first run a message runs again that always fails: the second, the third and so on.
+    /// The median time from the first run to the second, third and later runs of a message that always fails.
     runs_after: Vec<Duration>,
 }
 
 impl DlqSummary {
-    /// What most messages died of in an outage.
+    /// Returns the cause with the most deaths during an outage.
     pub(crate) fn cause_of(&self, outage: &Outage) -> Option<&Cause> {
         let letters = |cause: &&Cause| -> u64 {
             let in_time = |deaths: &&Deaths| {
@@ -99,7 +100,7 @@ impl DlqSummary {
         self.causes.iter().filter(|cause| letters(cause) > 0).max_by_key(letters)
     }
 
-    /// How many attempts a message needs so that its last one comes after such an outage. `None`: more than make sense.
+    /// Returns how many attempts would outlast the outage, or `None` if that is more than were simulated.
     pub(crate) fn enough_attempts(&self, outage: &Outage) -> Option<usize> {
         self.runs_after.iter().position(|after| *after >= outage.length()).map(|run| run + 2)
     }
@@ -109,19 +110,19 @@ fn serving<'a>(workers: &'a [WorkerInfo], queue: &'a str) -> impl Iterator<Item 
     workers.iter().filter(move |worker| worker.state() == WorkerState::Running && worker.serves(queue))
 }
 
-/// What some letters of a cause look like.
+/// Sample dead letters of a cause, and the fields that its messages have in common.
 #[derive(Debug)]
 pub(crate) struct Example {
     pub(crate) letters: Vec<DeadLetter>,
     pub(crate) common: Vec<Common>,
 }
 
-/// Causes come and go; past so many, the examples are looked up anew.
+/// The example cache is cleared above this size, because new causes keep appearing.
 const MAX_EXAMPLES: usize = 1_000;
 
 type CachedExamples = HashMap<(String, String), Cached<Example>>;
 
-/// Looks at the database for all viewers.
+/// The state that all requests share: the database handle, the caches and the redrives.
 #[derive(Debug)]
 pub(crate) struct Watch {
     pub(crate) vtq: Vtq,
@@ -135,7 +136,7 @@ pub(crate) struct Watch {
     /// By queue.
     done: Mutex<HashMap<String, Cached<Vec<Span>>>>,
     examples: Mutex<CachedExamples>,
-    /// How many microseconds the database's clock is ahead of ours, at the last picture.
+    /// How many microseconds the database's clock was ahead of the local one at the last snapshot.
     ahead: Arc<AtomicI64>,
 }
 
@@ -155,17 +156,17 @@ impl Watch {
         }
     }
 
-    /// All queues, as they were two seconds ago at the most, or longer where looking takes long.
+    /// Returns a snapshot of all queues. It is at most two seconds old, unless the queries are slow.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, QueryError> {
         self.snapshot.get(take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last())).await
     }
 
-    /// The last picture, when the database does not answer.
+    /// Returns the last snapshot without querying the database.
     pub(crate) fn last_snapshot(&self) -> Option<Arc<Snapshot>> {
         self.snapshot.last()
     }
 
-    /// The time by the database's clock, as all that it says goes by that.
+    /// Returns the current time by the database's clock, from which all displayed timestamps come.
     pub(crate) fn now(&self) -> DateTime<Utc> {
         Utc::now() + TimeDelta::microseconds(self.ahead.load(Ordering::Relaxed))
     }
@@ -194,7 +195,7 @@ impl Watch {
         cached.get(summarize_dlq(self.vtq.clone(), queue.clone(), Hour::until(self.now()).from)).await
     }
 
-    /// The same, or nothing where a million letters take their time: it is there when the page asks again.
+    /// Like `dlq_summary`, but returns `None` while a slow first query is still running.
     pub(crate) async fn dlq_summary_soon(
         &self,
         queue: &Queue,
@@ -215,7 +216,7 @@ impl Watch {
             .clone()
     }
 
-    /// What was done in a queue within the last hour, day and week; nothing while that is still looked up.
+    /// Returns a queue's figures for the last hour, day and week, or `None` while a slow first query is still running.
     pub(crate) async fn done(&self, queue: &Queue) -> Result<Option<Arc<Vec<Span>>>, QueryError> {
         let weight =
             |spans: &Vec<Span>| if spans.iter().any(|span| span.whole.is_estimated) { 10 } else { 1 };
@@ -247,7 +248,7 @@ impl Watch {
             .await
     }
 
-    /// Has all that an act can change be looked up anew.
+    /// Invalidates the caches that an operator's action can affect.
     pub(crate) fn invalidate(&self) {
         self.snapshot.invalidate();
         self.findings.invalidate();
@@ -257,7 +258,7 @@ impl Watch {
 }
 
 async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<DlqSummary> {
-    // Attempts beyond that are no answer to an outage.
+    // Suggesting more attempts than this would not be useful.
     const MOST: u16 = 50;
     let of_hour = RedriveFilter::new().dead_after(hour);
     let mut causes = queue.dlq_causes(&RedriveFilter::new(), 20).await?;
@@ -270,7 +271,7 @@ async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Resu
     let runs_after = match options.get("backoff").and_then(|backoff| backoff.as_object()) {
         Some(backoff) => {
             let failures = vtq.simulate_backoff(backoff, Simulation::new().failures(MOST).runs(200)).await?;
-            // Half of the messages come later than that.
+            // Index 1 is the median.
             failures.iter().map(|failure| failure.since[1]).collect()
         }
         None => Vec::new(),
@@ -284,7 +285,7 @@ async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Resu
     })
 }
 
-/// Takes a picture. Of the one before it keeps the minutes that are over: what failed then does not change.
+/// Takes a snapshot. Failure counts of completed minutes do not change, so they are copied from the previous snapshot.
 async fn take_snapshot(
     vtq: Vtq,
     ahead: Arc<AtomicI64>,
@@ -295,7 +296,7 @@ async fn take_snapshot(
     let metrics = vtq.metrics_all(Exact::No).await?;
     let workers = vtq.workers().await?;
     let hour = Hour::until(at);
-    // The last minute of that picture had only begun, and the one before may have got a record late.
+    // Query its last two minutes again: the last was incomplete, and the one before may have received late records.
     let known_to = before.as_ref().map(|before| Hour::until(before.at).last() - TimeDelta::minutes(1));
     let failures = vtq.failures(Some(known_to.map_or(hour.from, |known_to| known_to.max(hour.from)))).await?;
     let throughput = vtq.throughput().await?;
@@ -312,7 +313,7 @@ async fn take_snapshot(
         let throughput = throughput.iter().find(|throughput| throughput.queue == metrics.queue).cloned();
         let mut outage = hour.outage(throughput.as_ref().and_then(|throughput| throughput.done));
         if let Some(outage) = &mut outage {
-            // The numbers stand without this.
+            // If this fails, the outage is shown without details.
             let _ = add_outage_details(&vtq, &metrics.queue, outage).await;
         }
         let workers = serving(&workers, &metrics.queue).count();
@@ -321,12 +322,12 @@ async fn take_snapshot(
     Ok(Snapshot { at, queues, workers })
 }
 
-/// Asks what failed in an outage, and what is left of it.
+/// Adds the errors of an outage and the number of its remaining dead letters.
 async fn add_outage_details(vtq: &Vtq, queue: &str, outage: &mut Outage) -> vtq::Result<()> {
     let queue = vtq.queue(queue)?;
     outage.errors = queue.errors(Some(outage.from), outage.to).await?;
     let mut from = RedriveFilter::new().dead_after(outage.from);
-    // What died of something else meanwhile is not for who mends the outage to send back.
+    // Count only the main error class, because fixing the outage does not help messages that died of something else.
     if let Some(class) = outage.errors.first().and_then(|error| error.error_class.clone()) {
         from = from.error_class(class);
     }

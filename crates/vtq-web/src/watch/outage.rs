@@ -5,40 +5,40 @@ use std::time::Duration;
 use chrono::{DateTime, DurationRound, TimeDelta, Utc};
 use vtq::FailedWith;
 
-/// The minutes that are looked at.
+/// The number of minutes in the window.
 pub(crate) const HOUR: usize = 60;
-/// So long without a failure, and it looks over.
+/// An outage is considered over after this long without failures.
 pub(crate) const CALM: Duration = Duration::from_secs(60 * CALM_MINUTES as u64);
 const CALM_MINUTES: usize = 2;
-/// A minute stands out when it has more failures than this times the usual.
+/// A minute belongs to an outage if it has at least this multiple of the usual number of failures.
 const FACTOR: u64 = 5;
 
-/// What failed in a queue within the last hour, minute by minute, the one that goes on now last.
+/// A queue's failures per minute over the last hour. The current minute is last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hour {
     /// The beginning of the first minute.
     pub(crate) from: DateTime<Utc>,
     /// Deliveries that failed and had a run left.
     pub(crate) retried: [u64; HOUR],
-    /// Those that had none.
+    /// Deliveries that failed and had no run left.
     pub(crate) died: [u64; HOUR],
 }
 
 /// A time in which far more deliveries failed than usual.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outage {
-    /// The first minute, and the one after the last, by their place in the hour.
+    /// The minutes of the outage, as indexes into the hour.
     pub(crate) minutes: std::ops::Range<usize>,
     pub(crate) from: DateTime<Utc>,
-    /// `None`: it goes on.
+    /// The end, or `None` if the outage is ongoing.
     pub(crate) to: Option<DateTime<Utc>>,
     /// How many messages died meanwhile.
     pub(crate) died: u64,
-    /// How many did in the last full minute.
+    /// How many messages died in the last full minute.
     pub(crate) died_last_minute: u64,
-    /// How many dead letters are left of those that died of what most deliveries failed with.
+    /// How many dead letters with the most frequent error class remain.
     pub(crate) left: u64,
-    /// What the deliveries failed with, what most failed with first.
+    /// The errors of the failed deliveries, the most frequent first.
     pub(crate) errors: Vec<FailedWith>,
 }
 
@@ -55,7 +55,7 @@ impl Hour {
         Self { from: minute - TimeDelta::minutes(HOUR as i64 - 1), retried: [0; HOUR], died: [0; HOUR] }
     }
 
-    /// Puts a minute into its place. One that is not of this hour is left out.
+    /// Sets the counts of a minute. A minute outside this hour is ignored.
     pub(crate) fn set(&mut self, minute: DateTime<Utc>, retried: u64, died: u64) {
         let place = usize::try_from((minute - self.from).num_minutes()).ok().filter(|&at| at < HOUR);
         if let Some(at) = place.filter(|_| minute >= self.from) {
@@ -68,7 +68,7 @@ impl Hour {
         self.from + TimeDelta::minutes(HOUR as i64 - 1)
     }
 
-    /// Takes over what an earlier hour has of the minutes before an instant.
+    /// Copies the counts of the minutes before `until` from an earlier window.
     pub(crate) fn copy(&mut self, earlier: &Self, until: DateTime<Utc>) {
         for place in 0..HOUR {
             let minute = earlier.from + TimeDelta::minutes(place as i64);
@@ -86,11 +86,11 @@ impl Hour {
         (0..HOUR).all(|minute| self.failed(minute) == 0)
     }
 
-    /// The last outage of the hour, without what the database has to say of it. `done` is how many messages were done within the last minute, if that is known.
+    /// Finds the last outage of the hour, and leaves its `errors` and `left` empty. `done` is the number of messages
+    /// done within the last minute, if known.
     ///
-    /// The usual number of failures is that of the calmest quarter. But where more deliveries fail now than messages are
-    /// done, none of it is usual: the queue may have been failing for longer than the hour. And in a queue that does much, one
-    /// failure in a hundred is.
+    /// The baseline is the lower quartile of the failures per minute, and at least 1 % of `done`. If failures outnumber
+    /// successes, the baseline is 1, because the queue may have been failing for the whole hour.
     pub(crate) fn outage(&self, done: Option<u64>) -> Option<Outage> {
         let mut sorted: Vec<u64> = (0..HOUR).map(|minute| self.failed(minute)).collect();
         sorted.sort_unstable();

@@ -1,4 +1,4 @@
-//! What the page of dead letters knows: their causes, which of them is open, and what is being done with its letters.
+//! The data of the dead-letter page: the causes, the expanded cause and the current redrive.
 
 use vtq::Cause;
 
@@ -23,7 +23,7 @@ impl<'a> PageData<'a> {
         asked: Option<&'a str>,
         redrive: Option<&'a Redrive>,
     ) -> Self {
-        // Once all went back, those that lie there again are another story, with another trial.
+        // Hide a finished redrive if its cause has new dead letters, because they need a new trial.
         let died_since = |redrive: &Redrive| {
             let is_new = |cause: &Cause| {
                 cause.cause == redrive.cause.cause && cause.last_dead_at > redrive.cause.last_dead_at
@@ -34,7 +34,8 @@ impl<'a> PageData<'a> {
         Self { queue, dlq_summary, asked, example: None, redrive: redrive.filter(is_told) }
     }
 
-    /// The causes, that of the order as it was when that began.
+    /// Returns the causes, largest first. A cause that is being redriven keeps its counts from the start of the
+    /// redrive.
     pub(super) fn causes(&self) -> Vec<&'a Cause> {
         let redriven = self.redrive.map(|redrive| &redrive.cause);
         let others = self
@@ -47,7 +48,8 @@ impl<'a> PageData<'a> {
         causes
     }
 
-    /// The cause that is open: the one asked for, that of an order, that of the last outage, or the first.
+    /// Returns the cause to expand. The requested one is preferred, then the redrive's, the last outage's and the
+    /// largest.
     pub(crate) fn opened(&self) -> Option<&'a Cause> {
         let causes = self.causes();
         let asked = self.asked.and_then(|asked| causes.iter().find(|cause| cause.cause == asked).copied());
@@ -55,12 +57,12 @@ impl<'a> PageData<'a> {
         asked.or(self.redrive.map(|redrive| &redrive.cause)).or_else(of_outage).or(causes.first().copied())
     }
 
-    /// What is done with the letters of this cause.
+    /// Returns the redrive of this cause, if any.
     pub(super) fn redrive_of(&self, cause: &Cause) -> Option<&'a Redrive> {
         self.redrive.filter(|redrive| redrive.cause.cause == cause.cause)
     }
 
-    /// What is being done with those of another cause.
+    /// Returns the active redrive of another cause, if any.
     pub(super) fn other_redrive(&self, cause: &Cause) -> Option<&'a Redrive> {
         self.redrive.filter(|redrive| redrive.is_active() && redrive.cause.cause != cause.cause)
     }

@@ -38,7 +38,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     View { title, place: Place::Now, body, command, as_of: None, is_live: true }
 }
 
-/// What there is to see while the database still groups them.
+/// Renders a placeholder while the database groups the dead letters by cause.
 pub(crate) fn being_grouped(queue: &QueueSnapshot) -> View {
     let name = queue.name();
     let title = format!("{} dead.", super::are(queue.metrics.dead.unwrap_or(0)));
@@ -118,7 +118,7 @@ fn why(cause: &Cause, max_attempts: Option<u64>) -> String {
     }
 }
 
-/// The box of the open cause: is it over, what do they have in common, and what can be done.
+/// Renders the expanded cause: whether it persists, what its messages have in common, and the available actions.
 fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
     let redrive = data.redrive_of(cause);
     let (verdict, says) = verdict(data, cause, redrive, visitor);
@@ -146,7 +146,7 @@ fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
     }
 }
 
-/// The other way: to remove them. It is kept for a day, and asks to type the number.
+/// Renders the purge form, in which the user confirms by typing the number of dead letters.
 fn purge(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
     let name = data.queue.name();
     html! {
@@ -227,7 +227,7 @@ fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Markup {
     }
 }
 
-/// What tells the dead from messages that were done.
+/// Renders the field that distinguishes these dead letters from successful messages.
 fn common(example: &Example, visitor: &Visitor) -> Markup {
     html! {
         @match example.common.first() {

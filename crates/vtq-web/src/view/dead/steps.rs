@@ -10,11 +10,11 @@ use crate::redrive::{Phase, Redrive, StopReason, Tried, trial_size};
 use crate::view::{self, Visitor};
 use crate::words::{capital, count, length, number, several};
 
-/// How many a second can be sent back.
+/// The rates that the user can choose from, in messages per second.
 const PACES: [u16; 3] = [10, 50, 200];
 const USUAL_PACE: u16 = 50;
 
-/// What does the same in a terminal.
+/// Returns the CLI command that runs the same trial.
 pub(crate) fn trial_command(queue: &str, cause: &Cause) -> String {
     format!("vtq dlq retry-all {queue} --cause {} --trial {}", cause.cause, trial_size(cause))
 }
@@ -61,7 +61,7 @@ fn after(queue: &str, other: &Redrive, visitor: &Visitor) -> Markup {
     }
 }
 
-/// A form that gives an order.
+/// Wraps controls in a form that posts a redrive action.
 fn form(data: &PageData<'_>, cause: &Cause, inner: &Markup) -> Markup {
     html! {
         form method="post" action=(format!("/q/{}/dead?cause={}", data.queue.name(), cause.cause)) data-step {
@@ -75,7 +75,7 @@ fn button(act: &str, text: &str, is_main: bool, key: Option<&str>) -> Markup {
     html! { div.act { button.btn.quiet[!is_main] name="act" value=(act) data-key=[key] { (text) } } }
 }
 
-/// The heading of the step whose turn it is: it gets the focus, so that a stray Enter sends nothing.
+/// Renders the heading of the current step. It takes the focus, so that a stray Enter submits nothing.
 fn turn(text: &str) -> Markup {
     html! { h3 data-turn tabindex="-1" { (text) } }
 }
@@ -161,7 +161,7 @@ fn error_of(outcome: &MessageOutcome, visitor: &Visitor) -> Option<String> {
     view::error_text::name(&outcome.error_class, &None, &outcome.error_message, visitor)
 }
 
-/// One of those that are tried.
+/// Renders one message of the trial.
 fn tile(redrive: &Redrive, place: usize, queue: &str) -> Markup {
     let Some(one) = redrive.tried.get(place) else {
         let text = if redrive.phase == Phase::Trying { "next" } else { "not sent" };
@@ -216,7 +216,7 @@ fn second_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>) ->
     }
 }
 
-/// How the rest would go back, and the button for it, with the number in it.
+/// Renders the form that chooses a rate and sends the rest.
 fn rest(data: &PageData<'_>, cause: &Cause, left: u64) -> Markup {
     let attempts = match data.dlq_summary.max_attempts {
         Some(1) => "one new attempt".to_owned(),
@@ -242,12 +242,12 @@ fn rest(data: &PageData<'_>, cause: &Cause, left: u64) -> Markup {
     )
 }
 
-/// What became of all, and what setting would have spared the night.
+/// Renders the result, and suggests a `max_attempts` that would have outlasted the outage.
 fn finished(data: &PageData<'_>, redrive: &Redrive) -> Markup {
     let dlq_summary = data.dlq_summary;
     let outage = data.queue.outage.as_ref().filter(|outage| outage.died > 0);
     let enough = outage.as_ref().and_then(|outage| dlq_summary.enough_attempts(outage));
-    // More attempts help against an outage, not with what kills its worker.
+    // More attempts only help messages that ran out of attempts, not those that killed their worker.
     let enough = enough.filter(|_| redrive.cause.reason == "attempts_exhausted");
     let advice = enough.zip(dlq_summary.max_attempts).zip(dlq_summary.dead_after).zip(outage);
     html! {
