@@ -14,15 +14,15 @@ use crate::Error;
 /// The user that `initdb` and `postgres` run as.
 #[derive(Debug, Clone)]
 pub(crate) enum Account {
-    /// Whoever we are.
+    /// The current user.
     Own,
     /// We are root, and PostgreSQL refuses to run as root.
     Other { name: String, uid: u32, gid: u32 },
 }
 
 impl Account {
-    /// `postgres` first: it exists for this, and on a machine with the packages it is there. Else `nobody`: every
-    /// Unix has it, and it owns nothing that the server could harm.
+    /// Chooses the current user, unless that is root. Then it prefers `postgres`, which the packages create, and falls
+    /// back to `nobody`, which exists on every Unix and owns nothing that the server could harm.
     pub(crate) fn choose() -> Result<Self, Error> {
         if !geteuid().is_root() {
             return Ok(Self::Own);
@@ -54,7 +54,7 @@ impl Account {
         command
     }
 
-    /// Hands `path` to this user.
+    /// Makes this user the owner of `path`.
     pub(crate) fn give(&self, path: &Path) -> io::Result<()> {
         match self {
             Self::Own => Ok(()),
@@ -79,7 +79,7 @@ impl Account {
         folders.into_iter().find(barred).map(Path::to_owned)
     }
 
-    /// For messages.
+    /// Returns the user's name for error messages.
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Own => "the current user",
@@ -88,7 +88,7 @@ impl Account {
     }
 }
 
-/// The mode bits alone: an access list may say otherwise, which only turns a hint wrong.
+/// Checks only the mode bits. Ignoring access control lists can at worst make a hint wrong.
 fn may_enter(metadata: &Metadata, uid: u32, gid: u32) -> bool {
     let bit = match () {
         () if metadata.uid() == uid => 0o100,

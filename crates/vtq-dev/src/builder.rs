@@ -1,4 +1,4 @@
-//! How a cluster is asked for.
+//! The options of a new cluster.
 
 use std::path::PathBuf;
 

@@ -19,10 +19,10 @@ use crate::{Builder, Error, Kept, initdb, shell};
 /// Another program may take a port between our asking for a free one and the server's binding it.
 const PORT_TRIES: u32 = 5;
 
-/// How long a server that was killed may hinder its successor.
+/// How long a restart is retried while a killed server still holds its resources.
 const RESTART_LIMIT: Duration = Duration::from_secs(15);
 
-/// How a server is stopped; the words of `pg_ctl`.
+/// The shutdown modes, named as in `pg_ctl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopMode {
     /// Waits until every session has ended.
@@ -51,7 +51,7 @@ impl StopMode {
 /// Dropping it stops the server at once and removes the folder. The same happens when this process dies.
 #[derive(Debug)]
 pub struct Cluster {
-    // Dropped in this order: the server lets go of its files, they are removed, and nothing is left to watch.
+    // The field order is the drop order: stop the server, remove its files, then dismiss the watchdog.
     server: Option<Server>,
     pub(crate) folder: Folder,
     watchdog: Watchdog,
@@ -63,7 +63,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts to describe a cluster.
+    /// Returns a builder with the default options.
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -95,7 +95,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Everything but the data, with a port and a folder of its own.
+    /// Creates a stopped cluster with the same configuration, a new port and an empty folder.
     pub(crate) fn sibling(&self) -> Result<Self, Error> {
         let folder = Folder::create(self.folder.path().parent(), &self.account)?;
         Ok(Self {
@@ -198,7 +198,8 @@ impl Cluster {
         let started = Instant::now();
         loop {
             let Err(error) = self.launch() else { return Ok(()) };
-            // The children of a killed server go when they notice; a connection elsewhere may have got our port.
+            // These failures are temporary: the children of a killed server take time to exit, and another connection
+            // may be using the port.
             let log = self.log_tail(5);
             let passes = ["pre-existing shared memory", "could not bind", "lock file"];
             if started.elapsed() > RESTART_LIMIT || !passes.iter().any(|words| log.contains(words)) {

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use crate::Error;
 
-/// Included from `postgresql.conf`, and written anew at each start: only here do `port` and folder change.
+/// The file that `postgresql.conf` includes. It is rewritten at each start, and alone sets the port and socket folder.
 pub(crate) const FILE: &str = "vtq-dev.conf";
 
-/// Losing a throwaway cluster in a power cut is no loss, and a test suite syncs a lot. `synchronous_commit` stays
-/// on, so that code which turns it off is seen to do so.
+/// `fsync` is off because a throwaway cluster need not survive a power cut. `synchronous_commit` stays on, so that
+/// tests can detect code that turns it off.
 const DEFAULTS: [(&str, &str); 8] = [
     ("listen_addresses", "127.0.0.1"),
     ("fsync", "off"),
@@ -20,7 +20,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("cluster_name", "vtq-dev"),
 ];
 
-/// What `durable` takes back from the defaults.
+/// The defaults that `durable` overrides.
 const DURABLE: [(&str, &str); 2] = [("fsync", "on"), ("full_page_writes", "on")];
 
 /// Names and values, later ones winning.
@@ -48,7 +48,7 @@ impl Settings {
     pub(crate) fn render(&self, socket_dir: &Path, port: u16) -> Result<String, Error> {
         let socket_dir = socket_dir.to_string_lossy();
         let port = port.to_string();
-        // Last, so that they win: the cluster's urls are made of them.
+        // These come last so that they cannot be overridden, because the cluster's URLs depend on them.
         let fixed = [
             ("port", port.as_str()),
             ("unix_socket_directories", socket_dir.as_ref()),

@@ -19,14 +19,14 @@ use crate::server;
 
 const PREFIX: &str = "vtq-dev-";
 
-/// Held locked by the owner for as long as it lives. A process id could not tell that: it is given out again, and it
-/// means nothing in another container that shares this temporary directory.
+/// The owner locks this file while it runs. A process id would not show that the owner is alive, because ids are reused
+/// and mean nothing in another container that shares the temporary directory.
 const LOCK: &str = "lock";
 
 /// Marks a cluster that was meant to outlive its owner.
 const KEPT: &str = "kept";
 
-/// A folder without a lock may be one that is just being made.
+/// A folder without a lock file is left alone for this long, because its owner may still be creating it.
 const CREATION_GRACE: Duration = Duration::from_secs(60);
 
 /// The path of a Unix socket may have 107 bytes on Linux and 103 on macOS.
@@ -115,7 +115,7 @@ fn create_in(base: &Path, account: &Account) -> io::Result<Folder> {
         let path = base.join(format!("{PREFIX}{}-{number}", process::id()));
         match DirBuilder::new().mode(0o700).create(&path) {
             Ok(()) => break path,
-            // A process of another container, or a dead one that had our number.
+            // The name is taken by a process with the same id, which is dead or in another container.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
             Err(error) => return Err(error),
         }
@@ -131,13 +131,13 @@ fn lock(folder: &Path, create: bool) -> io::Result<Flock<File>> {
         .write(true)
         .create_new(create)
         .mode(0o600)
-        // The folder may be another user's: no link or named pipe in place of the file leads us elsewhere.
+        // Another user may own the folder, so do not follow a symlink or block on a named pipe.
         .custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits())
         .open(folder.join(LOCK))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno.into())
 }
 
-/// Removes what runs left behind whose watchdog was killed too, or that a crash of the machine cut off.
+/// Removes the folders left behind when a watchdog was killed or the machine crashed.
 fn sweep(base: &Path, account: &Account) {
     let entries = fs::read_dir(base).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_name().as_bytes().starts_with(PREFIX.as_bytes())) {
@@ -150,7 +150,8 @@ fn sweep(base: &Path, account: &Account) {
     }
 }
 
-/// The lock of a folder whose owner is gone (none in it, if the owner died before it had one); `None` otherwise.
+/// Locks a folder whose owner is gone. Returns `Some(None)` if the owner died before it created the lock file, and
+/// `None` if the folder must stay.
 fn abandoned(path: &Path, account: &Account) -> Option<Option<Flock<File>>> {
     let metadata = fs::symlink_metadata(path).ok()?;
     if !metadata.is_dir() || !account.owns(metadata.uid()) || path.join(KEPT).exists() {

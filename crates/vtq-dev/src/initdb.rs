@@ -14,7 +14,7 @@ use crate::{Error, conf};
 pub(crate) struct Run<'a> {
     pub(crate) account: &'a Account,
     pub(crate) initdb: PathBuf,
-    /// Gets the data directory, `data`.
+    /// The folder in which the data directory, `data`, is created.
     pub(crate) folder: &'a Path,
     /// The watchdog's process group.
     pub(crate) group: i32,

@@ -78,8 +78,8 @@ enum Rejection {
     Unusable(String),
 }
 
-/// Runs what is there, as the user that is going to run it: nothing else tells of a barred folder, a binary of
-/// another architecture or a missing library.
+/// Runs `postgres --version` as the server's user, which also detects an inaccessible folder, a wrong architecture or a
+/// missing library.
 fn probe(folder: &Path, account: &Account) -> Result<u32, Rejection> {
     if !["initdb", "postgres"].iter().all(|name| folder.join(name).is_file()) {
         return Err(Rejection::Absent);
@@ -116,7 +116,7 @@ fn major_version(text: &str) -> Option<u32> {
     version[..digits].parse().ok()
 }
 
-/// The places that one named folder can stand for.
+/// Returns the possible locations of the binaries within a configured folder.
 fn inside(named: &Path) -> [PathBuf; 3] {
     let system = match env::consts::OS {
         "macos" => "darwin",

@@ -16,7 +16,7 @@ use crate::account::Account;
 
 const POLL: Duration = Duration::from_millis(10);
 
-/// A standby, or a server after a crash, replays first.
+/// The startup timeout. It allows for WAL replay on a standby or after a crash.
 const START_LIMIT: Duration = Duration::from_secs(60);
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
@@ -122,7 +122,7 @@ impl Server {
     }
 
     fn signal(&mut self, signal: Signal) -> Result<(), Error> {
-        // While we have not waited for it, the number cannot belong to another process.
+        // The process id cannot be reused until the child has been reaped.
         if self.exited()?.is_some() {
             return Ok(());
         }
@@ -173,12 +173,12 @@ pub(crate) fn tail(log: &Path, lines: usize) -> String {
 /// Stops a server that lost both its owner and its watchdog.
 pub(crate) fn stop_stray(data: &Path) {
     let Some(file) = PidFile::read(data) else { return };
-    // The folder is old, so the number may be a stranger's by now.
+    // The folder is old, so its process id may have been reused.
     if !is_server_of(file.pid, data) || kill(pid(file.pid), Signal::SIGQUIT).is_err() {
         return;
     }
     let started = Instant::now();
-    // The process may stay as a zombie where nobody waits for orphans; its file does not.
+    // The process may remain a zombie if nothing reaps orphans, so also check for its pid file.
     while started.elapsed() < Duration::from_secs(5)
         && kill(pid(file.pid), None).is_ok()
         && PidFile::read(data).is_some()

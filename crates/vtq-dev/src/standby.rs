@@ -47,7 +47,7 @@ impl Cluster {
     fn follow_in(&self, data: &Path) -> std::io::Result<()> {
         let socket_dir = self.socket_dir().to_string_lossy().replace('\\', r"\\").replace('\'', r"\'");
         let conninfo = format!("host='{socket_dir}' port={} user=postgres", self.port());
-        // Once as a value of libpq, above, and once as one of the server's.
+        // The path is escaped twice: above for libpq, and here for the configuration file.
         let quoted = conninfo.replace('\\', r"\\").replace('\'', "''");
         let auto = data.join("postgresql.auto.conf");
         let text = fs::read_to_string(&auto)?;

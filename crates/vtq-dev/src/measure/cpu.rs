@@ -8,20 +8,20 @@ use std::time::Duration;
 
 /// Clock ticks in a second, as /proc counts them: 100 on every Linux that Rust knows.
 const TICKS: u64 = 100;
-/// How far two clocks' words about the start of the same process may differ.
+/// The tolerance between a backend's start time in /proc and the one that PostgreSQL reports.
 const SLACK_SECONDS: f64 = 3.0;
-/// How often the processes are counted while some of them end. The last count is taken as it is.
+/// How often the sum is retried if a process exits during it. The last sum is accepted regardless.
 const TRIES: usize = 10;
 
 /// The processes of a server.
 #[derive(Debug)]
 pub struct Server {
     postmaster: u32,
-    /// What each backend of the bench had used when it was last seen; one that has ended stays.
+    /// The CPU ticks of each benchmark backend, including those that have exited.
     seen: HashMap<u32, Seen>,
 }
 
-/// What the bench's own backends have used, by process.
+/// The CPU ticks of a backend at its first and its latest sample.
 #[derive(Debug, Clone, Copy)]
 struct Seen {
     first: u64,
@@ -33,7 +33,7 @@ struct Seen {
 struct Stat {
     name: String,
     parent: u32,
-    /// Ticks: its own, and of its children that have ended.
+    /// The CPU ticks of the process itself. `children` has those of its exited children.
     used: u64,
     children: u64,
     /// Ticks after the boot.
@@ -41,13 +41,13 @@ struct Stat {
 }
 
 impl Server {
-    /// Takes the server whose first process has this number.
+    /// Identifies a server by the process id of its postmaster.
     pub fn new(postmaster: u32) -> Self {
         Self { postmaster, seen: HashMap::new() }
     }
 
-    /// Finds the server by one of its backends, and makes sure that the process of that number is the backend: behind
-    /// a network, a container or a pooler it is another one, or none.
+    /// Finds the server from the process id and start time of a backend. Returns `None` if no local process matches, as
+    /// happens with a remote server, a container or a pooler.
     pub fn find(backend: u32, backend_started: f64) -> Option<Self> {
         let stat = Stat::of(backend)?;
         let boot: f64 = fs::read_to_string("/proc/stat")
@@ -62,8 +62,8 @@ impl Server {
         (is_it && Stat::of(stat.parent)?.name.starts_with("postgres")).then(|| Self::new(stat.parent))
     }
 
-    /// Looks at the bench's own backends. Each counts from when it is first seen; `begins` says that the clock has not
-    /// started, else one that is new has done all its work within the run.
+    /// Samples the CPU time of the benchmark's backends. Set `begins` before the run starts, to exclude the time used
+    /// so far. A backend that is first seen later counts in full.
     pub fn look(&mut self, backends: &[i32], begins: bool) {
         for backend in backends {
             let backend = backend.unsigned_abs();
@@ -109,7 +109,7 @@ impl Server {
     }
 }
 
-/// What this process has used.
+/// Returns the CPU time of this process.
 pub fn this_process() -> Option<Duration> {
     Stat::of(std::process::id()).map(|stat| length(stat.used))
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// A thousandth of a length, at any length.
+/// The precision of the histograms, in significant digits.
 const DIGITS: u8 = 3;
-/// Longer ones count as this long.
+/// Longer durations are clamped to this.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
 
-/// Lengths of time in a histogram: all of them, and those since it was last asked.
+/// Two histograms of durations: a cumulative one, and one since the last `take`.
 #[derive(Debug)]
 pub struct Lengths {
     recent: Mutex<Histogram<u64>>,
@@ -24,12 +24,12 @@ impl Default for Lengths {
 }
 
 impl Lengths {
-    /// Records one.
+    /// Records a duration.
     pub fn record(&self, length: Duration) {
         lock(&self.recent).saturating_record(micros(length));
     }
 
-    /// Takes out what has been recorded since the last call, and keeps it among all.
+    /// Returns the durations recorded since the last call, and adds them to the cumulative histogram.
     pub fn take(&self) -> Histogram<u64> {
         let recent = std::mem::replace(&mut *lock(&self.recent), histogram());
         lock(&self.all).add(&recent).expect("both histograms have the same bounds");
