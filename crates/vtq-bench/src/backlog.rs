@@ -31,7 +31,7 @@ impl Backlog {
             self.fill(&client, peer, count)
                 .await
                 .with_context(|| format!("cannot fill a queue of {}", peer.name()))?;
-            // What autovacuum does to any table of that size sooner or later, and here not in the middle.
+            // Vacuum now, so that autovacuum does not start during the measurement.
             client.batch_execute("VACUUM ANALYZE").await?;
             bench.admin.batch_execute("CHECKPOINT").await?;
         }
@@ -40,7 +40,7 @@ impl Backlog {
 
     /// Puts `count` messages of this kind into a peer's queue.
     pub(crate) async fn fill(self, client: &Client, peer: Peer, count: u32) -> Result<()> {
-        // A bulk load: nobody waits for each of its commits.
+        // A bulk load does not need to wait for each commit to reach the disk.
         client.batch_execute("SET synchronous_commit = off").await?;
         let statements = peer.fill(self).with_context(|| format!("{} has no such backlog", peer.name()))?;
         let mut left = count;

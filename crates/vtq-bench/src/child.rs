@@ -15,8 +15,8 @@ use crate::peer::{Consume, OnAck, Peer};
 use crate::scenario::{ConsumerConfig, Scenario};
 use crate::tally::{Handler, Tally};
 
-/// How often a child says how many messages it has handled. Each time wakes two processes, so many children must not do
-/// it often; the producers see what waits this much later.
+/// How often a child reports its count of handled messages. Each report wakes two processes, but a longer interval
+/// delays the producers' view of the backlog.
 const REPORT: Duration = Duration::from_millis(25);
 
 const URL: &str = "VTQ_BENCH_URL";
@@ -48,7 +48,7 @@ pub(crate) struct Child {
 }
 
 impl Child {
-    /// Starts one. What it handles is counted in the stage's tally.
+    /// Starts a child. The messages that it handles are added to the scenario's tally.
     pub(crate) fn start(
         scenario: &mut Scenario<'_>,
         config: ConsumerConfig,
@@ -82,7 +82,7 @@ impl Child {
                 tally.add(handled - counted);
                 counted = handled;
             }
-            // It has ended: an error, unless it was told to.
+            // The child has exited. `Child::end` reports whether it failed.
             stop.cancelled().await;
             Ok(())
         });
@@ -140,7 +140,8 @@ pub(crate) async fn run(args: &ChildArgs) -> Result<()> {
             }
             worked = load.work(REPORT) => {
                 worked?;
-                // Not by tokio, which would wake a thread for it. A line fits into the pipe.
+                // Tokio's stdout would wake a thread for each write. This write does not block, because a line fits
+                // into the pipe.
                 writeln!(std::io::stdout(), "{}", tally.handled())?;
             }
         }

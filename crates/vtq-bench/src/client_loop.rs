@@ -18,14 +18,14 @@ use crate::terms::{Consume, OnAck};
 
 /// How long a poller waits after it found nothing: the first wait of vtq's worker.
 const IDLE: Duration = Duration::from_millis(10);
-/// How often the first poller does what the queue wants done now and then; about what vtq's worker does.
+/// How often the first poller runs the queue's maintenance. vtq's worker uses a similar interval.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A message that was read.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) id: i64,
-    /// What beside the id makes a lease, where there is such a thing.
+    /// The second part of the lease, for queues that have leases.
     pub(crate) read_ct: i32,
     pub(crate) body: Body,
 }
@@ -35,7 +35,7 @@ pub(crate) trait Verbs: Send + Sync + Sized + 'static {
     /// The statement that sends an array of jsonb, its only parameter.
     const SEND: &'static str;
 
-    /// Prepares the statements that read and settle. A patient poller uses the queue's own way of waiting, if it has one.
+    /// Prepares the statements that read and settle. With `long_polls` it uses the queue's long poll, if there is one.
     fn prepare(client: Client, on_ack: OnAck, long_polls: bool) -> impl Future<Output = Result<Self>> + Send;
 
     /// Reads up to `qty` messages.
@@ -44,7 +44,7 @@ pub(crate) trait Verbs: Send + Sync + Sized + 'static {
     /// Settles a batch as done.
     fn settle(&mut self, taken: &[(i64, i32)]) -> impl Future<Output = Result<()>> + Send;
 
-    /// Does what is to be done now and then.
+    /// Runs the queue's periodic maintenance.
     fn maintain(&mut self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }

@@ -11,8 +11,8 @@ use vtq_dev::Cluster;
 pub(crate) use crate::connect::connect;
 use crate::peer::Peer;
 
-/// The same for every peer. Room enough that neither memory nor a checkpoint in the middle decides; commits wait for
-/// the disk, as they do where messages matter.
+/// The server settings for all peers. They are large enough that neither memory nor a checkpoint affects the result.
+/// Commits wait for the disk, as in production.
 const SETTINGS: [(&str, &str); 9] = [
     ("synchronous_commit", "on"),
     ("shared_buffers", "512MB"),
@@ -31,7 +31,7 @@ pub(crate) struct Bench {
     cluster: Cluster,
     _standby: Option<Cluster>,
     pub(crate) admin: Client,
-    /// What is installed in a database to clone.
+    /// The schemas for which a template database exists.
     installed: Mutex<HashSet<&'static str>>,
     counter: AtomicU32,
 }
@@ -53,7 +53,7 @@ impl Bench {
         Ok(Self { cluster, _standby, admin, installed: Mutex::default(), counter: AtomicU32::new(0) })
     }
 
-    /// The server's first process.
+    /// Returns the process id of the postmaster.
     pub(crate) fn postmaster(&self) -> Result<u32> {
         self.cluster.pid().context("the server is stopped")
     }

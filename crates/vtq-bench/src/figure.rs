@@ -47,7 +47,7 @@ impl Metric {
 pub(crate) struct Figure {
     /// The case within the workload, such as "delete on ack".
     pub(crate) case: String,
-    /// Whose it is.
+    /// The name of the measured peer or baseline.
     pub(crate) who: &'static str,
     pub(crate) values: Vec<(Metric, f64)>,
 }
@@ -58,7 +58,7 @@ impl Figure {
     }
 }
 
-/// The measurements of one run of a workload; each is told as soon as it is made.
+/// The measurements of one run of a workload. Each is printed as soon as it is added.
 #[derive(Debug)]
 pub(crate) struct Figures {
     run: u32,
@@ -89,7 +89,7 @@ impl Figures {
     }
 }
 
-/// A peer, or something that is none, such as the handlers alone.
+/// The name of a peer, or of a baseline such as the handlers without a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Who(pub(crate) &'static str);
 

@@ -1,4 +1,4 @@
-//! Producers and consumers at work together. One that ends early ends the measurement, with its error.
+//! Runs producer and consumer tasks. If one ends early, the measurement fails with its error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -14,12 +14,12 @@ use crate::body::Body;
 use crate::peer::{Consume, Peer, Producer};
 use crate::tally::Tally;
 
-/// How many messages may wait before producers that send flat out pause: a backlog, and never a growing one.
+/// Unthrottled producers pause above this backlog, so that it cannot grow without bound.
 const MAX_WAITING: i64 = 5000;
 
 const FILL_BATCH: usize = 1000;
 
-/// Some tasks, and how they are ended.
+/// The tasks of a measurement, and the token that stops them.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     tasks: JoinSet<Result<()>>,
@@ -63,7 +63,7 @@ impl Load {
         });
     }
 
-    /// Counts as handled what was sent, where nobody reads.
+    /// Counts sent messages as handled, for measurements without a consumer.
     pub(crate) fn count_sent(&mut self, tally: Arc<Tally>) {
         let (stop, sent) = (self.stop.clone(), self.sent.clone());
         self.tasks.spawn(async move {
@@ -116,7 +116,7 @@ impl Load {
         }
     }
 
-    /// Lets them work until `is_done`, but no longer than `limit`; whether it was done.
+    /// Runs the tasks until `is_done` or for at most `limit`, and returns the last value of `is_done`.
     pub(crate) async fn work_until(&mut self, limit: Duration, is_done: impl Fn() -> bool) -> Result<bool> {
         let until = Instant::now() + limit;
         loop {

@@ -50,7 +50,7 @@ impl Meter {
     }
 }
 
-/// Two turns of one measurement.
+/// Combines two intervals of one measurement.
 impl Add for Reading {
     type Output = Self;
 
@@ -91,7 +91,7 @@ pub(crate) fn cpu_seconds(postmaster: u32) -> Result<f64> {
     Ok(used.as_secs_f64())
 }
 
-/// The whole cluster writes the WAL, and only the peer in turn is at work.
+/// Returns the WAL position of the whole cluster, which suffices because only one peer runs at a time.
 async fn wal_position(admin: &Client) -> Result<u64> {
     Ok(u64::try_from(admin.query_one(WAL_BYTES, &[]).await?.get::<_, i64>(0))?)
 }

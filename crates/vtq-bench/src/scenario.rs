@@ -16,7 +16,7 @@ pub(crate) use crate::terms::ConsumerConfig;
 /// How long it may take until a message is handled.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// The place and those who work.
+/// The database, the load and the counters of one measurement.
 #[derive(Debug)]
 pub(crate) struct Scenario<'a> {
     bench: &'a Bench,
@@ -40,7 +40,7 @@ impl<'a> Scenario<'a> {
         Self { bench, peer, url, tally: Arc::default(), load: Load::default(), on_ack: OnAck::Delete }
     }
 
-    /// Makes the handler that counts here.
+    /// Creates a handler that counts into this scenario's tally.
     pub(crate) fn handler(&self, takes: Duration) -> Handler {
         Handler::new(self.tally.clone(), takes)
     }
@@ -84,12 +84,12 @@ impl<'a> Scenario<'a> {
         let meter = Meter::start(self.bench.postmaster()?, &self.bench.admin, &self.tally).await?;
         let before = self.tally.handled();
         self.load.work_until(span, || tally.handled() >= most).await?;
-        // A disk that others use may stand still for as long as a short measurement lasts: then it lasts longer.
+        // A shared disk can stall for the whole of a short measurement, so extend it until a message is handled.
         self.load.work_until(STALL_LIMIT, || tally.handled() > before || tally.handled() >= most).await?;
         meter.stop(&self.bench.admin, &self.tally).await
     }
 
-    /// Server CPU in percent of one core, whatever they do.
+    /// Measures server CPU in percent of one core, even if no message is handled.
     pub(crate) async fn cpu_percent(&mut self, span: Duration) -> Result<f64> {
         self.load.work(span / 4).await?;
         let (started, before) = (Instant::now(), cpu_seconds(self.bench.postmaster()?)?);

@@ -91,7 +91,7 @@ fn values(text: &mut String, section: &Section) {
     text.push('\n');
 }
 
-/// The median of some runs, and the ends.
+/// The median, minimum and maximum over the runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Spread {
     median: f64,
@@ -120,7 +120,7 @@ impl Spread {
     }
 }
 
-/// Three digits or so; a thousand has its comma.
+/// Formats a number with about three significant digits and thousands separators.
 fn number(value: f64) -> String {
     if value >= 100.0 {
         let digits = format!("{value:.0}");

@@ -28,13 +28,13 @@ impl Tally {
         self.handled.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Forgets the latencies so far: of the warm-up.
+    /// Discards the latencies of the warm-up.
     pub(crate) fn forget_latencies(&self) {
         self.latency.forget();
     }
 
-    /// The latency, from making the message to its handler, that this part of the messages does not exceed, in ms;
-    /// none when nothing was handled.
+    /// Returns a quantile of the latency from a message's creation to its handler, in ms, or `None` if nothing was
+    /// handled.
     pub(crate) fn latency_ms(&self, part: f64) -> Option<f64> {
         let latency = self.latency.all();
         (!latency.is_empty()).then(|| latency.value_at_quantile(part) as f64 / 1000.0)
@@ -49,7 +49,7 @@ impl Tally {
 
 type Hook = dyn Fn(&Body) + Send + Sync;
 
-/// What runs for each message, the same for every peer: counts, and takes its time.
+/// The handler for all peers. It counts the message and sleeps for a fixed time.
 #[derive(Clone)]
 pub(crate) struct Handler {
     tally: Arc<Tally>,

@@ -1,4 +1,4 @@
-//! The terms on which every peer is measured: a workload states them, and a peer keeps to them.
+//! The parameters that workloads pass to peers.
 
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,7 @@ pub(crate) enum OnAck {
     Archive,
 }
 
-/// How a consumer works.
+/// Everything that a consumer needs to run.
 #[derive(Debug, Clone)]
 pub(crate) struct Consume {
     pub(crate) url: String,
@@ -28,7 +28,7 @@ pub(crate) struct Consume {
     pub(crate) stop: CancellationToken,
 }
 
-/// How consumers work, where a workload does not say.
+/// The parallelism, batch size and polling mode of a consumer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ConsumerConfig {
     /// Connections that read, for peers driven by the client loop.
@@ -37,7 +37,7 @@ pub(crate) struct ConsumerConfig {
     pub(crate) batch: usize,
     /// Handlers at once, for peers with a worker of their own.
     pub(crate) concurrency: usize,
-    /// Whether a poller that finds nothing waits the way the peer recommends to quiet consumers.
+    /// Whether pollers use the peer's long poll, if it has one.
     pub(crate) long_polls: bool,
 }
 

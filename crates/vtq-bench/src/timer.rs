@@ -19,7 +19,7 @@ struct Timer {
 struct Sleepers {
     /// How many there have been.
     count: u64,
-    /// By due time; the number keeps apart those that are due at the same.
+    /// The sleepers by due time. A sequence number breaks ties.
     by_due: BTreeMap<(Instant, u64), oneshot::Sender<()>>,
 }
 

@@ -1,4 +1,4 @@
-//! What stands for a peer that this program was built without; nothing calls it.
+//! A stub for peers that are not compiled in. It is never called.
 
 use anyhow::{Result, bail};
 

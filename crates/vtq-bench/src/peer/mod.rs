@@ -1,4 +1,4 @@
-//! The queues that are measured. A workload knows no more of them than this.
+//! The common interface through which workloads drive the measured queues.
 
 #[cfg(not(feature = "peers"))]
 mod absent;
@@ -49,7 +49,7 @@ pub(crate) enum Peer {
 }
 
 impl Peer {
-    /// All that are queues of their own.
+    /// All peers except the PGMQ compatibility functions on vtq.
     pub(crate) const ALL: [Self; 7] = [
         Self::VtqSql,
         Self::VtqWorker,
@@ -114,7 +114,7 @@ impl Peer {
         }
     }
 
-    /// Sets the queue up for what is to become of handled messages, where that is the queue's business.
+    /// Configures what happens on ack, for peers where that is a queue setting.
     pub(crate) async fn set_on_ack(self, url: &str, on_ack: OnAck) -> Result<()> {
         match self {
             Self::VtqSql | Self::VtqWorker => vtq::set_on_ack(url, on_ack).await,
@@ -171,7 +171,7 @@ impl Peer {
     }
 }
 
-/// Something that sends.
+/// A connected producer of any peer.
 #[derive(Debug)]
 pub(crate) enum Producer {
     Vtq(Sender<vtq::Sql>),

@@ -19,11 +19,11 @@ r.priority, r.timeout, r.is_suspect \
 FROM (SELECT set_config('synchronous_commit', 'off', true) AS set) AS s \
 CROSS JOIN LATERAL vtq.read(CASE s.set WHEN 'off' THEN 'bench' END, '30 s', $1, $2, $3) AS r";
 
-/// Between two reads from the front of the line: the worker's numbers.
+/// The bounds of the interval between reads from the start of the queue, as in the worker.
 const MIN_BETWEEN_FULL: Duration = Duration::from_millis(20);
 const MAX_BETWEEN_FULL: Duration = Duration::from_secs(10);
 
-/// The statements of a poller, and what it remembers of the line.
+/// The prepared statements and the read position of a poller.
 #[derive(Debug)]
 pub(crate) struct Sql {
     client: Client,
@@ -88,7 +88,7 @@ pub(super) async fn work(consume: Consume) -> Result<()> {
     Ok(())
 }
 
-/// What vtq's worker does now and then, or cron where none runs.
+/// Runs the periodic maintenance that a worker or cron would run.
 pub(super) async fn maintain(client: &Client) -> Result<()> {
     client.execute("SELECT vtq.maintain($1)", &[&QUEUE]).await.context("cannot maintain the queue")?;
     Ok(())

@@ -74,7 +74,7 @@ async fn drain(bench: &Bench, args: &Args, peer: Peer, slots: usize) -> Result<V
     ])
 }
 
-/// About what a peer may reach here, a second: so many messages are made. When they run out, the measurement ends.
+/// Estimates a peer's highest rate per second, to size the backlog. The measurement ends early if the backlog runs out.
 fn most_rate(peer: Peer) -> f64 {
     if peer == Peer::VtqWorker { 60_000.0 } else { 15_000.0 }
 }

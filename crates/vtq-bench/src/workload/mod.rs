@@ -60,7 +60,7 @@ impl Workload {
     }
 }
 
-/// The median of these times, and what all but one in a hundred of them stay under. There is at least one.
+/// Returns the median and the 99th percentile. `times` must not be empty.
 fn percentiles(mut times: Vec<Duration>) -> [(Metric, f64); 2] {
     times.sort_unstable();
     let at = |part: f64| times[((times.len() - 1) as f64 * part) as usize].as_secs_f64() * 1000.0;
@@ -98,7 +98,7 @@ pub(crate) async fn run_all(bench: &Bench, args: &Args) -> Result<String> {
 
 async fn head(bench: &Bench, args: &Args) -> Result<String> {
     let machine = machine::describe(&bench.admin).await?;
-    // What was given, but for where the page goes.
+    // Reproduce the command line without `--out`.
     let mut given = Vec::new();
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {

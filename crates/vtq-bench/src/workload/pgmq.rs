@@ -15,7 +15,7 @@ use crate::scenario::{ConsumerConfig, Scenario};
 const BATCH: usize = 100;
 const IN_FLIGHT: u32 = 20_000;
 
-/// The queue as it is, and those who read it.
+/// The state of the queue and the number of pollers.
 #[derive(Debug, Clone, Copy)]
 struct Case {
     name: &'static str,

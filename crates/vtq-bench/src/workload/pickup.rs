@@ -98,7 +98,7 @@ async fn pick_up(
         lock(&starts).insert(body.n, now_us());
     });
     scenario.consume(CONSUMER, handler);
-    // The worker has to be there, and, when the queue is idle, asleep.
+    // Give the worker time to start and, in the idle case, to fall asleep.
     scenario.load.work(every.max(Duration::from_millis(500))).await?;
     let listener = if peer == Peer::VtqWorker { Some(Listener::start(&scenario.url).await?) } else { None };
     let commits = committed.clone();
@@ -118,7 +118,7 @@ async fn pick_up(
     Ok(values)
 }
 
-/// A handler that starts before the sender has its answer was there at once.
+/// Returns the pickup latencies. A handler that starts before the commit is acknowledged counts as zero.
 fn quantiles(committed: &HashMap<i64, i64>, started: &HashMap<i64, i64>) -> Result<Vec<(Metric, f64)>> {
     let mut histogram = histogram();
     for (n, start) in started {

@@ -14,8 +14,8 @@ use crate::scenario::{ConsumerConfig, Scenario};
 
 const COUNTS: [usize; 4] = [1, 2, 4, 8];
 const BATCH: usize = 100;
-/// Each process has the server plan its statements, those of its first sweep and maintenance after some seconds: for eight
-/// of them that takes a good part of two cores. What is asked here is how they get along at work.
+/// The warm-up keeps statement planning out of the measurement. Each process plans its first sweep and maintenance only
+/// after some seconds, and eight of them use much of two cores for that.
 const WARM_UP: Duration = Duration::from_secs(12);
 /// How many turns the measurement of each count is cut into.
 const TURNS: u32 = 10;
@@ -82,9 +82,8 @@ async fn one_by_one(bench: &Bench, args: &Args, peer: Peer, counts: &[usize]) ->
     Ok(readings)
 }
 
-/// Has all crews there, each with a database of its own, and lets one work at a time, in many short turns: the speed of a
-/// machine that others use changes within seconds, and so the same for all. Only for a peer whose idle consumers cost
-/// nothing.
+/// Starts all fleets, each on its own database, and measures them in short alternating turns, so that changes in the
+/// machine's speed affect all equally. This only suits peers whose idle consumers cost nothing.
 async fn in_turns(
     bench: &Bench,
     args: &Args,
@@ -106,7 +105,7 @@ async fn in_turns(
     for nth in 0..turns {
         let mut places: Vec<usize> = (0..fleets.len()).collect();
         if nth % 2 == 1 {
-            // Each follows now the one, now the other.
+            // Alternate the order, so that no fleet always follows the same one.
             places.reverse();
         }
         for place in places {

@@ -17,7 +17,7 @@ const SLOTS: usize = 200;
 
 const DELETE: &str = "delete on ack";
 const CASES: [(&str, OnAck); 2] = [(DELETE, OnAck::Delete), ("archive on ack", OnAck::Archive)];
-/// Nobody reads: what remains of a message's cost if all else cost nothing.
+/// The case without consumers, which gives the lower bound of a message's cost.
 const SENDS: &str = "sends alone";
 const SENDERS: [Peer; 3] = [Peer::VtqWorker, Peer::Pgmq, Peer::Bare];
 
