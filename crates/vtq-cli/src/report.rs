@@ -26,16 +26,7 @@ pub(crate) async fn sentence(global: &Global, error: &anyhow::Error) -> String {
 
 /// Joins an error with its causes. A cause that an error quotes by itself is not repeated.
 pub(crate) fn chain(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain() {
-        let cause = clean(&cause.to_string());
-        if text.is_empty() {
-            text = cause;
-        } else if !text.ends_with(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
+    vtq::join_causes(error.chain().map(|cause| clean(&cause.to_string())))
 }
 
 async fn hint(global: &Global, error: &anyhow::Error) -> Option<String> {

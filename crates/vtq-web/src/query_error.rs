@@ -1,6 +1,6 @@
 //! A database error that can be cloned, so that all requests waiting for one query can receive it.
 
-use std::error::Error as _;
+use std::error::Error as StdError;
 use std::fmt;
 
 use vtq::{Error, ErrorKind};
@@ -26,17 +26,8 @@ impl QueryError {
 
 impl From<Error> for QueryError {
     fn from(error: Error) -> Self {
-        let mut text = error.to_string();
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            let next = error.to_string();
-            // Some repeat what they were caused by.
-            if !text.contains(&next) {
-                text = format!("{text}: {next}");
-            }
-            cause = error.source();
-        }
-        Self { kind: error.kind(), text }
+        let causes = std::iter::successors(Some(&error as &dyn StdError), |&error| error.source());
+        Self { kind: error.kind(), text: vtq::join_causes(causes) }
     }
 }
 

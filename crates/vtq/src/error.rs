@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use tokio_postgres::error::Severity;
 
+pub use self::cause::join_causes;
 use self::cause::{Cause, is_conversion};
-pub(crate) use self::cause::{causes, chain, joined, without_value};
+pub(crate) use self::cause::{causes, chain, without_value};
 
 /// What every fallible call of the library returns.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -37,6 +37,8 @@ mod worker;
 
 pub use connect::{ConnectOptions, Connection, Dedicated, Vtq};
 pub use doctor::Diagnosis;
+#[doc(hidden)]
+pub use error::join_causes;
 pub use error::{Error, ErrorKind, Result};
 pub use failure::{Failure, Reason};
 pub use grant::Purpose;

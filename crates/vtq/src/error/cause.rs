@@ -11,8 +11,8 @@ pub(crate) fn causes<'a>(
 }
 
 /// Joins errors with `: `, and skips a cause that the text so far already ends with.
-pub(crate) fn joined<'a>(errors: impl Iterator<Item = &'a (dyn StdError + 'static)>) -> String {
-    errors.map(ToString::to_string).fold(String::new(), |text, cause| match text.is_empty() {
+pub fn join_causes(errors: impl Iterator<Item = impl fmt::Display>) -> String {
+    errors.map(|error| error.to_string()).fold(String::new(), |text, cause| match text.is_empty() {
         true => cause,
         false if text.ends_with(&cause) => text,
         false => format!("{text}: {cause}"),
@@ -21,7 +21,7 @@ pub(crate) fn joined<'a>(errors: impl Iterator<Item = &'a (dyn StdError + 'stati
 
 /// An error with its causes, as one text.
 pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
-    joined(causes(error))
+    join_causes(causes(error))
 }
 
 /// A source error reduced to text that contains no row data.

@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 use tokio_postgres::error::DbError;
 
 use super::{Failure, Report, clean};
-use crate::error::{Error, causes, joined};
+use crate::error::{Error, causes, join_causes};
 
 type Boxed = Box<dyn StdError + Send + Sync>;
 
@@ -43,7 +43,7 @@ fn convert(error: Boxed, given: &str) -> Failure {
         Err(error) => error,
     };
     // A `Report` in the chain carries metadata, and is not part of the message.
-    let message = joined(causes(&*error).filter(|cause| !cause.is::<Report>()));
+    let message = join_causes(causes(&*error).filter(|cause| !cause.is::<Report>()));
     let found = causes(&*error).find_map(|cause| match cause.downcast_ref::<Failure>() {
         Some(failure) => Some(&*failure.0),
         None => cause.downcast_ref::<Report>(),
