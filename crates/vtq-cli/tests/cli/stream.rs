@@ -175,7 +175,8 @@ async fn a_stream_that_pauses_is_sent_as_far_as_it_is() {
 async fn memory_does_not_grow_with_the_number_of_long_messages() {
     const HALF: usize = 40;
     let cli = Cli::with_queues(&["orders"]).await;
-    let mut child = cli.command(&["send", "orders"]).spawn().unwrap();
+    // A pause ends a batch, so on a busy machine the first half could have smaller ones than the second.
+    let mut child = cli.command(&["send", "orders", "--batch", "1"]).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let line = format!("\"{}\"\n", "x".repeat(1_000_000));
 
