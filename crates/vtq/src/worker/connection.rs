@@ -13,9 +13,9 @@ use crate::connect::{NamingClient, Primary, Watch};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::{self, call};
 use crate::worker::log::Events;
+use crate::worker::mutex::lock;
 use crate::worker::notice;
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::mutex::lock;
 use crate::worker::shared::state::Shared;
 
 /// The part that records outcomes and lengthens leases.

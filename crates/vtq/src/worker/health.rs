@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Weak;
 
 use crate::queue::inspect::SILENCE;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::state::{Engines, Shared};
 use crate::worker::shared::stopped::Stopped;
 

@@ -10,6 +10,7 @@ mod health;
 mod listen;
 mod log;
 mod maintain;
+mod mutex;
 mod notice;
 mod run;
 mod schedule;

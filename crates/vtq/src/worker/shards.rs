@@ -17,7 +17,7 @@ use crate::worker::builder::{WakeUp, WorkerBuilder};
 use crate::worker::engine;
 use crate::worker::event::WorkerEvent;
 use crate::worker::health::WorkerHealth;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::permits::Permits;
 use crate::worker::shared::state::{Engines, Shard, Shared};
 use crate::worker::shared::stopped::Stopped;

@@ -18,7 +18,7 @@ use crate::sql::wire::Interval;
 use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::round::Readers;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::state::Shared;
 
 /// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.

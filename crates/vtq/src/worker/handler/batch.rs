@@ -11,7 +11,7 @@ use crate::message::Message;
 use crate::worker::handler::Handler;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::{Outcome, panic_text};
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 
 /// Makes a handler of a closure that takes up to `size` messages at once and says for each how its run ended, in the
 /// same order.

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 
 use crate::failure::Failure;
 use crate::worker::event::WorkerEvent;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::report::{Ended, Verdict};
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;

@@ -8,8 +8,8 @@ use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::{Interval, Json};
 use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
+use crate::worker::mutex::lock;
 use crate::worker::shared::figures::HandIn;
-use crate::worker::shared::mutex::lock;
 use crate::worker::shared::state::Shared;
 
 /// How often it is tried at the worker's end. The database keeps the first of them that arrives.

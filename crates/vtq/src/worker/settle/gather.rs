@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
 
+use crate::worker::mutex::lock;
 use crate::worker::settle::record::BATCH;
-use crate::worker::shared::mutex::lock;
 use crate::worker::shared::report::{Report, Verdict};
 use crate::worker::shared::state::Shared;
 

@@ -9,7 +9,7 @@ use crate::sql;
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::wire::Interval;
 use crate::worker::connection::Session;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::served::{Pause, QueueSetting};
 use crate::worker::shared::state::Shared;
 

@@ -8,7 +8,7 @@ use crate::connect::Primary;
 use crate::error::{Error, chain};
 use crate::worker::event::WorkerEvent;
 use crate::worker::log::Events;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 
 /// The parts that miss the database, and since when.
 #[derive(Debug)]

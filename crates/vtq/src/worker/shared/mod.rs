@@ -7,7 +7,6 @@ pub(crate) mod figures;
 pub(crate) mod flight;
 pub(crate) mod gate;
 pub(crate) mod moment;
-pub(crate) mod mutex;
 pub(crate) mod permits;
 pub(crate) mod report;
 pub(crate) mod served;

@@ -9,8 +9,8 @@ use chrono::{DateTime, Utc};
 use crate::name::QueueName;
 use crate::worker::event::WorkerEvent;
 use crate::worker::log::Events;
+use crate::worker::mutex::lock;
 use crate::worker::shared::breaker::Breaker;
-use crate::worker::shared::mutex::lock;
 use crate::worker::shared::wake::News;
 
 /// A queue that is served, and what it is set to.

@@ -8,7 +8,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::message::Message;
 use crate::worker::handler::AnyHandler;
-use crate::worker::shared::mutex::lock;
+use crate::worker::mutex::lock;
 use crate::worker::shared::permits::Permits;
 
 /// How far ahead of the handlers messages are fetched, for each worker that polls the queue: as many as they handle in

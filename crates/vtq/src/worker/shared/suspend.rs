@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use crate::worker::mutex::lock;
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::mutex::lock;
 
 /// When this process was last seen awake, and the standstill that the fetcher has not been told of yet.
 #[derive(Debug)]
