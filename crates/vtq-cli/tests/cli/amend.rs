@@ -7,7 +7,7 @@ const BODIES: &str = "SELECT string_agg(message::text, ' ' ORDER BY msg_id) FROM
 #[tokio::test]
 async fn a_patched_letter_goes_back_and_the_old_one_is_shown_and_returned() {
     let cli = Cli::with_queues(&["orders", "slow"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     cli.sql(r#"UPDATE vtq.orders_dlq SET message = jsonb_build_object('n', msg_id, 'customer', '{"id": null}'::jsonb)"#).await;
 
     let sent = cli.run(&["dlq", "retry", "orders", "1", "--patch", r#"{"customer": {"id": 7}}"#]);
@@ -27,7 +27,7 @@ async fn a_patched_letter_goes_back_and_the_old_one_is_shown_and_returned() {
 #[tokio::test]
 async fn all_that_fit_take_the_patch_and_a_file_is_a_body() {
     let cli = Cli::with_queues(&["orders", "slow"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     let file = std::env::temp_dir().join(format!("vtq-body-{}.json", std::process::id()));
     // As Windows saves it: UTF-16 with a mark, and lines that end in CR LF.
     let text = "\u{feff}{\"n\":\r\n \"é\"}\r\n";

@@ -10,8 +10,8 @@ const CENSUS: &str =
 #[tokio::test]
 async fn dead_letters_are_listed_last_first_and_page_by_page() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 3).await;
-    cli.bury("mails", 2).await;
+    cli.make_dead("orders", 3).await;
+    cli.make_dead("mails", 2).await;
     // All at once: the order must hold among equals too.
     cli.sql("UPDATE vtq.orders_dlq SET dead_lettered_at = '2026-01-01'").await;
     cli.sql("UPDATE vtq.mails_dlq SET dead_lettered_at = '2026-01-01'").await;
@@ -45,7 +45,7 @@ async fn dead_letters_are_listed_last_first_and_page_by_page() {
 #[tokio::test]
 async fn a_broken_queue_hides_no_dead_letter_of_the_others() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.sql("DROP TABLE vtq.mails_dlq").await;
 
     let listed = cli.run(&["dlq", "list"]);
@@ -61,7 +61,7 @@ async fn a_broken_queue_hides_no_dead_letter_of_the_others() {
 #[tokio::test]
 async fn a_broken_queue_keeps_no_dead_letter_of_the_others_from_going_back() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 2).await;
+    cli.make_dead("orders", 2).await;
     cli.sql("DROP TABLE vtq.mails_dlq").await;
 
     let dry = cli.run(&["dlq", "retry-all", "--all-queues", "--dry-run"]);
@@ -81,7 +81,7 @@ async fn a_broken_queue_keeps_no_dead_letter_of_the_others_from_going_back() {
 #[tokio::test]
 async fn the_list_has_what_somebody_looks_for() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
 
     let letter = cli.run(&["dlq", "list", "orders", "--json"]).json()[0].take();
 
@@ -141,7 +141,7 @@ async fn a_message_is_shown_only_on_request() {
 #[tokio::test]
 async fn a_dead_letter_goes_back_with_the_same_id() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
 
     assert_eq!(cli.run(&["dlq", "retry", "orders/2"]).done(), "orders/2 sent back");
     let some = cli.run(&["dlq", "retry", "orders", "2", "3", "--delay", "1h", "--json"]);
@@ -156,7 +156,7 @@ async fn a_dead_letter_goes_back_with_the_same_id() {
 #[tokio::test]
 async fn whoever_looks_in_the_wrong_place_is_told_the_right_command() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.run(&["send", "orders", "2"]).done();
 
     for (line, words) in [
@@ -177,8 +177,8 @@ async fn whoever_looks_in_the_wrong_place_is_told_the_right_command() {
 #[tokio::test]
 async fn all_means_all_with_the_true_number() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 2500).await;
-    cli.bury("mails", 1).await;
+    cli.make_dead("orders", 2500).await;
+    cli.make_dead("mails", 1).await;
 
     let dry = cli.run(&["dlq", "retry-all", "orders", "--dry-run"]).done();
     assert_eq!(dry, "2500 dead letters would be sent back");
@@ -198,7 +198,7 @@ async fn all_means_all_with_the_true_number() {
 #[tokio::test]
 async fn at_a_pace_they_go_back_one_after_the_other() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 6).await;
+    cli.make_dead("orders", 6).await;
     let before = cli.sql("SELECT clock_timestamp()").await;
 
     assert_eq!(cli.run(&["dlq", "retry-all", "orders", "--rate", "10/s"]).done(), "6 dead letters sent back");
@@ -216,7 +216,7 @@ async fn at_a_pace_they_go_back_one_after_the_other() {
 #[tokio::test]
 async fn dead_letters_can_go_to_another_queue() {
     let cli = Cli::with_queues(&["orders", "slow"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     let send = |args: &[&str]| cli.run(&[&["dlq", "retry-all", "orders", "--to"], args].concat());
 
     assert_eq!(
@@ -238,7 +238,7 @@ async fn dead_letters_can_go_to_another_queue() {
 #[tokio::test]
 async fn a_filter_takes_only_what_fits() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 4).await;
+    cli.make_dead("orders", 4).await;
     cli.run(&["send", "orders", "1"]).done();
     cli.run(&["read", "orders"]).done();
     cli.run(&["fail", "orders", "5:1", "--permanent", "--class", "Other"]).done();
@@ -258,7 +258,7 @@ async fn a_filter_takes_only_what_fits() {
 #[tokio::test]
 async fn purging_all_needs_a_yes() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
 
     let refusal = cli.run(&["dlq", "purge", "orders", "--all"]).failed();
     assert!(
@@ -285,7 +285,7 @@ async fn purging_all_needs_a_yes() {
 #[tokio::test]
 async fn single_and_old_dead_letters_are_purged_without_asking() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 4).await;
+    cli.make_dead("orders", 4).await;
     cli.sql("UPDATE vtq.orders_dlq SET dead_lettered_at = now() - interval '31 days' WHERE msg_id = 4").await;
 
     assert_eq!(
@@ -305,7 +305,7 @@ async fn single_and_old_dead_letters_are_purged_without_asking() {
 #[tokio::test]
 async fn purge_takes_the_filter_of_retry_all() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 4).await;
+    cli.make_dead("orders", 4).await;
     cli.sql("UPDATE vtq.orders_dlq SET dead_lettered_at = now() - interval '31 days' WHERE msg_id = 4").await;
 
     let purge = |filter: &[&str]| cli.run(&[&["dlq", "purge", "orders"], filter].concat());
@@ -345,7 +345,7 @@ async fn letters_whose_unique_key_is_taken_stay_and_are_told() {
 #[tokio::test]
 async fn causes_lead_to_the_command_that_tries_a_few() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     let refused = cli.run(&["dlq", "causes"]).stderr().to_owned();
     cli.sql("SELECT vtq.send('mails', '1', max_attempts => 1)").await;
     cli.sql(
@@ -393,7 +393,7 @@ async fn leased(cli: &Cli, number: usize) {
 #[tokio::test]
 async fn trial_tells_what_becomes_of_each() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
 
     let trial = cli.command(&["dlq", "retry-all", "orders", "--trial", "2"]).spawn().unwrap();
     leased(&cli, 2).await;
@@ -418,7 +418,7 @@ async fn trial_tells_what_becomes_of_each() {
 #[tokio::test]
 async fn trial_in_a_paused_queue_moves_nothing() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 2).await;
+    cli.make_dead("orders", 2).await;
     cli.run(&["pause", "orders", "--reason", "the bank is down"]).done();
 
     let refusal = cli.run(&["dlq", "retry-all", "orders", "--trial", "2"]).failed();
@@ -433,7 +433,7 @@ async fn trial_in_a_paused_queue_moves_nothing() {
 #[tokio::test]
 async fn message_that_is_cancelled_during_a_trial_is_not_called_done() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
 
     let trial = cli.command(&["dlq", "retry-all", "orders", "--trial", "1"]).spawn().unwrap();
     leased(&cli, 1).await;

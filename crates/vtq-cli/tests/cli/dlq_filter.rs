@@ -7,7 +7,7 @@ use crate::support::Cli;
 #[tokio::test]
 async fn each_option_finds_its_letter() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 8).await;
+    cli.make_dead("orders", 8).await;
     let cases = [
         ("--code", "503", r#"headers = jsonb_set(headers, '{vtq_dead_letter,error_code}', '"503"')"#),
         ("--header", "tenant=acme", r#"headers = headers || '{"tenant": "acme"}'"#),
@@ -36,8 +36,8 @@ async fn each_option_finds_its_letter() {
 #[tokio::test]
 async fn a_limit_holds_over_batches_and_queues() {
     let cli = Cli::with_queues(&["mails", "orders"]).await;
-    cli.bury("mails", 2).await;
-    cli.bury("orders", 1010).await;
+    cli.make_dead("mails", 2).await;
+    cli.make_dead("orders", 1010).await;
     let send = ["dlq", "retry-all", "--all-queues", "--limit", "1003"];
     let purge = ["dlq", "purge", "orders", "--class", "Broken", "--limit", "4"];
     let dry = |words: &[&str]| cli.run(&[words, &["--dry-run"]].concat()).done();

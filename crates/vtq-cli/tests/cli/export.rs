@@ -31,7 +31,7 @@ impl Drop for Folder {
 #[tokio::test]
 async fn letters_survive_a_purge_and_a_way_through_a_file_as_windows_saves_it() {
     let (cli, folder) = (Cli::with_queues(&["orders"]).await, Folder::new("export"));
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     cli.sql(r#"UPDATE vtq.orders_dlq SET message = '"é\u0085\u202e"'"#).await;
     let before = cli.sql(LETTERS).await;
     let file = folder.file("letters.ndjson");
@@ -64,7 +64,7 @@ async fn letters_survive_a_purge_and_a_way_through_a_file_as_windows_saves_it() 
 #[tokio::test]
 async fn half_a_line_is_named_and_keeps_all_out() {
     let (cli, folder) = (Cli::with_queues(&["orders"]).await, Folder::new("half"));
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     let text = cli.run(&["dlq", "export", "orders"]).stdout();
     cli.run(&["dlq", "purge", "orders", "--all", "--yes"]).expect(0);
     let file = folder.file("letters.ndjson");

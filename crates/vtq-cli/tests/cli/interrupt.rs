@@ -62,7 +62,7 @@ async fn each_signal_that_asks_for_an_end_cancels_the_statement() {
 #[tokio::test]
 async fn a_command_of_any_kind_is_interrupted_with_its_statement() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 3).await;
+    cli.make_dead("orders", 3).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("orders.ndjson");
     std::fs::write(&file, "1\n2\n").unwrap();

@@ -16,7 +16,7 @@ fn words(line: &str) -> Vec<&str> {
 #[tokio::test]
 async fn every_state_has_its_count() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 2).await;
+    cli.make_dead("orders", 2).await;
     cli.run_on(&["send", "orders"], b"1\n2\n3\n4\n").done();
     cli.run(&["send", "orders", "5", "--delay", "1h"]).done();
     cli.run(&["read", "orders", "-n", "2"]).done();

@@ -206,7 +206,7 @@ async fn quiet_prints_results_and_no_remarks() {
 #[tokio::test]
 async fn colours_are_for_terminals_and_on_request() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
 
     assert!(!cli.run(&["queues"]).done().contains('\u{1b}'));
     assert!(cli.run(&["queues", "--color", "always"]).done().contains('\u{1b}'));

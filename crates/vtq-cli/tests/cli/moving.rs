@@ -35,7 +35,7 @@ async fn what_fits_is_counted_moved_and_taken_back() {
 #[tokio::test]
 async fn one_is_moved_by_its_name_and_nothing_by_a_guess() {
     let cli = Cli::with_queues(&["orders", "slow"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.run_on(&["send", "orders"], b"2\n3\n").done();
 
     assert_eq!(cli.run(&["move", "orders/2", "--to", "slow"]).done(), "orders/2 moved");

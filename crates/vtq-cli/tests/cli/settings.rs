@@ -53,7 +53,7 @@ async fn a_renamed_queue_is_found_by_its_new_name() {
 #[tokio::test]
 async fn a_queue_is_emptied_by_the_word_that_people_try() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.run_on(&["send", "orders"], b"1\n2\n3\n").done();
 
     assert_eq!(cli.run(&["queue", "purge", "orders", "--dry-run"]).done(), "3 messages would be cancelled");

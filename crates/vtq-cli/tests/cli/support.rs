@@ -73,7 +73,7 @@ impl Cli {
     }
 
     /// Sends, reads and fails for good: the dead letters 1 to `number` of a queue.
-    pub(crate) async fn bury(&self, queue: &str, number: u32) {
+    pub(crate) async fn make_dead(&self, queue: &str, number: u32) {
         self.sql(&format!(
             "SELECT count(vtq.dead_letter('{queue}', r.msg_id, r.read_ct, 'permanent_failure',
                  '{{\"class\": \"Broken\", \"message\": \"no way\"}}'))

@@ -14,7 +14,7 @@ fn way_back(remark: &str) -> Vec<String> {
 #[tokio::test]
 async fn cancel_and_purge_say_how_they_are_taken_back() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
-    cli.bury("orders", 2).await;
+    cli.make_dead("orders", 2).await;
     cli.run_on(&["send", "orders", "--delay", "1h"], b"3\n4\n5\n").done();
 
     let purged = cli.run(&["dlq", "purge", "orders", "--message", "2"]);
@@ -37,7 +37,7 @@ async fn cancel_and_purge_say_how_they_are_taken_back() {
 #[tokio::test]
 async fn single_ones_come_back_too() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.run(&["send", "orders", "2"]).done();
 
     assert_eq!(cli.run(&["cancel", "orders/2"]).done(), "orders/2 cancelled");
@@ -81,7 +81,7 @@ async fn list_names_each_act_with_its_filter() {
 #[tokio::test]
 async fn with_no_undo_nothing_is_kept() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 1).await;
+    cli.make_dead("orders", 1).await;
     cli.run(&["send", "orders", "2"]).done();
 
     cli.run(&["cancel", "orders", "--all", "--yes", "--no-undo"]).done();
@@ -95,7 +95,7 @@ async fn with_no_undo_nothing_is_kept() {
 #[tokio::test]
 async fn a_redrive_is_written_down_and_what_still_waits_is_dead_again() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.bury("orders", 4).await;
+    cli.make_dead("orders", 4).await;
     cli.run(&["dlq", "retry-all", "orders", "--limit", "1", "--no-undo"]).done();
     cli.run(&["undo"]).nothing();
     cli.run(&["dlq", "retry-all", "orders", "--class", "Broken"]).done();
