@@ -9,11 +9,13 @@ mod bare;
 mod graphile_worker;
 mod pgmq;
 #[cfg(feature = "peers")]
+mod river;
+#[cfg(feature = "peers")]
 mod sqlxmq;
 mod vtq;
 
 #[cfg(not(feature = "peers"))]
-use self::{absent as awa, absent as graphile_worker, absent as sqlxmq};
+use self::{absent as awa, absent as graphile_worker, absent as river, absent as sqlxmq};
 
 pub(crate) type PgmqSql = pgmq::Sql<false>;
 type VtqPgmqSql = pgmq::Sql<true>;
@@ -42,6 +44,8 @@ pub(crate) enum Peer {
     Awa,
     /// graphile_worker's worker
     GraphileWorker,
+    /// River's client
+    River,
     /// sqlxmq's job runner
     Sqlxmq,
     /// A bare DELETE of what is next, without any visibility timeout: a ceiling
@@ -50,12 +54,13 @@ pub(crate) enum Peer {
 
 impl Peer {
     /// All peers except the PGMQ compatibility functions on vtq.
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::VtqSql,
         Self::VtqWorker,
         Self::Pgmq,
         Self::Awa,
         Self::GraphileWorker,
+        Self::River,
         Self::Sqlxmq,
         Self::Bare,
     ];
@@ -68,6 +73,7 @@ impl Peer {
             Self::VtqPgmq => "vtq, PGMQ's functions",
             Self::Awa => "awa",
             Self::GraphileWorker => "graphile_worker",
+            Self::River => "River",
             Self::Sqlxmq => "sqlxmq",
             Self::Bare => "bare DELETE",
         }
@@ -86,6 +92,7 @@ impl Peer {
             Self::VtqPgmq => "vtq_pgmq",
             Self::Awa => "awa",
             Self::GraphileWorker => "graphile_worker",
+            Self::River => "river",
             Self::Sqlxmq => "sqlxmq",
             Self::Bare => "bare",
         }
@@ -109,6 +116,7 @@ impl Peer {
             Self::VtqPgmq => pgmq::install_on_vtq(url).await,
             Self::Awa => awa::install(url).await,
             Self::GraphileWorker => graphile_worker::install(url).await,
+            Self::River => river::install(url).await,
             Self::Sqlxmq => sqlxmq::install(url).await,
             Self::Bare => bare::install(url).await,
         }
@@ -131,6 +139,7 @@ impl Peer {
             Self::Pgmq | Self::VtqPgmq => Producer::Pgmq(Sender::connect(url).await?),
             Self::Awa => Producer::Awa(awa::Sender::connect(url).await?),
             Self::GraphileWorker => Producer::GraphileWorker(graphile_worker::Sender::connect(url).await?),
+            Self::River => Producer::River(river::Sender::connect(url).await?),
             Self::Sqlxmq => Producer::Sqlxmq(sqlxmq::Sender::connect(url).await?),
             Self::Bare => Producer::Bare(Sender::connect(url).await?),
         })
@@ -145,6 +154,7 @@ impl Peer {
             Self::VtqPgmq => client_loop::run::<VtqPgmqSql>(consume).await,
             Self::Awa => awa::work(consume).await,
             Self::GraphileWorker => graphile_worker::work(consume).await,
+            Self::River => river::work(consume).await,
             Self::Sqlxmq => sqlxmq::work(consume).await,
             Self::Bare => client_loop::run::<bare::Sql>(consume).await,
         }
@@ -165,6 +175,7 @@ impl Peer {
             Self::VtqSql | Self::VtqWorker | Self::VtqPgmq => Some(("vtq", "bench")),
             Self::Pgmq => Some(("pgmq", "q_bench")),
             Self::GraphileWorker => Some(("graphile_worker", "_private_jobs")),
+            Self::River => Some(("public", "river_job")),
             Self::Bare => Some(("public", "bench")),
             Self::Awa | Self::Sqlxmq => None,
         }
@@ -179,6 +190,7 @@ pub(crate) enum Producer {
     Pgmq(Sender<PgmqSql>),
     Awa(awa::Sender),
     GraphileWorker(graphile_worker::Sender),
+    River(river::Sender),
     Sqlxmq(sqlxmq::Sender),
     Bare(Sender<bare::Sql>),
 }
@@ -192,6 +204,7 @@ impl Producer {
             Self::Pgmq(sender) => sender.send(bodies).await,
             Self::Awa(sender) => sender.send(bodies).await,
             Self::GraphileWorker(sender) => sender.send(bodies).await,
+            Self::River(sender) => sender.send(bodies).await,
             Self::Sqlxmq(sender) => sender.send(bodies).await,
             Self::Bare(sender) => sender.send(bodies).await,
         }
