@@ -170,6 +170,7 @@ STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
+SET enable_sort = off
 SET jit = off
 AS $$
 DECLARE
