@@ -29,7 +29,7 @@ pub(super) const DEAF_POLL: Duration = Duration::from_secs(1);
 const ANNOUNCED_FOR: Duration = Duration::from_secs(60);
 /// The age at which an announcement that still stands is made anew.
 const RENEW_AFTER: Duration = Duration::from_secs(30);
-/// With more notifications a second than this, it is cheaper for the only worker of a queue to poll: it does so every 4 ms.
+/// With more notifications a second than this, it is cheaper for the only worker of a queue to poll: it does so about as often.
 const MOST_NOTIFICATIONS: u64 = 300;
 /// So many messages count as one more notification: where thousands come each second, few and large reads cost the server least.
 const MESSAGES_A_NOTIFICATION: u64 = 20;

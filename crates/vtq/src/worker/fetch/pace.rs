@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-/// The quickest poll.
-const QUICKEST: Duration = Duration::from_millis(4);
+/// The quickest poll. The read and the timer's rounding add nearly as much again.
+const QUICKEST: Duration = Duration::from_millis(2);
 /// The poll where nothing is known yet of how often messages come.
 const FIRST: Duration = Duration::from_millis(10);
 /// The slowest poll of a worker that is not notified, while messages come.
@@ -64,7 +64,7 @@ impl Pace {
         self.is_notified = true;
         match self.misses {
             0 | 1 => Duration::ZERO,
-            misses => jittered((QUICKEST * 2_u32.pow(misses.min(6))).min(POLLING * pollers)),
+            misses => jittered((QUICKEST * 2 * 2_u32.pow(misses.min(6))).min(POLLING * pollers)),
         }
     }
 
