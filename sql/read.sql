@@ -8,17 +8,16 @@
 --   qty                 how many at the most, 1 to 10000
 --   after_ready_at, after_msg_id
 --                       read positions, for workers only: start after this place in the line. One element per priority
---                       level, in the order of the queue's levels; null: from the start of the line. If an element has a msg_id and
---                       other workers have been further, the read starts there; without a msg_id it starts at
---                       after_ready_at in any case
+--                       level, in the order of the queue's levels; null: from the start of the line
 --   holder              a worker's number in vtq._worker. A worker tells with its heartbeat which runs have started: a
 --                       delivery that lapses before that does not count as an attempt. Null: the run counts as started
 --                       by the read
 --   returns  up to qty rows in hand-out order: by level, then the one that has been ready longest first.
 --            (msg_id, read_ct) is the lease; attempt is 1 on the first run; timeout is the limit for this run;
 --            is_suspect says that the delivery before left no outcome
---   writes   vtq.<queue> (HOT, touches no index); vtq.<queue>_attempts for a delivery that left no outcome; vtq._worker
---            where the setting vtq.worker names the reader
+--   writes   vtq.<queue> (HOT, touches no index); vtq.<queue>_attempts for a delivery that left no outcome; what
+--            vtq.sweep writes, if it meets messages that can no longer run; vtq._worker where the setting vtq.worker names
+--            the reader
 --   index    _<queue>_line
 --   raises   VT001, VT004, 22023
 -- The work is done by the queue's own read; see vtq._create_read.
@@ -69,20 +68,9 @@ COMMENT ON FUNCTION vtq.read(text, interval, integer, timestamptz[], bigint[], i
 
 -- vtq._create_read: builds a queue's own read, which vtq.read hands over to.
 --   queue    queue name, checked
---   writes   the function vtq."_<queue>.read"; its arguments and its answer are those of vtq.read, and has_lane:
---            whether other messages may wait for the end of this one, and max_attempts: the limit for attempt
--- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
--- The long statements stand below the template, each with its name. A read
--- 1. looks up the queue's settings, admits messages to their lanes, and asks the limits how many it may hand out;
--- 2. for each level, picks rows (next_in_line, FOR UPDATE SKIP LOCKED) and leases them (lease_any);
--- 3. sweeps, if it began at the start of the line.
--- A worker's quick claim (vtq._as_worker) takes two short cuts in step 2:
--- * It leases messages that were never delivered by a smaller statement, and leaves it to the worker to sort them.
--- * With read positions it first picks without row locks, because each is written to the WAL. An advisory lock lets
---   one worker at a time do so. It leases only rows that no other session has touched (xmax = 0), and picks again with
---   locks if any are left. A row that is locked between that check and the update is waited for, which is why a quick
---   claim has a short lock_timeout. After one that gave up, the worker makes a plain read.
--- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
+--   writes   the function vtq."_<queue>.read"; its arguments are those of vtq.read, its answer is in vtq._read_parts
+-- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces. Workers take a short cut
+-- for most of their reads: sql/claim.sql.
 -- The lease is written into each row. One record for the whole batch would be less work, but every other function
 -- would have to look there too, and vtq.<queue> would show running messages as ready.
 CREATE OR REPLACE FUNCTION vtq._create_read(queue text)
@@ -94,173 +82,117 @@ DECLARE
     older text := to_regprocedure(
         vtq._own_function(queue, 'read') || '(interval, integer, timestamptz[], bigint[], integer)'
     )::text;
-    template text := $template$
-        CREATE OR REPLACE FUNCTION {queue.read}(
-            visibility_timeout interval,
-            qty integer,
-            after_ready_at timestamptz[],
-            after_msg_id bigint[],
-            holder integer
-        )
-        RETURNS TABLE (
-            msg_id bigint,
-            read_ct integer,
-            attempt integer,
-            ready_at timestamptz,
-            enqueued_at timestamptz,
-            last_read_at timestamptz,
-            vt timestamptz,
-            headers jsonb,
-            message jsonb,
-            priority smallint,
-            timeout interval,
-            is_suspect boolean,
-            has_lane boolean,
-            max_attempts integer
-        )
+BEGIN
+    -- CREATE OR REPLACE cannot add columns to what a function answers, so an older function is dropped first.
+    IF pg_get_function_result(older::regprocedure) NOT LIKE '%max_attempts%' THEN
+        EXECUTE 'DROP FUNCTION ' || older;
+    END IF;
+    PERFORM vtq._build_own(queue, $template$
+        CREATE OR REPLACE FUNCTION {queue.read} {signature}
         {by_index}
         AS $body$
         #variable_conflict use_column
         DECLARE
             -- One instant for the call: clock_timestamp() in a condition is volatile and cannot use an index.
             started timestamptz := clock_timestamp();
+            reader integer := holder;
             setting record;
             length interval;
-            hidden_until timestamptz;
-            reader integer := holder;
-            wanted integer := qty;
-            place integer;
-            level smallint;
-            after_at timestamptz;
-            after_id bigint;
-            got integer;
-            allowed integer;
+            allowed integer := qty;
+            wanted integer;
             -- The levels that are read first because of the queue's aging, by their places in its list.
-            aged integer[];
-            aged_ct integer := 0;
-            due_by timestamptz := started;
-            -- How far the line is handed out.
-            front timestamptz;
-            -- An assignment needs no plan, as PERFORM would.
-            ignored bigint;
+            aged integer[] := '{}';
+            place integer;
+            due_by timestamptz;
             picked record;
-            is_quick boolean := reader IS NOT NULL AND coalesce(current_setting('vtq.quick_claim', true) = 'on', false);
-            may_pick_unlocked boolean := is_quick AND after_ready_at IS NOT NULL
-                AND pg_try_advisory_xact_lock(hashtextextended('vtq.read.' || {name}, 0));
         BEGIN
+            -- 1. What the queue allows.
             SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
-                q.paused_until, num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited,
-                EXISTS (
-                    SELECT FROM {queue} AS m WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= started
-                ) AS has_arrivals,
-                reader IS NOT NULL AND cardinality(q.priorities) = 1
-                    AND has_sequence_privilege('{queue_front}'::regclass, 'USAGE')
-                    AND has_sequence_privilege('{queue_front}'::regclass, 'UPDATE') AS has_front
+                q.paused_until, num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited, {has_arrivals} AS has_arrivals
             INTO setting
             FROM vtq._queue AS q
             WHERE q.queue = {name};
             IF NOT FOUND THEN
                 PERFORM vtq._no_queue({name});
             END IF;
-            IF wanted IS NULL OR wanted NOT BETWEEN 1 AND 10000 THEN
-                PERFORM vtq._check_qty(wanted);
+            IF qty IS NULL OR qty NOT BETWEEN 1 AND 10000 THEN
+                PERFORM vtq._check_qty(qty);
             END IF;
-            length := CASE
-                WHEN visibility_timeout IS NULL THEN setting.visibility_timeout
-                -- A worker names the timeout that it reckons with, which is mostly the queue's.
-                WHEN visibility_timeout = setting.visibility_timeout THEN setting.visibility_timeout
-                ELSE vtq._check_length('visibility_timeout', visibility_timeout, '1 ms', '12 hours')
-            END;
+            length := {length};
             IF setting.paused_until > started THEN
                 RETURN;
-            END IF;
-            IF setting.has_front THEN
-                -- This is read before messages are admitted to their lanes. They become due by that, and other workers
-                -- may move the front past them meanwhile.
-                front := 'epoch'::timestamptz + pg_sequence_last_value('{queue_front}') * interval '1 microsecond';
             END IF;
             IF setting.has_arrivals THEN
                 PERFORM {queue.admit}();
                 -- The admitted messages are due from an instant after the beginning of this call.
                 started := clock_timestamp();
             END IF;
-            hidden_until := started + length;
-            IF front > started THEN
-                -- The clock was put back.
-                front := NULL;
-            END IF;
-
             IF setting.is_limited THEN
-                SELECT vtq._limit_available({name}, q, wanted, started) INTO wanted FROM vtq._queue AS q WHERE q.queue = {name};
-                IF wanted = 0 THEN
+                SELECT vtq._limit_available({name}, q, qty, started) INTO allowed FROM vtq._queue AS q WHERE q.queue = {name};
+                IF allowed = 0 THEN
                     RETURN;
                 END IF;
-                allowed := wanted;
             END IF;
-
             IF cardinality(setting.priorities) > 1 AND setting.aging IS NOT NULL THEN
                 aged := ARRAY({aged_levels});
-                aged_ct := cardinality(aged);
             END IF;
 
-            -- One pass for the aged messages of each level that has some, then one for each level.
-            FOR pass IN 1..aged_ct + cardinality(setting.priorities) LOOP
-                EXIT WHEN wanted = 0;
-                place := CASE WHEN pass <= aged_ct THEN aged[pass] ELSE pass - aged_ct END;
-                due_by := CASE WHEN pass <= aged_ct THEN started - setting.aging ELSE started END;
-                level := setting.priorities[place];
-                after_at := coalesce(after_ready_at[place], '-infinity');
-                after_id := coalesce(after_msg_id[place], 0);
-                IF after_at > started THEN
-                    -- The clock was put back.
-                    after_at := '-infinity';
-                END IF;
-                IF after_msg_id[place] IS NOT NULL AND front > after_at THEN
-                    -- Other workers have been further. Messages with the ready_at of the front may be left.
-                    after_at := front;
-                    after_id := 0;
-                END IF;
-
-                -- Admission has just touched the messages of lanes, so they are not to be had without row locks.
-                IF may_pick_unlocked AND NOT setting.has_arrivals THEN
-                    SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked FROM ({next_in_line}) AS p;
-                    CONTINUE WHEN picked.tids IS NULL;
-                    {move_front}
-                    RETURN QUERY
-                    UPDATE {queue} AS m SET {first_lease}
-                    WHERE m.ctid = ANY (picked.tids) AND {is_new} AND m.xmax = 0 AND m.vt <= started
-                    RETURNING {answer};
-                    GET DIAGNOSTICS got = ROW_COUNT;
-                    wanted := wanted - got;
-                    CONTINUE WHEN got = cardinality(picked.tids);
-                END IF;
-
-                SELECT array_agg(p.tid) AS tids, max(p.ready_at) AS last_at INTO picked
-                FROM ({next_in_line} FOR UPDATE SKIP LOCKED) AS p;
+            -- 2. Lock what is next in the line, and lease it: first the aged messages of each level that has some, then each level.
+            wanted := allowed;
+            FOR pass IN 1..cardinality(aged) + cardinality(setting.priorities) LOOP
+                place := coalesce(aged[pass], pass - cardinality(aged));
+                due_by := CASE WHEN aged[pass] IS NULL THEN started ELSE started - setting.aging END;
+                SELECT array_agg(p.ctid) AS tids, bool_or(p.has_lapsed) AS has_lapsed
+                INTO picked
+                FROM (SELECT m.ctid, {has_lapsed} AS has_lapsed {next_in_line} FOR UPDATE SKIP LOCKED) AS p;
                 CONTINUE WHEN picked.tids IS NULL;
-                {move_front}
-                IF is_quick THEN
-                    RETURN QUERY
-                    UPDATE {queue} AS m SET {first_lease} WHERE m.ctid = ANY (picked.tids) AND {is_new} RETURNING {answer};
-                    GET DIAGNOSTICS got = ROW_COUNT;
-                    wanted := wanted - got;
-                    CONTINUE WHEN got = cardinality(picked.tids);
-                END IF;
-                RETURN QUERY {lease_any};
-                GET DIAGNOSTICS got = ROW_COUNT;
-                wanted := wanted - got;
-            END LOOP;
 
+                IF picked.has_lapsed THEN
+                    -- These leases were never settled: the worker died or stalled.
+                    PERFORM vtq._record_lapsed(
+                        {name}, array_agg(m.msg_id), array_agg(m.read_ct), array_agg(m.read_ct - m.refunded_ct),
+                        array_agg(CASE WHEN {is_unstarted} THEN 'never_started' ELSE 'abandoned' END),
+                        array_agg(m.last_read_at), array_agg(m.vt), array_agg(started)
+                    )
+                    FROM {queue} AS m
+                    WHERE m.ctid = ANY (picked.tids) AND {has_lapsed};
+                END IF;
+
+                RETURN QUERY
+                WITH leased AS (
+                    UPDATE {queue} AS m
+                    SET vt = started + length,
+                        read_ct = m.read_ct + 1,
+                        last_read_at = started,
+                        holder = reader,
+                        started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
+                        -- A delivery that lapsed before its run had started is no attempt, and is counted in unstarted_ct.
+                        refunded_ct = m.refunded_ct + {is_unstarted}::integer,
+                        unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
+                        is_suspect = m.is_suspect OR {has_lapsed},
+                        -- If this changes nothing, the update touches no index (HOT).
+                        is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
+                    WHERE m.ctid = ANY (picked.tids)
+                    RETURNING {answer}
+                )
+                SELECT l.* FROM leased AS l ORDER BY l.ready_at, l.msg_id;
+                wanted := wanted - cardinality(picked.tids);
+                EXIT WHEN wanted = 0;
+            END LOOP;
             IF setting.is_limited THEN
                 PERFORM vtq._limit_use({name}, q, allowed - wanted, started) FROM vtq._queue AS q WHERE q.queue = {name};
             END IF;
 
-            -- Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
+            -- 3. Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
             -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
             IF after_ready_at IS NOT NULL THEN
                 RETURN;
             ELSIF wanted > 0 THEN
-                IF EXISTS ({unrunnable}) THEN
+                -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded.
+                IF EXISTS (
+                    SELECT FROM {queue} AS m
+                    WHERE m.priority = ANY (setting.priorities) AND m.ready_at <= started AND m.vt <= started AND NOT {is_ready}
+                ) THEN
                     PERFORM vtq.sweep({name}, 100);
                 ELSIF {queue.free}(100) > 0 THEN
                     -- A lane stood still, and its messages are read now. The empty read positions keep this second read
@@ -268,40 +200,82 @@ DECLARE
                     RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
                 END IF;
             ELSIF reader IS NULL AND random() < 0.05 THEN
-                IF EXISTS ({unrunnable_in_lanes}) THEN
+                -- Those of them that hold up a lane. Reads pass them over, so they lie at the start of the line.
+                IF EXISTS (
+                    SELECT FROM unnest(setting.priorities) AS l (level)
+                    CROSS JOIN LATERAL (
+                        SELECT f.* FROM {queue} AS f
+                        WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
+                        ORDER BY f.ready_at, f.msg_id
+                        LIMIT 100
+                    ) AS m
+                    WHERE m.lane IS NOT NULL AND NOT {is_ready}
+                ) THEN
                     PERFORM vtq.sweep({name}, 100);
                 END IF;
                 PERFORM {queue.free}(100);
             END IF;
         END;
         $body$
-    $template$;
-BEGIN
-    -- CREATE OR REPLACE cannot add columns to what a function answers, so an older function is dropped first.
-    IF pg_get_function_result(older::regprocedure) NOT LIKE '%max_attempts%' THEN
-        EXECUTE 'DROP FUNCTION ' || older;
-    END IF;
-    PERFORM vtq._build_own(queue, template, jsonb_build_object(
-        -- What is next in a level.
+    $template$, vtq._read_parts());
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._create_read(text) IS 'Internal: builds a queue''s own read.';
+
+-- vtq._read_parts: the pieces of a queue's own read that have a name, most of them because its claim has them too.
+--   returns  parts for vtq._build_own
+CREATE OR REPLACE FUNCTION vtq._read_parts()
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT jsonb_build_object(
+        -- As vtq.read, and has_lane: whether other messages may wait for the end of this one; max_attempts: the limit for attempt.
+        'signature', $sql$(
+            visibility_timeout interval, qty integer, after_ready_at timestamptz[], after_msg_id bigint[], holder integer
+        )
+        RETURNS TABLE (
+            msg_id bigint, read_ct integer, attempt integer, ready_at timestamptz, enqueued_at timestamptz,
+            last_read_at timestamptz, vt timestamptz, headers jsonb, message jsonb, priority smallint, timeout interval,
+            is_suspect boolean, has_lane boolean, max_attempts integer
+        )$sql$,
+
+        'answer', $sql$
+            m.msg_id, m.read_ct, m.read_ct - m.refunded_ct, m.ready_at, m.enqueued_at, m.last_read_at, m.vt, m.headers,
+            m.message, m.priority,
+            CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._own_timeout(m.policy, setting.timeout) END,
+            m.is_suspect, m.lane IS NOT NULL, coalesce(m.max_attempts, setting.max_attempts)::integer
+        $sql$,
+
+        -- How long the lease lasts. A worker names the timeout that it reckons with, which is mostly the queue's.
+        'length', $sql$CASE
+            WHEN (visibility_timeout <> setting.visibility_timeout) IS NOT TRUE THEN setting.visibility_timeout
+            ELSE vtq._check_length('visibility_timeout', visibility_timeout, '1 ms', '12 hours')
+        END$sql$,
+
+        -- The messages that are next in the level at this place of the queue's list, after its read position. A position
+        -- that lies in the future is ignored: the clock was put back.
         'next_in_line', $sql$
-            SELECT m.ctid AS tid, m.ready_at
             FROM {queue} AS m
-            WHERE m.priority = level
+            WHERE m.priority = setting.priorities[place]
                 AND m.ready_at <= due_by
-                AND (m.ready_at, m.msg_id) > (after_at, after_id)
+                AND (m.ready_at, m.msg_id) > (
+                    CASE WHEN after_ready_at[place] <= started THEN after_ready_at[place] ELSE '-infinity' END,
+                    coalesce(after_msg_id[place], 0)
+                )
                 AND m.vt <= started
                 AND {is_ready}
             ORDER BY m.ready_at, m.msg_id
             LIMIT wanted
         $sql$,
 
-        -- The columns that a read answers, whichever of its statements leased the message.
-        'answer', $sql$
-            m.msg_id, m.read_ct, m.read_ct - m.refunded_ct AS attempt, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,
-            m.headers, m.message, m.priority,
-            CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._own_timeout(m.policy, setting.timeout) END AS timeout,
-            m.is_suspect, m.lane IS NOT NULL AS has_lane, coalesce(m.max_attempts, setting.max_attempts)::integer AS max_attempts
-        $sql$,
+        -- Whether messages wait to be admitted to their lanes.
+        'has_arrivals', 'EXISTS (SELECT FROM {queue} AS m WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= started)',
+
+        -- Whether the last delivery of a visible message m was never settled.
+        'has_lapsed', '(m.read_ct > 0 AND m.vt <> m.ready_at)',
 
         -- In a queue of several levels, a level whose first message has been ready longer than the queue's aging is read before
         -- the others; of several such levels, the one with the oldest first message. Within a level the order stays the same,
@@ -321,85 +295,11 @@ BEGIN
                 LIMIT 1
             ) AS first
             ORDER BY first.ready_at, l.place
-        $sql$,
-
-        -- Tells the other workers how far the line is handed out: see vtq._create_front. A queue has one front, so only a queue
-        -- of one level uses it. It moves in steps of 10 ms, so that a small read need not write it. Two readers may move it back
-        -- a little, which does no harm.
-        'move_front', $sql$
-            IF setting.has_front AND picked.last_at > 'epoch' AND (front IS NULL OR picked.last_at >= front + interval '10 ms') THEN
-                ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
-            END IF;
-        $sql$,
-
-        -- Most messages were never delivered, and their lease takes few columns.
-        'is_new', $sql$m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'$sql$,
-        'first_lease', 'vt = hidden_until, last_read_at = started, read_ct = 1, holder = reader',
-
-        -- Leases the picked messages that are left, which must be locked, and records the leases that had lapsed among them.
-        'lease_any', $sql$
-            WITH before AS MATERIALIZED (
-                SELECT m.msg_id, m.read_ct, m.refunded_ct, m.last_read_at, m.vt, m.started_read_ct
-                FROM {queue} AS m
-                WHERE m.ctid = ANY (picked.tids) AND m.read_ct > 0 AND m.vt <> m.ready_at
-            ),
-            leased AS (
-                UPDATE {queue} AS m
-                SET vt = hidden_until,
-                    read_ct = m.read_ct + 1,
-                    last_read_at = started,
-                    holder = reader,
-                    started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
-                    -- A delivery that lapsed before its run had started is no attempt, and is counted in
-                    -- unstarted_ct.
-                    refunded_ct = m.refunded_ct + {is_unstarted}::integer,
-                    unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
-                    is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
-                    -- If this changes nothing, the update touches no index (HOT).
-                    is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
-                WHERE m.ctid = ANY (picked.tids)
-                RETURNING {answer}
-            ),
-            recorded AS MATERIALIZED (
-                -- These leases lapsed and were not settled: the worker died or stalled.
-                SELECT vtq._record_lapsed(
-                    {name}, array_agg(b.msg_id), array_agg(b.read_ct), array_agg(b.read_ct - b.refunded_ct),
-                    array_agg(CASE WHEN b.started_read_ct < b.read_ct THEN 'never_started' ELSE 'abandoned' END),
-                    array_agg(b.last_read_at), array_agg(b.vt), array_agg(started)
-                )
-                FROM before AS b
-                HAVING count(*) > 0
-            )
-            SELECT l.msg_id, l.read_ct, l.attempt, l.ready_at, l.enqueued_at, l.last_read_at, l.vt, l.headers,
-                l.message, l.priority, l.timeout, l.is_suspect, l.has_lane, l.max_attempts
-            FROM leased AS l
-            -- Nothing of it is needed here, but a SELECT that nothing refers to is not run.
-            LEFT JOIN recorded ON true
-            ORDER BY l.ready_at, l.msg_id
-        $sql$,
-
-        -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded.
-        'unrunnable', $sql$
-            SELECT FROM {queue} AS m
-            WHERE m.priority = ANY (setting.priorities) AND m.ready_at <= started AND m.vt <= started AND NOT {is_ready}
-        $sql$,
-
-        -- Those of them that hold up a lane. Reads pass them over, so they lie at the start of the line.
-        'unrunnable_in_lanes', $sql$
-            SELECT FROM unnest(setting.priorities) AS l (level)
-            CROSS JOIN LATERAL (
-                SELECT f.* FROM {queue} AS f
-                WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
-                ORDER BY f.ready_at, f.msg_id
-                LIMIT 100
-            ) AS m
-            WHERE m.lane IS NOT NULL AND NOT {is_ready}
         $sql$
-    ));
-END;
+    )
 $$;
 
-COMMENT ON FUNCTION vtq._create_read(text) IS 'Internal: builds a queue''s own read.';
+COMMENT ON FUNCTION vtq._read_parts() IS 'Internal: the pieces of a queue''s own read that have a name.';
 
 -- vtq.peek: shows the messages that a read would hand out now, and changes nothing.
 --   queue    queue name

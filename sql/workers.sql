@@ -245,11 +245,11 @@ $$;
 COMMENT ON FUNCTION vtq._worker_heartbeat(text, text, integer, text, text[], interval, integer, text)
     IS 'Internal: a worker''s sign of life; answers what its queues are set to.';
 
--- vtq._as_worker: sets up the transaction of a worker's claim or heartbeat.
+-- vtq._as_worker: sets up the transaction of a worker's read or heartbeat.
 --   holder         the worker's number
---   lock_timeout   makes it a quick claim (vtq._create_read), which waits no longer for a lock; null: as the session does
+--   lock_timeout   how long it waits for a lock, which a claim (sql/claim.sql) must limit; null: as the session does
 --   returns  holder, so that the call can stand among the arguments of the verb, and runs before it
--- The commit does not wait for the disk: a claim or a heartbeat that a crash undoes is only done again. Where there is a
+-- The commit does not wait for the disk: a read or a heartbeat that a crash undoes is only done again. Where there is a
 -- synchronous standby it waits as any other does. So a primary that its standbys have left hands out nothing, and the
 -- standby that takes over knows every lease.
 -- The verbs do not call this themselves: it would hold for the rest of their caller's transaction.
@@ -267,13 +267,12 @@ BEGIN
     END IF;
     IF lock_timeout IS NOT NULL THEN
         ignored := set_config('lock_timeout', lock_timeout, true);
-        ignored := set_config('vtq.quick_claim', 'on', true);
     END IF;
     RETURN holder;
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._as_worker(integer, text) IS 'Internal: sets up the transaction of a worker''s claim or heartbeat.';
+COMMENT ON FUNCTION vtq._as_worker(integer, text) IS 'Internal: sets up the transaction of a worker''s read or heartbeat.';
 
 -- vtq._worker_stops: a worker that stops cleanly takes its row and its announcement with it.
 --   worker_id   its row in vtq._worker

@@ -1,5 +1,4 @@
--- What a queue has beside its tables: functions of its own, a name that is checked, a sequence for the front of its line
--- and one for its ids.
+-- What a queue has beside its tables: functions of its own, a name that is checked, and a sequence for its ids.
 --
 -- The verbs that run all the time, and what they call, are a function for each queue: vtq."_orders.read" and so on.
 -- Their statements name their table, so a session plans them once. One that is put together at each call is planned at
@@ -19,6 +18,7 @@ AS $$
 BEGIN
     PERFORM vtq._create_front(queue);
     PERFORM vtq._create_read(queue);
+    PERFORM vtq._create_claim(queue);
     PERFORM vtq._create_ack(queue);
     PERFORM vtq._create_extend(queue);
     PERFORM vtq._create_send(queue);
@@ -114,7 +114,7 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT '{read,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
+    SELECT '{read,claim,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
 $$;
 
 COMMENT ON FUNCTION vtq._own_verbs() IS 'Internal: what a queue has functions of its own for.';
@@ -131,51 +131,6 @@ AS $$
 $$;
 
 COMMENT ON FUNCTION vtq._own_functions(text) IS 'Internal: the names of all functions that a queue has of its own.';
-
--- vtq._create_front: builds the sequence by which the workers of a queue know how far its line is handed out.
---   queue    queue name, checked; without its table nothing is built
---   writes   the sequence vtq."_<queue>_front", which goes with the queue's table
--- A worker starts after the last message that it was given itself. Without this sequence, each worker would walk past
--- all messages that the others were given meanwhile, and past the rows that they have locked right now. Other sessions
--- see a sequence change without waiting for a commit, and it leaves no dead row behind.
--- A role that may read messages may also move the front. A role that has no right on the sequence reads without it.
-CREATE OR REPLACE FUNCTION vtq._create_front(queue text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-AS $$
-DECLARE
-    live regclass := to_regclass(format('vtq.%I', queue));
-    owner_name text;
-    reader_role text;
-BEGIN
-    IF live IS NULL OR to_regclass(format('vtq.%I', '_' || queue || '_front')) IS NOT NULL THEN
-        RETURN;
-    END IF;
-    SELECT quote_ident(pg_get_userbyid(c.relowner)) INTO owner_name FROM pg_catalog.pg_class AS c WHERE c.oid = live;
-    EXECUTE format('CREATE SEQUENCE vtq.%I', '_' || queue || '_front');
-    -- The role that builds the sequence need not own the queue's table, and a sequence can belong only to a table of
-    -- the same owner.
-    EXECUTE format('ALTER SEQUENCE vtq.%I OWNER TO %s', '_' || queue || '_front', owner_name);
-    EXECUTE format('ALTER SEQUENCE vtq.%I OWNED BY vtq.%I.ready_at', '_' || queue || '_front', queue);
-    EXECUTE format(
-        'COMMENT ON SEQUENCE vtq.%1$I IS %2$L', '_' || queue || '_front',
-        'How far the line is handed out to workers: a ready_at, in microseconds since 1970. A hint, which may be wrong.'
-    );
-    FOR reader_role IN
-        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
-        FROM pg_catalog.pg_class AS c
-        CROSS JOIN LATERAL aclexplode(c.relacl) AS a
-        WHERE c.oid = live AND a.privilege_type = 'UPDATE' AND a.grantee <> c.relowner
-        ORDER BY 1
-    LOOP
-        EXECUTE format('GRANT USAGE, UPDATE ON SEQUENCE vtq.%I TO %s', '_' || queue || '_front', reader_role);
-    END LOOP;
-END;
-$$;
-
-COMMENT ON FUNCTION vtq._create_front(text)
-    IS 'Internal: builds the sequence in which workers tell each other how far a queue''s line is handed out.';
 
 -- vtq._no_queue: refuses a queue that does not exist, a name that no queue can have, or a queue without its functions.
 --   queue    queue name as given

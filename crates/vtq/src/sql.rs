@@ -123,6 +123,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "lanes/admit",
     "lanes/promote",
     "read",
+    "claim",
     "settle/ack",
     "settle/fail",
     "settle/lease",
@@ -227,12 +228,12 @@ pub(crate) mod own {
         format!("SELECT {columns} FROM vtq.\"_{queue}.read\"($2, $3, NULL, NULL, NULL)")
     }
 
-    /// The condition is always true. It names the table, so that the server locks it before the short limit for locks holds: a
-    /// compaction then keeps the claim waiting, and does not fail it.
-    pub(crate) fn claim(queue: &QueueName) -> String {
+    /// A worker's call of `verb`, which is `claim` or `read`. The condition is always true. It names the table, so that the
+    /// server locks it before the short limit for locks holds: a compaction then keeps the claim waiting, and does not fail it.
+    pub(crate) fn claim(queue: &QueueName, verb: &str) -> String {
         let columns = columns!();
         format!(
-            "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.read\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
+            "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.{verb}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
              WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false)"
         )
     }

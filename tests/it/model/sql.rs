@@ -24,7 +24,7 @@ pub(super) fn sql(step: &Step, queue: &str, after: &str) -> String {
             "SELECT format('%s/%s attempt=%s level=%s until=%s suspect=%s', msg_id, read_ct, attempt, priority,
                 hours(vt), is_suspect::text), priority, ready_at, msg_id
             FROM {}",
-            read(&format!("'{queue}', '{hours} h', {qty}{after}"), holder.as_ref())
+            read(queue, &format!("'{hours} h', {qty}"), after, holder.as_ref())
         ),
         Step::Peek(_, qty) => format!("SELECT msg_id FROM vtq.peek('{queue}', {qty})"),
         Step::Ack(_, tickets) => format!("SELECT id FROM vtq.ack('{queue}', {}) AS id", pairs(tickets)),
@@ -130,13 +130,18 @@ fn list(values: impl Iterator<Item = impl ToString>) -> String {
     values.map(|value| value.to_string()).collect::<Vec<_>>().join(",")
 }
 
-/// The rows of a read. With a holder it is a worker's quick claim, whose levels are sorted where they stand, as a worker does.
-fn read(arguments: &str, holder: Option<impl std::fmt::Display>) -> String {
-    let Some(holder) = holder else { return format!("vtq.read({arguments})") };
+/// The rows of a read. With a holder and a position it is a worker's quick claim, whose levels are sorted where they stand,
+/// as a worker does.
+fn read(queue: &str, arguments: &str, after: &str, holder: Option<impl std::fmt::Display>) -> String {
+    let holder = match holder {
+        Some(holder) if !after.is_empty() => holder,
+        Some(holder) => return format!("vtq.read('{queue}', {arguments}, holder => {holder})"),
+        None => return format!("vtq.read('{queue}', {arguments}{after})"),
+    };
     format!(
         "(
             SELECT r.*, priority IS DISTINCT FROM lag(priority) OVER (ORDER BY ordinality) AS is_first
-            FROM vtq.read({arguments}, holder => vtq._as_worker({holder}, '5 s')) WITH ORDINALITY AS r
+            FROM vtq.\"_{queue}.claim\"({arguments}{after}, {holder}) WITH ORDINALITY AS r
         ) AS claimed
         ORDER BY count(*) FILTER (WHERE is_first) OVER (ORDER BY ordinality), ready_at, msg_id"
     )

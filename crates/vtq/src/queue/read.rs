@@ -49,6 +49,9 @@ impl ReadOptions {
 const HAS_LANE: usize = 12;
 const MAX_ATTEMPTS: usize = 13;
 
+/// How long a quick claim waits for a row.
+const SHORT_LOCK_WAIT: &str = "50ms";
+
 /// A place in the line of one priority level.
 pub(crate) type Position = (DateTime<Utc>, MessageId);
 
@@ -91,15 +94,17 @@ pub(crate) struct Claimed {
     pub(crate) has_lane: bool,
 }
 
-/// Reads as a worker does: after its read positions, and under its number.
+/// Reads as a worker does: after its read positions, and under its number. A quick claim takes the short cut of
+/// `sql/claim.sql`, and fails soon if it meets a lock.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
     options: &ReadOptions,
     positions: Option<&Positions>,
     holder: i32,
-    lock_timeout: Option<&str>,
+    is_quick: bool,
 ) -> Result<Vec<Claimed>> {
+    let (verb, lock_timeout) = if is_quick { ("claim", Some(SHORT_LOCK_WAIT)) } else { ("read", None) };
     let qty = qty(options.qty)?;
     let visibility_timeout = options.visibility_timeout.map(Interval);
     let ready_at = positions.map(|positions| &positions.ready_at);
@@ -114,7 +119,7 @@ pub(crate) async fn claim<C: Caller>(
         (&lock_timeout, Type::TEXT),
     ];
     let what = format!("read from queue `{queue}`");
-    let rows = call::own_rows(client, &what, &sql::own::claim(queue), sql::CLAIM, &params).await;
+    let rows = call::own_rows(client, &what, &sql::own::claim(queue, verb), sql::CLAIM, &params).await;
     let rows = match rows {
         Err(error) if error.is_missing_column() => call::rows(client, &what, sql::CLAIM, &params).await?,
         rows => rows?,

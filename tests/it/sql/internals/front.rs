@@ -3,18 +3,18 @@
 use crate::sql::role::Role;
 use crate::sql::session::{Session, buffers};
 
-/// A worker's read behind a read position that lies before everything.
+/// A worker's claim after a read position that lies before everything.
 fn read(worker: i32, qty: i32) -> String {
-    format!(
-        "SELECT msg_id FROM vtq.read('q', '30 s', {qty}, '{{-infinity}}', '{{0}}', vtq._as_worker({worker}, '5 s')) ORDER BY ready_at"
-    )
+    claim(worker, qty, "'{-infinity}', '{0}'")
 }
 
-/// A worker's read from the front of the line.
+/// A worker's claim that does not go by the front: its position has no msg_id.
 fn read_all(worker: i32, qty: i32) -> String {
-    format!(
-        "SELECT msg_id FROM vtq.read('q', '30 s', {qty}, NULL, NULL, vtq._as_worker({worker}, '5 s')) ORDER BY ready_at"
-    )
+    claim(worker, qty, "'{-infinity}', '{NULL}'")
+}
+
+fn claim(worker: i32, qty: i32, position: &str) -> String {
+    format!("SELECT msg_id FROM vtq.\"_q.claim\"('30 s', {qty}, {position}, {worker}) ORDER BY ready_at")
 }
 
 /// A queue with messages that became due one after the other, a millisecond apart.
@@ -91,12 +91,8 @@ async fn a_read_position_behind_the_front_holds() {
     let s = filled("{}", 100).await;
     s.run(&read_all(1, 20)).await;
 
-    let behind: Vec<i64> = s
-        .values(
-            "SELECT msg_id FROM vtq.read('q', '30 s', 2,
-                ARRAY[(SELECT ready_at FROM vtq.q WHERE msg_id = 60)], '{60}', 2)",
-        )
-        .await;
+    let position = "ARRAY[(SELECT ready_at FROM vtq.q WHERE msg_id = 60)], '{60}'";
+    let behind: Vec<i64> = s.values(&claim(2, 2, position)).await;
 
     assert_eq!(behind, [61, 62]);
 }

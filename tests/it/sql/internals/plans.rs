@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 use crate::sql::session::{Session, buffers};
 
 /// The verbs of a worker's life, on whatever queue `q` holds; the last ones are stale, or come for the second time.
-const HOT_VERBS: [&str; 19] = [
+const HOT_VERBS: [&str; 20] = [
     "vtq.send('q', '1')",
     "vtq.send_batch('q', '{1,2,3,4,5,6,7,8,9}')",
     "vtq.read('q', qty => 3)",
     "vtq.read('q', '1 min', 7, ARRAY['-infinity']::timestamptz[], '{0}')",
+    "vtq.\"_q.claim\"('1 min', 2, '{-infinity}', '{0}', 1)",
     "vtq.extend('q', (SELECT array_agg(msg_id) FROM held), (SELECT array_agg(read_ct) FROM held))",
     "vtq.ack('q', (SELECT array_agg(msg_id) FROM held WHERE place > 5), '{1,1}')",
     "vtq.fail('q', (SELECT msg_id FROM held WHERE place = 1), 1, '\"x\"', '0')",
@@ -169,6 +170,7 @@ async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
     let verbs = [
         "vtq.read('q', qty => 100)".to_owned(),
         "vtq.read('q', '1 min', 100, ARRAY['-infinity']::timestamptz[], '{0}')".to_owned(),
+        "vtq.\"_q.claim\"('1 min', 100, '{-infinity}', '{0}', 1)".to_owned(),
         format!("vtq.extend('q', {})", leases(100)),
         format!("vtq.ack('q', {})", leases(100)),
         format!("vtq.release('q', {})", leases(100)),
@@ -242,30 +244,23 @@ async fn claims_and_heartbeats_are_hot() {
 /// However short the messages are: the shorter, the more rows of a page grow by what their first claim sets.
 #[tokio::test]
 async fn a_claim_touches_no_index() {
-    let quick = "vtq._as_worker(1, '5 s')";
-    for (length, holder) in
-        [(0, "NULL"), (0, "1"), (0, quick), (50, quick), (200, "NULL"), (200, quick), (1000, quick)]
-    {
+    let read = |holder: &str| format!("vtq.read('q', '1 h', 100, holder => {holder})");
+    let quick = || r#"vtq."_q.claim"('1 h', 100, '{}', '{}', 1)"#.to_owned();
+    let reads = [(0, read("NULL")), (0, read("1")), (200, read("NULL"))];
+    for (length, read) in reads.into_iter().chain([0, 50, 200, 1000].map(|length| (length, quick()))) {
         let s = Session::with_queue("{}").await;
         s.run(&format!(
             "SELECT vtq.send_batch('q', array_agg(to_jsonb(repeat('x', {length})))) FROM generate_series(1, 1000)"
         ))
         .await;
 
-        s.run(&format!(
-            "BEGIN; SELECT vtq.read('q', '1 h', 100, holder => {holder}) FROM generate_series(1, 10)"
-        ))
-        .await;
+        s.run(&format!("BEGIN; SELECT {read} FROM generate_series(1, 10)")).await;
         let updates = s
             .row("SELECT n_tup_upd, n_tup_hot_upd FROM pg_stat_xact_user_tables WHERE relid = 'vtq.q'::regclass")
             .await;
         s.run("COMMIT").await;
 
-        assert_eq!(
-            updates,
-            json!({"n_tup_upd": 1000, "n_tup_hot_upd": 1000}),
-            "{length} bytes, holder {holder}"
-        );
+        assert_eq!(updates, json!({"n_tup_upd": 1000, "n_tup_hot_upd": 1000}), "{length} bytes, {read}");
     }
 }
 

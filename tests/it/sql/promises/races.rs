@@ -167,8 +167,7 @@ async fn creating_and_dropping_at_once_leaves_a_whole_queue_or_none() {
 }
 
 /// What a worker asks when it goes on from where it was. A quick claim locks no row that nobody has touched.
-const CLAIM: &str =
-    "SELECT msg_id FROM vtq.read('q', '1 min', 3, '{-infinity}', '{0}', vtq._as_worker(1, '5 s')) ORDER BY 1";
+const CLAIM: &str = "SELECT msg_id FROM vtq.\"_q.claim\"('1 min', 3, '{-infinity}', '{0}', 1) ORDER BY 1";
 
 #[tokio::test]
 async fn a_claim_passes_by_what_an_open_transaction_has_read() {
@@ -188,7 +187,7 @@ async fn a_claim_passes_by_what_an_open_transaction_has_read() {
 }
 
 #[tokio::test]
-async fn a_quick_claim_leases_as_a_plain_one_does_and_ends_with_its_transaction() {
+async fn a_quick_claim_leases_as_a_plain_one_does_and_locks_no_row() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', '{1,1,1,1}')").await;
 

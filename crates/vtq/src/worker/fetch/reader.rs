@@ -22,8 +22,6 @@ const LEAST_BETWEEN_SWEEPS: Duration = Duration::from_secs(1);
 const MOST_BETWEEN_SWEEPS: Duration = Duration::from_secs(10);
 /// The least time between two sweeps that will most likely find nothing.
 const BETWEEN_SPARE_SWEEPS: Duration = Duration::from_secs(120);
-/// How long a quick claim waits for a row. Most claims are quick, which costs the server less: see `sql/read.sql`.
-const SHORT_LOCK_WAIT: &str = "50ms";
 /// Half of the time that `vtq._renew_lapsed` gives to a lease.
 const SLOW_RENEWAL: Duration = Duration::from_secs(5);
 
@@ -54,8 +52,6 @@ pub(super) struct Reader<'a> {
     poll_due: Instant,
     sweep_due: Option<Instant>,
     trouble: Trouble,
-    /// Whether the next claim waits for locks, because the last one gave up on one.
-    waits_for_locks: bool,
     /// When an outage or a standstill began in which leases may have lapsed. They are renewed before the next claim.
     away_since: Option<Moment>,
     /// Whether the last claim brought a suspect. They run one by one, so more than one a read would only be given back.
@@ -74,7 +70,6 @@ impl<'a> Reader<'a> {
             poll_due: Instant::now(),
             sweep_due: None,
             trouble: Trouble::default(),
-            waits_for_locks: false,
             away_since: None,
             has_suspects: false,
         }
@@ -162,17 +157,17 @@ impl<'a> Reader<'a> {
         client: &NamingClient,
         request: &Request,
     ) -> Result<Option<Vec<Claimed>>> {
-        let is_quick = !std::mem::take(&mut self.waits_for_locks);
+        let is_quick = matches!(request.from, Some(ReadFrom::Position | ReadFrom::Recent));
         let lease = self.shared.visibility_timeout(self.queue);
         let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
-        let (positions, lock_timeout) = (request.positions.as_ref(), is_quick.then_some(SHORT_LOCK_WAIT));
+        let positions = request.positions.as_ref();
         let claim =
-            read::claim(client, &self.served.name, &options, positions, self.shared.holder(), lock_timeout);
+            read::claim(client, &self.served.name, &options, positions, self.shared.holder(), is_quick);
         match session.bounded("read", claim).await {
             Err(error) if is_quick && error.is_lock_timeout() => {
-                // The claim was rolled back, and other workers may have moved the front past its messages.
+                // The claim was rolled back, and other workers may have moved the front past its messages. A read
+                // from the start finds them, and waits for locks.
                 self.rewind();
-                self.waits_for_locks = true;
                 Ok(None)
             }
             claimed => claimed.map(Some),
@@ -278,9 +273,6 @@ impl<'a> Reader<'a> {
 
     /// How long until a read that failed is tried again.
     pub(super) fn retry_in(&self) -> Option<Duration> {
-        if self.waits_for_locks {
-            return Some(Duration::ZERO);
-        }
         Some(self.trouble.retry_at?.saturating_duration_since(Instant::now()))
     }
 }

@@ -1,0 +1,159 @@
+-- A worker's short cut for reading: the claim. It hands out what vtq.read would, and costs the server less.
+
+-- vtq._create_claim: builds a queue's own claim, which a worker calls where it goes on from its read positions.
+--   queue    queue name, checked
+--   writes   the function vtq."_<queue>.claim"; its arguments and its answer are those of the queue's own read, but the
+--            messages of a level come in any order
+-- A claim leases messages that were never delivered, in a queue where nothing holds them back. All else it leaves to the
+-- queue's own read (sql/read.sql), which has the rules. It saves in three ways:
+-- * Its statements are short. The server prepares their expressions anew for each call.
+-- * It begins after what the other workers were given: see vtq._create_front. A read position without a msg_id opts out.
+-- * It picks without row locks, because each is written to the WAL. An advisory lock lets one worker at a time do so, and
+--   it leases only rows that no other session has touched (xmax = 0). A row that is locked between that check and the
+--   update is waited for, so the caller sets a short lock_timeout (vtq._as_worker), and reads instead if that runs out.
+-- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
+CREATE OR REPLACE FUNCTION vtq._create_claim(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    PERFORM vtq._build_own(queue, $template$
+        CREATE OR REPLACE FUNCTION {queue.claim} {signature}
+        {by_index}
+        AS $body$
+        #variable_conflict use_column
+        DECLARE
+            started timestamptz := clock_timestamp();
+            due_by timestamptz := started;
+            reader integer := holder;
+            wanted integer := qty;
+            setting record;
+            -- Whether the short cut can do all that is to be done.
+            is_plain boolean;
+            picked record;
+            got integer;
+            -- An assignment needs no plan, as PERFORM would.
+            ignored bigint;
+        BEGIN
+            SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
+                (q.paused_until > started) IS NOT TRUE AND num_nonnulls(q.max_in_flight, q.rate_limit) = 0
+                    AND NOT {has_arrivals} AS is_open,
+                -- A queue has one front, so only a queue of one level uses it. Null: it is not used.
+                CASE
+                    WHEN cardinality(q.priorities) = 1 AND has_sequence_privilege('{queue_front}'::regclass, 'USAGE')
+                        AND has_sequence_privilege('{queue_front}'::regclass, 'UPDATE')
+                    THEN 'epoch'::timestamptz + coalesce(pg_sequence_last_value('{queue_front}'), 0) * interval '1 microsecond'
+                END AS front,
+                pg_try_advisory_xact_lock(hashtextextended('vtq.read.' || {name}, 0)) AS is_alone
+            INTO setting
+            FROM vtq._queue AS q
+            WHERE q.queue = {name};
+            is_plain := FOUND AND setting.is_open;
+
+            IF setting.front > started THEN
+                -- The clock was put back.
+                setting.front := 'epoch';
+            ELSIF after_msg_id[1] IS NOT NULL AND setting.front > coalesce(after_ready_at[1], 'epoch') THEN
+                -- Other workers have been further. Messages with the ready_at of the front may be left.
+                after_ready_at := ARRAY[setting.front];
+                after_msg_id := '{0}';
+            END IF;
+            IF cardinality(setting.priorities) > 1 THEN
+                is_plain := is_plain AND NOT EXISTS ({aged_levels});
+            END IF;
+
+            FOR place IN 1..coalesce(cardinality(setting.priorities), 0) LOOP
+                EXIT WHEN NOT is_plain OR wanted = 0;
+                IF setting.is_alone THEN
+                    SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
+                    INTO picked
+                    FROM (SELECT m.ctid, m.ready_at {next_in_line}) AS p;
+                    CONTINUE WHEN picked.tids IS NULL;
+                    {move_front}
+                    RETURN QUERY {lease} AND m.xmax = 0 AND m.vt <= started RETURNING {answer};
+                    GET DIAGNOSTICS got = ROW_COUNT;
+                    wanted := wanted - got;
+                    CONTINUE WHEN got = cardinality(picked.tids);
+                END IF;
+                SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
+                INTO picked
+                FROM (SELECT m.ctid, m.ready_at {next_in_line} FOR UPDATE SKIP LOCKED) AS p;
+                CONTINUE WHEN picked.tids IS NULL;
+                {move_front}
+                RETURN QUERY {lease} RETURNING {answer};
+                GET DIAGNOSTICS got = ROW_COUNT;
+                wanted := wanted - got;
+                is_plain := got = cardinality(picked.tids);
+            END LOOP;
+
+            IF NOT is_plain THEN
+                RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, after_ready_at, after_msg_id, reader);
+            END IF;
+        END;
+        $body$
+    $template$, vtq._read_parts() || jsonb_build_object(
+        -- The front moves in steps of 10 ms, so that a small claim need not write it. Two workers may move it back a little,
+        -- which does no harm.
+        'move_front', $sql$
+            IF picked.last_at >= setting.front + interval '10 ms' THEN
+                ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
+            END IF;
+        $sql$,
+
+        -- Leases the picked messages that were never delivered, and hold no key that their start would free.
+        'lease', $sql$
+            UPDATE {queue} AS m
+            SET vt = started + {length}, last_read_at = started, read_ct = 1, holder = reader
+            WHERE m.ctid = ANY (picked.tids) AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
+        $sql$
+    ));
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._create_claim(text) IS 'Internal: builds a queue''s own claim.';
+
+-- vtq._create_front: builds the sequence by which the workers of a queue know how far its line is handed out.
+--   queue    queue name, checked; without its table nothing is built
+--   writes   the sequence vtq."_<queue>_front", which goes with the queue's table
+-- A worker starts after the last message that it was given itself. Without this sequence, each worker would walk past
+-- all messages that the others were given meanwhile, and past the rows that they have locked right now. Other sessions
+-- see a sequence change without waiting for a commit, and it leaves no dead row behind.
+-- A role that may read messages may also move the front. A role that has no right on the sequence reads without it.
+CREATE OR REPLACE FUNCTION vtq._create_front(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    live regclass := to_regclass(format('vtq.%I', queue));
+    owner_name text;
+    reader_role text;
+BEGIN
+    IF live IS NULL OR to_regclass(format('vtq.%I', '_' || queue || '_front')) IS NOT NULL THEN
+        RETURN;
+    END IF;
+    SELECT quote_ident(pg_get_userbyid(c.relowner)) INTO owner_name FROM pg_catalog.pg_class AS c WHERE c.oid = live;
+    EXECUTE format('CREATE SEQUENCE vtq.%I', '_' || queue || '_front');
+    -- The role that builds the sequence need not own the queue's table, and a sequence can belong only to a table of
+    -- the same owner.
+    EXECUTE format('ALTER SEQUENCE vtq.%I OWNER TO %s', '_' || queue || '_front', owner_name);
+    EXECUTE format('ALTER SEQUENCE vtq.%I OWNED BY vtq.%I.ready_at', '_' || queue || '_front', queue);
+    EXECUTE format(
+        'COMMENT ON SEQUENCE vtq.%1$I IS %2$L', '_' || queue || '_front',
+        'How far the line is handed out to workers: a ready_at, in microseconds since 1970. A hint, which may be wrong.'
+    );
+    FOR reader_role IN
+        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
+        FROM pg_catalog.pg_class AS c
+        CROSS JOIN LATERAL aclexplode(c.relacl) AS a
+        WHERE c.oid = live AND a.privilege_type = 'UPDATE' AND a.grantee <> c.relowner
+        ORDER BY 1
+    LOOP
+        EXECUTE format('GRANT USAGE, UPDATE ON SEQUENCE vtq.%I TO %s', '_' || queue || '_front', reader_role);
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq._create_front(text)
+    IS 'Internal: builds the sequence in which workers tell each other how far a queue''s line is handed out.';
