@@ -299,7 +299,7 @@ BEGIN
         coalesce(
             (SELECT r.outcome FROM vtq._reasons() AS r WHERE r.reason = _fail_without_dlq.reason),
             (vtq._clean_error(error)).outcome
-        ), NULL, NULL, error
+        ), NULL, reason, error
     );
     PERFORM vtq._end_lease(queue, msg_id, clock_timestamp() + interval '5 s', false);
     -- The message counts as exhausted, as if every attempt that it had left had been spent.

@@ -185,8 +185,7 @@ impl Failure {
     /// Returns the outcome as the attempts table records it.
     pub(crate) fn ending(&self) -> &'static str {
         match self.0.wish {
-            Wish::Die(Reason::PermanentFailure) => "permanent",
-            Wish::Die(reason) => reason.as_str(),
+            Wish::Die(reason) => reason.outcome(),
             Wish::Retry(_) => self.0.error.outcome.unwrap_or("failed"),
         }
     }

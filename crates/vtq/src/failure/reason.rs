@@ -44,6 +44,15 @@ impl Reason {
         }
     }
 
+    /// Returns how a delivery ends for this reason, as `vtq._reasons` has it.
+    pub(super) fn outcome(self) -> &'static str {
+        match self {
+            Self::PermanentFailure => "permanent",
+            Self::Undecodable => "undecodable",
+            Self::ByOperator => "by_operator",
+        }
+    }
+
     /// Describes a dead letter's reason in plain words. An unknown reason, as from a newer vtq, is returned unchanged.
     pub fn in_words(name: &str) -> &str {
         Self::WORDS.iter().find(|(known, _)| *known == name).map_or(name, |(_, words)| words)

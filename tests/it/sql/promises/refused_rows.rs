@@ -59,6 +59,26 @@ async fn a_death_that_had_to_wait_keeps_its_reason() {
     }
 }
 
+#[tokio::test]
+async fn a_death_that_waited_keeps_a_reason_that_shares_its_outcome() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "CREATE OR REPLACE FUNCTION vtq._reasons() RETURNS TABLE (reason text, outcome text, source text) LANGUAGE sql
+        AS $$ VALUES ('permanent_failure', 'permanent', 'worker'), ('rejected', 'permanent', 'worker') $$;
+        SELECT vtq.send('q', '1'); SELECT vtq.read('q');
+        SELECT vtq._fail_without_dlq('q', 1, 1, 'rejected', NULL, NULL)",
+    )
+    .await;
+    s.make_visible(1).await;
+
+    s.run("SELECT vtq.sweep('q')").await;
+
+    assert_eq!(
+        s.value::<String>("SELECT headers #>> '{vtq_dead_letter,reason}' FROM vtq.q_dlq").await,
+        "rejected"
+    );
+}
+
 /// Workers know that code, and keep the failure on record: see `vtq._fail_without_dlq`.
 #[tokio::test]
 async fn a_settling_verb_says_that_the_table_refuses() {
