@@ -120,7 +120,7 @@ pub struct DeadLetterDetail {
     pub body: Box<RawValue>,
 }
 
-/// A delivery that did not succeed. Its fields are called as the columns of `vtq.attempts`, and as the keys of its JSON.
+/// A delivery that did not succeed. Its fields are the keys of its JSON, and but for `visible_at` the columns of `vtq.attempts`.
 #[derive(derive_more::Debug, Clone, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Attempt {

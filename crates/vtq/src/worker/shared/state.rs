@@ -163,6 +163,8 @@ impl Shared {
         self.holder.load(Ordering::Acquire)
     }
 
+    /// Takes note whether PostgreSQL's notifications arrive. While they do, the worker asks senders to notify, and polls
+    /// seldom for messages and for changed schedules.
     pub(crate) fn set_hearing(&self, hears: bool) {
         *lock(&self.hearing) = Some(hears);
     }
