@@ -246,7 +246,7 @@ pub(crate) mod own {
         format!("SELECT * FROM vtq.\"_{queue}.extend\"($2, $3, $4, NULL, NULL)")
     }
 
-    pub(crate) fn beat(queue: &QueueName) -> String {
+    pub(crate) fn heartbeat(queue: &QueueName) -> String {
         format!("SELECT * FROM vtq.\"_{queue}.extend\"($2, $3, $4, $5, vtq._as_worker($6, NULL))")
     }
 }
@@ -261,14 +261,14 @@ UPDATE vtq._worker SET in_flight = in_flight WHERE worker_id = $1 AND current_se
 pub(crate) const PEEK: &str = concat!("SELECT ", columns!(), " FROM vtq.peek($1, $2)");
 pub(crate) const ACK: &str = "SELECT ARRAY(SELECT vtq.ack($1, $2, $3, $4))";
 pub(crate) const EXTEND: &str = "SELECT vtq.extend($1, $2, $3, $4)";
-pub(crate) const BEAT: &str = "SELECT vtq.extend($1, $2, $3, $4, $5, $6)";
+pub(crate) const HEARTBEAT: &str = "SELECT vtq.extend($1, $2, $3, $4, $5, $6)";
 pub(crate) const ENDINGS: &str = "SELECT msg_id, ending FROM vtq._endings($1, $2, $3)";
 pub(crate) const LOCKED: &str = "SELECT vtq._locked($1, $2)";
 pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";
 pub(crate) const FAIL: &str = "SELECT outcome, vt FROM vtq.fail($1, $2, $3, $4, $5, $6)";
 pub(crate) const FAIL_RESTING: &str = "SELECT outcome, vt FROM vtq._fail_resting($1, $2, $3, $4, $5, $6)";
 pub(crate) const UNTRIED: &str = "SELECT vtq._untried($1)";
-pub(crate) const KEEP_DEAD: &str = "SELECT vtq._fail_without_dlq($1, $2, $3, $4, $5, $6)";
+pub(crate) const FAIL_WITHOUT_DLQ: &str = "SELECT vtq._fail_without_dlq($1, $2, $3, $4, $5, $6)";
 /// Many at once, in one transaction. They are locked in the order of `msg_id`, and answered in the order given.
 macro_rules! each_lease {
     ($answer:literal, $call:literal) => {

@@ -95,7 +95,7 @@ pub(crate) async fn extend<C: Caller>(
 }
 
 /// Lengthens leases without waiting for the disk, and says of each whether its run has started.
-pub(crate) async fn beat<C: Caller>(
+pub(crate) async fn heartbeat<C: Caller>(
     client: &C,
     queue: &QueueName,
     leases: &[(Lease, bool)],
@@ -108,7 +108,7 @@ pub(crate) async fn beat<C: Caller>(
     let params =
         leases.and(&[(&timeout, Type::INTERVAL), (&started, Type::BOOL_ARRAY), (&holder, Type::INT4)]);
     let what = format!("extend leases in queue `{queue}`");
-    call::own_values(client, &what, &sql::own::beat(queue), sql::BEAT, &params).await
+    call::own_values(client, &what, &sql::own::heartbeat(queue), sql::HEARTBEAT, &params).await
 }
 
 /// Looks up how handlers themselves settled deliveries whose leases are gone; see `sql/settle/late.sql`.
@@ -241,7 +241,7 @@ pub(crate) async fn defer_batch<C: Caller>(
 }
 
 /// Records a final failure when the dead-letter table is missing. No `reason` means that the attempts are exhausted.
-pub(crate) async fn keep_dead<C: Caller>(
+pub(crate) async fn fail_without_dlq<C: Caller>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
@@ -259,7 +259,7 @@ pub(crate) async fn keep_dead<C: Caller>(
         (&holder, Type::INT4),
     ];
     let what = format!("record a failure in queue `{queue}`");
-    let is_held = call::value(client, &what, sql::KEEP_DEAD, &params).await?;
+    let is_held = call::value(client, &what, sql::FAIL_WITHOUT_DLQ, &params).await?;
     Ok(if is_held { Settled::Done } else { Settled::LeaseLost })
 }
 

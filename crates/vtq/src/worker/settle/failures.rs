@@ -144,7 +144,7 @@ async fn keep_without_dlq(
             Wish::Retry(_) => None,
             Wish::Die(reason) => Some(reason),
         };
-        match settle::keep_dead(client, queue, ended.lease, reason, &failure.0.error, holder).await {
+        match settle::fail_without_dlq(client, queue, ended.lease, reason, &failure.0.error, holder).await {
             Ok(Settled::Done) => return finish(shared, &[ended], vec![Ending::Retried]),
             Ok(Settled::LeaseLost) => return finish(shared, &[ended], vec![Ending::LeaseLost]),
             // The lease will lapse, and that is what will be on record instead of the failure.

@@ -55,7 +55,7 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[
     let asked_at = Moment::now();
     let name = &shared.queues[queue].name;
     let extended = async {
-        let held = settle::beat(&*client, name, leases, length, shared.holder()).await?;
+        let held = settle::heartbeat(&*client, name, leases, length, shared.holder()).await?;
         // A lease may be gone because the handler has settled its message itself. Such a run goes on.
         let is_gone =
             |(lease, has_started): &&(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
