@@ -233,9 +233,6 @@ EXCEPTION WHEN data_exception THEN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._own_backoff(jsonb, jsonb)
-    IS 'Internal: the backoff of a message: its own policy laid over its queue''s.';
-
 -- vtq._check_backoff: checks a backoff policy and lays it over the one below it.
 --   below    the policy that fills what this one leaves out (the queue's, or the default); null: none
 --   policy   {"kind", "base", "max", "jitter", "delays", "on_deadline"}, any part of it; null: `below` as it is
@@ -295,6 +292,3 @@ BEGIN
     RETURN whole;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_backoff(jsonb, jsonb)
-    IS 'Internal: checks a backoff policy and lays it over the one below it.';

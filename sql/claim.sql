@@ -111,8 +111,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_claim(text) IS 'Internal: builds a queue''s own claim.';
-
 -- vtq._create_front: builds the sequence by which the workers of a queue know how far its line is handed out.
 --   queue    queue name, checked; without its table nothing is built
 --   writes   the sequence vtq."_<queue>_front", which goes with the queue's table
@@ -154,6 +152,3 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._create_front(text)
-    IS 'Internal: builds the sequence in which workers tell each other how far a queue''s line is handed out.';

@@ -145,9 +145,6 @@ AS $$
     END
 $$;
 
-COMMENT ON FUNCTION vtq._explain_state(vtq._queue, text, timestamptz, timestamptz, timestamptz, integer, smallint, timestamptz)
-    IS 'Internal: one sentence on why a live message does not run now.';
-
 -- vtq._waits_for: one sentence on what a message in a lane waits for.
 --   queue        queue name
 --   setting      its row of the catalogue
@@ -221,9 +218,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._waits_for(text, vtq._queue, bigint, text, timestamptz, timestamptz)
-    IS 'Internal: one sentence on what a message in a lane waits for.';
-
 -- vtq._limited_by: one sentence on the limit of a queue that holds its ready messages back.
 --   queue    queue name
 --   setting  its row of the catalogue
@@ -263,9 +257,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._limited_by(text, vtq._queue, timestamptz)
-    IS 'Internal: one sentence on the limit of a queue that holds its ready messages back.';
-
 -- vtq._holder: who holds a message.
 --   holder       worker_no in vtq._worker; null: a reader that is no worker
 --   since, until the lease
@@ -293,8 +284,6 @@ AS $$
     FROM (VALUES (holder)) AS h (worker_no)
     LEFT JOIN vtq._worker AS w ON w.worker_no = h.worker_no
 $$;
-
-COMMENT ON FUNCTION vtq._holder(integer, timestamptz, timestamptz, timestamptz) IS 'Internal: who holds a message.';
 
 -- vtq._count_ahead: how many messages stand before a ready one in its level, in flight or ready, counted up to 1000.
 --   queue, setting      the queue and its row of the catalogue
@@ -329,9 +318,6 @@ BEGIN
     RETURN ahead;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._count_ahead(text, vtq._queue, smallint, timestamptz, bigint, timestamptz)
-    IS 'Internal: how many messages stand in front of a ready one, counted up to 1000.';
 
 -- vtq._option_layers: the numbers that decide over a message, each with the layer it comes from.
 --   setting       its queue's row of the catalogue
@@ -368,9 +354,6 @@ AS $$
     SELECT (SELECT jsonb_object_agg(p.key, p.said) FROM plain AS p)
         || jsonb_build_object('backoff', (SELECT jsonb_object_agg(b.key, b.said) FROM backoff AS b))
 $$;
-
-COMMENT ON FUNCTION vtq._option_layers(vtq._queue, smallint, jsonb)
-    IS 'Internal: the numbers that decide over a message, each with the layer it comes from.';
 
 -- vtq._explain_settled: what became of a message that is not live.
 --   queue    queue name
@@ -433,8 +416,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._explain_settled(text, bigint) IS 'Internal: what became of a message that is not live.';
-
 -- vtq._isolation: where this database's sessions are given another isolation level than READ COMMITTED.
 --   returns  object: what it is set for · role: whom it concerns; null: everybody · level · remedy: the statement that
 --            mends it
@@ -468,6 +449,3 @@ AS $$
     WHERE p.name = 'default_transaction_isolation' AND p.reset_val IN ('repeatable read', 'serializable')
         AND p.source NOT IN ('database', 'user', 'database user', 'client', 'session')
 $$;
-
-COMMENT ON FUNCTION vtq._isolation()
-    IS 'Internal: where this database''s sessions are given another isolation level than READ COMMITTED.';

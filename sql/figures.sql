@@ -160,9 +160,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._archived_figures(text, timestamptz, interval, timestamptz)
-    IS 'Internal: vtq.figures from what a queue keeps, where only workers that speak SQL have worked.';
-
 -- vtq._last_minute: what workers got done in a queue within the last minute that is over, or within the one that goes on
 -- if they have only begun.
 --   queue    queue name
@@ -194,8 +191,6 @@ BEGIN
     WHERE e.queue = _last_minute.queue AND e.minutes = 0;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._last_minute(text) IS 'Internal: what workers got done in a queue within the last minute.';
 
 -- vtq._hand_in: a worker adds what it has counted since it last did.
 --   worker_id    its row in vtq._worker
@@ -247,9 +242,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._hand_in(text, integer, interval, jsonb)
-    IS 'Internal: a worker adds what it has counted since it last did.';
-
 -- vtq._remove_figures: removes figures that are too old, or all of a queue that goes.
 --   queue    queue name
 --   is_gone  whether the queue goes
@@ -280,9 +272,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._remove_figures(text, boolean)
-    IS 'Internal: removes figures that are too old, or all of a queue that goes.';
-
 -- vtq._add_up: adds up two histograms, place by place; one may be longer.
 --   a, b     numbers; null counts as none
 CREATE OR REPLACE FUNCTION vtq._add_up(a bigint[], b bigint[])
@@ -294,8 +283,6 @@ AS $$
     SELECT coalesce(array_agg(coalesce(n.a, 0) + coalesce(n.b, 0) ORDER BY n.place), '{}')
     FROM unnest($1, $2) WITH ORDINALITY AS n (a, b, place)
 $$;
-
-COMMENT ON FUNCTION vtq._add_up(bigint[], bigint[]) IS 'Internal: adds up two histograms.';
 
 -- vtq._percentiles: how long the lengths of a histogram are at the most, for half of them, 95 % and 99 %.
 --   counts   how many there are up to each bound, as in vtq._figure
@@ -320,9 +307,6 @@ AS $$
     ) AS l
 $$;
 
-COMMENT ON FUNCTION vtq._percentiles(bigint[])
-    IS 'Internal: how long the lengths of a histogram are at the most, for half of them, 95 % and 99 %.';
-
 -- vtq._totals: what workers have counted in each queue, ever.
 --   returns  one row per queue in which they have; the columns are those of vtq._figure
 --   index    _figure_pk
@@ -336,5 +320,3 @@ AS $$
     SELECT t.* FROM vtq._queue AS q
     CROSS JOIN LATERAL (SELECT f.* FROM vtq._figure AS f WHERE f.queue = q.queue AND f.minutes = 0 LIMIT 1) AS t
 $$;
-
-COMMENT ON FUNCTION vtq._totals() IS 'Internal: what workers have counted in each queue, ever.';

@@ -183,8 +183,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._filter(text, jsonb) IS 'Internal: takes a filter of messages apart.';
-
 -- vtq._check_filter: refuses a filter, of messages or of dead letters, that has an unknown key or a value against its rule.
 --   filter   an object
 --   keys     the keys that it may have
@@ -225,9 +223,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_filter(jsonb, text[], text[])
-    IS 'Internal: refuses a filter that has an unknown key or a value against its rule.';
 
 -- vtq._few: narrows a selective filter down to a short list of candidate ids, mostly by an index.
 --   queue    queue name
@@ -280,9 +275,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._few(text, jsonb, text[], timestamptz)
-    IS 'Internal: the messages that are found at once, for a filter that lets through few of those that are in the queue.';
-
 -- vtq._filter_ids: reads the msg_id of a filter.
 --   value    a number, or an array of numbers
 --   returns  them; null for anything else
@@ -298,8 +290,6 @@ AS $$
         THEN array_agg((n #>> '{}')::numeric::bigint) END
     FROM jsonb_array_elements(CASE jsonb_typeof(value) WHEN 'array' THEN value ELSE jsonb_build_array(value) END) AS n
 $$;
-
-COMMENT ON FUNCTION vtq._filter_ids(jsonb) IS 'Internal: reads the msg_id of a filter.';
 
 -- vtq._filter_instant: reads an instant from a filter.
 --   filter     a filter of vtq.redrive_all
@@ -324,8 +314,6 @@ EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._filter_instant(jsonb, text, timestamptz) IS 'Internal: reads an instant from a filter.';
-
 -- vtq._live_condition: the condition by which live messages fit a filter.
 --   queue    queue name
 --   returns  SQL about a row m of the queue, with $1 to $7 for rest, at, max_attempts, states, few, sent_after and sent_before
@@ -349,8 +337,6 @@ AS $$
         vtq._common_condition(), vtq._state_of('m', '$3', '$2'), vtq._error_condition(queue))
 $$;
 
-COMMENT ON FUNCTION vtq._live_condition(text) IS 'Internal: the condition by which live messages fit a filter.';
-
 -- vtq._archived_condition: the condition by which archived messages fit a filter.
 --   queue    queue name
 --   returns  SQL about a row m of the archive, with $1 to $7 as in vtq._live_condition. The archive knows no exclusive_key
@@ -367,8 +353,6 @@ AS $$
                 AND (NOT $1 ?| '{error_class,error_code}' OR %2$s)$sql$,
         vtq._common_condition(), vtq._error_condition(queue))
 $$;
-
-COMMENT ON FUNCTION vtq._archived_condition(text) IS 'Internal: the condition by which archived messages fit a filter.';
 
 -- vtq._common_condition: the part of a filter's condition that is the same for live and archived messages.
 --   returns  SQL about a row m, with $1, $6 and $7 as in vtq._live_condition
@@ -387,8 +371,6 @@ AS $$
                 AND ($1 -> 'message' IS NULL OR m.message @> ($1 -> 'message'))$sql$
 $$;
 
-COMMENT ON FUNCTION vtq._common_condition() IS 'Internal: what live and archived messages are asked alike.';
-
 -- vtq._error_condition: whether a message's last error has the class and the code that a filter asks for.
 --   queue    queue name
 --   returns  SQL about a row m, with $1 for rest of vtq._filter
@@ -404,9 +386,6 @@ AS $$
                         AND ($1 -> 'error_code' IS NULL OR e.error_code = $1 ->> 'error_code')
                 )$sql$, vtq._last_error(queue))
 $$;
-
-COMMENT ON FUNCTION vtq._error_condition(text)
-    IS 'Internal: whether a message''s last error has the class and the code that a filter asks for.';
 
 -- vtq._last_error: the last error of a message since it was sent or redriven.
 --   queue    queue name
@@ -436,5 +415,3 @@ AS $$
                     WHERE NOT l.has_died
                 )$sql$, queue || '_attempts')
 $$;
-
-COMMENT ON FUNCTION vtq._last_error(text) IS 'Internal: the last error of a message since it was sent or redriven.';

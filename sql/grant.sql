@@ -74,8 +74,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._grant(text[], text, text, boolean) IS 'Internal: gives a role what it needs for its part in queues.';
-
 -- vtq._grants: what a role needs for its part in a queue. The one list of it: vtq.grant and vtq.doctor go by it.
 --   queue    queue name, checked; null for what all queues need together
 --   role     name of a role that exists
@@ -191,8 +189,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._grants(text, text, text) IS 'Internal: what a role needs for its part in a queue, and what of it is there.';
-
 -- vtq._missing_grants: the grants that a role lacks for its part in a queue.
 --   queue    queue name, checked
 --   role     name of a role that exists
@@ -208,8 +204,6 @@ SET plan_cache_mode = force_generic_plan
 AS $$
     SELECT string_agg(g.statement, ' ') FROM vtq._grants($1, $2, $3) AS g WHERE NOT g.is_there
 $$;
-
-COMMENT ON FUNCTION vtq._missing_grants(text, text, text) IS 'Internal: the grants that a role lacks for its part in a queue.';
 
 -- vtq._check_worker: refuses a role that may not work in a queue.
 --   queue    queue name
@@ -235,8 +229,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_worker(text, text) IS 'Internal: refuses a role that may not work in a queue.';
-
 -- vtq._caller: the role that asks a function which runs as its owner.
 --   returns  the role that SET ROLE has chosen, else the one that the session was opened for
 --   raises   42501 for a role that has the owner's rights itself
@@ -260,8 +252,6 @@ BEGIN
     RETURN caller;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._caller() IS 'Internal: the role that asks a function which runs as its owner.';
 
 -- vtq._lock_own: refuses to write to a queue as its owner where that would run the code of others.
 --   queue    queue name, checked
@@ -323,6 +313,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._lock_own(text)
-    IS 'Internal: refuses to write to a queue as its owner where that would run the code of others.';

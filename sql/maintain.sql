@@ -87,8 +87,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._maintain_tables(text) IS 'Internal: the part of vtq.maintain that takes the rights of the queue''s owner.';
-
 -- vtq._maintain_tables_as_owner: does vtq._maintain_tables for a role that may work in the queue and does not own it.
 --   queue    queue name
 --   returns, writes   as vtq._maintain_tables
@@ -110,9 +108,6 @@ BEGIN
     RETURN vtq._maintain_tables(queue);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._maintain_tables_as_owner(text)
-    IS 'Internal: does vtq._maintain_tables for a role that may work in the queue and does not own it.';
 
 -- vtq._compact: gives back the space of dead rows that vacuum cannot remove.
 --   queue    queue name
@@ -172,8 +167,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._compact(text) IS 'Internal: gives back the space of dead rows that vacuum cannot remove.';
-
 -- vtq._drop_archive: drops the archive's days that are past their retention.
 --   queue      queue name
 --   retention  how long a settled message is kept; null: for ever
@@ -218,8 +211,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._drop_archive(text, interval) IS 'Internal: drops the archive''s days that are past their retention.';
-
 -- vtq._remove_attempts: removes attempts that are past their retention.
 --   queue      queue name
 --   retention  how long an attempt is kept
@@ -256,8 +247,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._remove_attempts(text, interval) IS 'Internal: removes attempts that are past their retention.';
-
 -- vtq._remove_taken: removes unique keys of messages that succeeded, once they no longer matter to other messages.
 --   queue    queue name
 --   writes   vtq._taken, up to 10000 rows
@@ -287,9 +276,6 @@ BEGIN
     $sql$, queue) USING queue, clock_timestamp();
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._remove_taken(text)
-    IS 'Internal: removes unique keys of messages that succeeded, once that means nothing for others.';
 
 -- vtq._fix_priority: gives messages whose priority is no level of the queue the last level, where readers find them.
 --   queue    queue name
@@ -334,5 +320,3 @@ BEGIN
     RETURN changed_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._fix_priority(text) IS 'Internal: gives messages whose priority is no level of the queue the last level.';

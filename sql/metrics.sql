@@ -241,5 +241,3 @@ BEGIN
     ) AS c;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._count_states(text, vtq._queue, boolean) IS 'Internal: counts a queue''s live messages by state.';

@@ -65,9 +65,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._failures(text, timestamptz, interval, timestamptz, double precision)
-    IS 'Internal: how many deliveries of a queue failed, and how many messages died of it, step by step.';
-
 -- vtq.errors: what the deliveries failed with that ended within a time, what most failed with first.
 --   queue    queue name
 --   since, until   the time; default: the last hour
@@ -226,8 +223,6 @@ BEGIN
     );
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._these_queues(text[]) IS 'Internal: the queues that a caller means.';
 
 -- vtq.outcomes: what became of messages since they were sent, or last redriven.
 --   queue    queue name

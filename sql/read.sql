@@ -221,8 +221,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_read(text) IS 'Internal: builds a queue''s own read.';
-
 -- vtq._read_parts: the pieces of a queue's own read that have a name, most of them because its claim has them too.
 --   returns  parts for vtq._build_own
 CREATE OR REPLACE FUNCTION vtq._read_parts()
@@ -298,8 +296,6 @@ AS $$
         $sql$
     )
 $$;
-
-COMMENT ON FUNCTION vtq._read_parts() IS 'Internal: the pieces of a queue''s own read that have a name.';
 
 -- vtq.peek: shows the messages that a read would hand out now, and changes nothing.
 --   queue    queue name

@@ -54,8 +54,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._revoke(text[], text, boolean) IS 'Internal: takes from a role what it was granted in queues.';
-
 -- vtq._revokes: the statements that take from a role what it was granted in queues.
 --   queues   names of queues
 --   role     name of a role that exists
@@ -119,5 +117,3 @@ BEGIN
         AND EXISTS (SELECT FROM aclexplode(s.nspacl) AS a WHERE a.grantee = holder);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._revokes(text[], text) IS 'Internal: the statements that take from a role what it was granted in queues.';

@@ -297,8 +297,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_send(text) IS 'Internal: builds a queue''s own send and send_batch.';
-
 -- vtq._check_send: checks what a send says about its messages, and finds their place in the line.
 --   queue .. expires_at   as given to vtq.send
 --   returns  enqueued_at: now · ready_at: when they are due · level: their priority
@@ -365,9 +363,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_send(text, interval, timestamptz, integer, integer, jsonb, timestamptz)
-    IS 'Internal: checks what a send says about its messages, and finds their place in the line.';
-
 -- vtq._check_batch: refuses a batch of messages that cannot be sent as it is.
 --   messages, headers   as given to vtq.send_batch
 --   raises   22023 naming the message by its place, 1 for the first
@@ -409,5 +404,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_batch(jsonb[], jsonb[]) IS 'Internal: refuses a batch of messages that cannot be sent as it is.';

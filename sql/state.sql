@@ -43,10 +43,6 @@ AS $$
     END
 $$;
 
-COMMENT ON FUNCTION vtq._state(
-    timestamptz, timestamptz, integer, integer, integer, smallint, integer, timestamptz, timestamptz
-) IS 'The state of a live message: ready, in_flight, delayed, retrying, waiting, exhausted or expired.';
-
 -- vtq._state_of: the state of a queue's row, as an expression for statements that name the queue's table.
 --   row            the alias of the table
 --   max_attempts   the limit of the queue, as an expression
@@ -67,9 +63,6 @@ AS $$
         %3$s
     )$sql$, "row", max_attempts, at)
 $$;
-
-COMMENT ON FUNCTION vtq._state_of(text, text, text)
-    IS 'Internal: the state of a queue''s row, as an expression for statements that name the queue''s table.';
 
 -- vtq._deadline: the instant after which a live message is not started any more; null: none.
 --   ready_at .. retry_until   the columns of the message
@@ -98,9 +91,6 @@ AS $$
     END
 $$;
 
-COMMENT ON FUNCTION vtq._deadline(timestamptz, timestamptz, integer, integer, integer, timestamptz, timestamptz)
-    IS 'Internal: the instant after which a live message is not started any more.';
-
 -- vtq._ready_condition: the condition by which a queue's own read tells what may be handed out.
 --   returns  SQL about a row m that is due and visible, with {name} for the queue, a record setting with max_attempts,
 --            and an instant started
@@ -126,9 +116,6 @@ AS $$
                             )
                         END$sql$
 $$;
-
-COMMENT ON FUNCTION vtq._ready_condition()
-    IS 'Internal: the condition by which a queue''s own read tells what may be handed out.';
 
 -- vtq._is_ready: whether a message that is due and visible may be handed out.
 --   queue .. retry_until   the queue, and the columns of the message
@@ -167,11 +154,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._is_ready(
-    text, bigint, text, boolean, timestamptz, timestamptz, integer, integer, integer, smallint, timestamptz, timestamptz,
-    integer, timestamptz
-) IS 'Internal: whether a message that is due and visible may be handed out.';
-
 -- vtq._own_timeout: how long a run of a message may take: by its own policy, or else by its queue.
 --   policy     the message's policy; null passes
 --   otherwise  the queue's timeout
@@ -193,9 +175,6 @@ EXCEPTION WHEN data_exception THEN
     RETURN otherwise;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._own_timeout(jsonb, interval)
-    IS 'Internal: how long a run of a message may take, by its own policy or else by its queue.';
 
 -- vtq._limit_available: how many messages a read may hand out under the limits of its queue.
 --   queue    queue name
@@ -235,9 +214,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._limit_available(text, vtq._queue, integer, timestamptz)
-    IS 'Internal: how many messages a read may hand out under the limits of its queue.';
-
 -- vtq._limit_use: takes tokens out of a queue's bucket for what a read has handed out, and notes that it has.
 --   queue    queue name
 --   setting  its row of the catalogue
@@ -269,9 +245,6 @@ BEGIN
     ON CONFLICT (queue, lane) DO UPDATE SET used_until = greatest(r.used_until, _limit_use.at) + length;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._limit_use(text, vtq._queue, integer, timestamptz)
-    IS 'Internal: takes tokens out of a queue''s bucket for what a read has handed out.';
 
 -- vtq._count_in_flight: how many messages of a queue are in flight, counted up to its max_in_flight.
 --   queue    queue name
@@ -305,9 +278,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._count_in_flight(text, vtq._queue, timestamptz)
-    IS 'Internal: how many messages of a queue are in flight, counted up to its max_in_flight.';
-
 -- vtq._next_token: when the rate of a queue lets the next message go.
 --   setting  its row of the catalogue, which has a rate
 --   at       now
@@ -322,5 +292,3 @@ AS $$
     FROM vtq._rate AS r
     WHERE r.queue = (setting).queue AND r.lane = '' AND r.used_until > at
 $$;
-
-COMMENT ON FUNCTION vtq._next_token(vtq._queue, timestamptz) IS 'Internal: when the rate of a queue lets the next message go.';

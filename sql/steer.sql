@@ -253,9 +253,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._lock_batch(text, jsonb, integer, bigint)
-    IS 'Internal: locks the next live messages that fit a filter, in the order of msg_id.';
-
 -- vtq._cancel: removes live messages.
 --   queue    queue name
 --   msg_ids  the messages, locked by the caller
@@ -293,8 +290,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._cancel(text, bigint[]) IS 'Internal: removes live messages.';
-
 -- vtq._run_now: makes delayed and retrying messages due now.
 --   queue    queue name
 --   msg_ids  the messages
@@ -325,5 +320,3 @@ BEGIN
     RETURN changed_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._run_now(text, bigint[]) IS 'Internal: makes delayed and retrying messages due now.';

@@ -168,9 +168,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._move_each_to_dlq(text, bigint[], text[])
-    IS 'Internal: moves doomed messages to the dead letters one by one.';
-
 -- vtq._postpone_without_dlq: hides messages from readers that cannot be moved to the dead letters.
 --   queue    queue name
 --   msg_ids  messages locked by the caller
@@ -202,9 +199,6 @@ BEGIN
     $sql$, queue) USING msg_ids, started;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._postpone_without_dlq(text, bigint[])
-    IS 'Internal: keeps doomed messages out of the way that cannot be moved to the dead letters.';
 
 -- vtq._sweep_superseded: takes out messages whose worker died and that a newer copy has superseded meanwhile.
 --   queue    queue name
@@ -246,6 +240,3 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._sweep_superseded(text, timestamptz, integer)
-    IS 'Internal: takes out messages whose worker died and that a newer copy has superseded meanwhile.';

@@ -212,8 +212,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._undo_cancel(text, bigint, bigint[]) IS 'Internal: returns cancelled messages into their queue.';
-
 -- vtq._kept_key: the unique key that a cancelled message takes when it returns.
 --   content  its row as it was
 --   returns  null for none, or for one that was free since the message was started
@@ -225,8 +223,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT CASE WHEN content -> 'is_key_free' = 'false' THEN content ->> 'unique_key' END
 $$;
-
-COMMENT ON FUNCTION vtq._kept_key(jsonb) IS 'Internal: the unique key that a cancelled message takes when it returns.';
 
 -- vtq._undo_purge: returns purged dead letters to the dead letters.
 --   queue, act, msg_ids   as in vtq.undo
@@ -252,8 +248,6 @@ BEGIN
     RETURN vtq._put_letters(queue, letters);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._undo_purge(text, bigint, bigint[]) IS 'Internal: returns purged dead letters to the dead letters.';
 
 -- vtq._put_letters: puts dead letters among those of a queue, each as it was.
 --   queue    queue name
@@ -286,8 +280,6 @@ BEGIN
     RETURN put_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._put_letters(text, jsonb[]) IS 'Internal: puts dead letters among those of a queue, each as it was.';
 
 -- vtq._keep: copies messages that are about to be removed, so that vtq.undo can return them.
 --   queue    queue name
@@ -328,9 +320,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._keep(text, text, bigint[], bigint, jsonb)
-    IS 'Internal: copies messages that are about to be removed, so that vtq.undo can return them.';
-
 -- vtq._kept_from: the table that the messages of an act were in, and return to.
 --   queue, verb   as in vtq.acts
 CREATE OR REPLACE FUNCTION vtq._kept_from(queue text, verb text)
@@ -342,8 +331,6 @@ AS $$
     SELECT CASE WHEN verb IN ('cancel', 'move') THEN queue ELSE queue || '_dlq' END
 $$;
 
-COMMENT ON FUNCTION vtq._kept_from(text, text) IS 'Internal: the table that the messages of an act were in, and return to.';
-
 -- vtq._act: the number of an act that begins now.
 CREATE OR REPLACE FUNCTION vtq._act()
 RETURNS bigint
@@ -353,8 +340,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint
 $$;
-
-COMMENT ON FUNCTION vtq._act() IS 'Internal: the number of an act that begins now.';
 
 -- vtq._forget_removed: removes what can no longer be taken back.
 --   queue    queue name
@@ -378,8 +363,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._forget_removed(text) IS 'Internal: removes what can no longer be taken back.';
-
 -- vtq._check_removed: refuses a queue that does not exist or has lost the table of what was removed.
 --   queue    queue name
 --   raises   VT001, 22023, VT004
@@ -400,8 +383,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_removed(text) IS 'Internal: refuses a queue that has lost the table of what was removed.';
 
 -- vtq._create_removed: builds the table of what operators removed from a queue, unless it is there.
 --   queue    queue name, checked
@@ -450,6 +431,3 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._create_removed(text)
-    IS 'Internal: builds the table of what operators removed from a queue, unless it is there.';

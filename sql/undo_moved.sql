@@ -25,9 +25,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._keep_new_ids(text, bigint, bigint[], text, jsonb)
-    IS 'Internal: notes the ids that kept messages were given in another queue.';
-
 -- vtq._undo_moved: takes messages out of the queue that an act has put them into, and returns them as they were.
 --   queue, act, qty   as in vtq.undo
 --   verb     move: they were live messages · redrive, patch: they were dead letters
@@ -85,9 +82,6 @@ BEGIN
     RETURN cardinality(gone);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._undo_moved(text, bigint, integer, text)
-    IS 'Internal: takes messages out of the queue that an act has put them into, and returns them as they were.';
 
 -- vtq._lock_moved: locks the next messages of an act that can return: those that wait in the queue they went into, or died there.
 --   queue .. verb   as in vtq._undo_moved
@@ -161,6 +155,3 @@ BEGIN
     INTO msg_ids, new_ids, read_cts USING act, qty, verb, sent_to, queue;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._lock_moved(text, bigint, integer, text)
-    IS 'Internal: locks the next messages of an act that can return from the queue that they went into.';

@@ -17,8 +17,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_qty(integer) IS 'Internal: refuses a number of rows that makes no sense.';
-
 -- vtq._broken_number: says which rule a JSON number breaks.
 --   value        the JSON value
 --   lowest, highest  the range that is allowed
@@ -34,9 +32,6 @@ AS $$
         ELSE format('a number from %s to %s', lowest, highest)
     END
 $$;
-
-COMMENT ON FUNCTION vtq._broken_number(jsonb, numeric, numeric)
-    IS 'Internal: the rule that a JSON number breaks, or null.';
 
 -- vtq._check_length: checks a length of time and turns it into a fixed number of seconds.
 --   name              the argument, for the sentence
@@ -66,9 +61,6 @@ BEGIN
     RETURN make_interval(secs => seconds::double precision);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_length(text, interval, interval, interval)
-    IS 'Internal: checks a length of time and turns it into seconds.';
 
 -- vtq._check_lengths: refuses lengths of time whose text could mean two things.
 --   options  of a queue, or the policy of a message; checked otherwise
@@ -100,8 +92,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_lengths(jsonb) IS 'Internal: refuses lengths of time whose text could mean two things.';
 
 -- vtq._length: reads a length of time as people write it, and nothing that could mean two things.
 --   given    a number of seconds, or numbers with units: 30s · 5 min · 1h30m · 2 days 03:00:00 · 00:05:00 · PT30S
@@ -167,8 +157,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._length(text) IS 'Internal: reads a length of time as people write it, in seconds.';
-
 -- vtq._seconds: reads a length of time from an option: a number of seconds, or a text.
 --   name     the option, for the sentence
 --   value    the option's value; JSON null and "none" pass as null
@@ -215,9 +203,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._seconds(text, jsonb, interval, interval)
-    IS 'Internal: reads a length of time from an option, in seconds or as an interval.';
-
 -- vtq._check_instant: refuses an instant that lies outside of any calendar in use.
 --   name     the argument, for the sentence
 --   value    the instant; null passes
@@ -235,8 +220,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_instant(text, timestamptz) IS 'Internal: refuses infinite and absurd instants.';
 
 -- vtq._check_headers: refuses headers that are not an object, or that use vtq's own keys.
 --   headers  null or an object
@@ -268,9 +251,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_headers(jsonb, bigint)
-    IS 'Internal: refuses headers that are not an object, or that use vtq''s own keys.';
-
 -- vtq._iso: an instant as ISO 8601 in UTC, to the microsecond.
 --   at       the instant; null passes
 CREATE OR REPLACE FUNCTION vtq._iso(at timestamptz)
@@ -281,8 +261,6 @@ SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')
 $$;
-
-COMMENT ON FUNCTION vtq._iso(timestamptz) IS 'Internal: an instant as ISO 8601 in UTC.';
 
 -- vtq._span: a length of time as people say it, in its two largest units: "2 h 13 min", "1.5 s", "3 days".
 --   length   the length; null passes
@@ -305,8 +283,6 @@ AS $$
     FROM (SELECT extract(epoch FROM $1) AS seconds, floor(extract(epoch FROM $1))::bigint AS whole) AS s
 $$;
 
-COMMENT ON FUNCTION vtq._span(interval) IS 'Internal: a length of time as people say it.';
-
 -- vtq._minute: an instant as people write it: "2026-01-31 01:30 UTC".
 --   at       the instant; null passes
 CREATE OR REPLACE FUNCTION vtq._minute(at timestamptz)
@@ -317,8 +293,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT to_char($1 AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI "UTC"')
 $$;
-
-COMMENT ON FUNCTION vtq._minute(timestamptz) IS 'Internal: an instant as people write it.';
 
 -- vtq._number: a number with its noun, such as "1 message" and "3 messages".
 --   ct       how many
@@ -332,8 +306,6 @@ AS $$
     SELECT format('%s %s%s', $1, $2, CASE WHEN $1 = 1 THEN '' ELSE 's' END)
 $$;
 
-COMMENT ON FUNCTION vtq._number(bigint, text) IS 'Internal: a number with its noun.';
-
 -- vtq._cut: cuts a text at a number of characters, with a marker at the cut.
 --   value    the text; null passes
 --   most     characters that are kept, the marker included
@@ -345,5 +317,3 @@ SET search_path = pg_catalog
 AS $$
     SELECT CASE WHEN length(value) <= most THEN value ELSE left(value, most - 1) || '…' END
 $$;
-
-COMMENT ON FUNCTION vtq._cut(text, integer) IS 'Internal: cuts a text at a number of characters, with a marker at the cut.';

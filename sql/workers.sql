@@ -49,8 +49,6 @@ AS $$
     SELECT interval '2 min'
 $$;
 
-COMMENT ON FUNCTION vtq._silence() IS 'Internal: after how long a silent worker counts as gone.';
-
 -- vtq.wait: announces that this session waits for messages, and says for how long.
 --   queue    queue name
 --   returns  seconds to wait at the most for a notification on channel vtq_<queue>, then read again. 0: read again at
@@ -186,8 +184,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._session_heartbeat(text, integer, boolean, text) IS 'Internal: a sign of life of a worker that speaks SQL.';
-
 -- vtq._worker_heartbeat: a worker's sign of life.
 --   worker_id .. queues   who it is and what it serves
 --   last_claim            how long ago its fetch loop last asked for messages; null: never
@@ -242,9 +238,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._worker_heartbeat(text, text, integer, text, text[], interval, integer, text)
-    IS 'Internal: a worker''s sign of life; answers what its queues are set to.';
-
 -- vtq._as_worker: sets up the transaction of a worker's read or heartbeat.
 --   holder         the worker's number
 --   lock_timeout   how long it waits for a lock, which a claim (sql/claim.sql) must limit; null: as the session does
@@ -272,8 +265,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._as_worker(integer, text) IS 'Internal: sets up the transaction of a worker''s read or heartbeat.';
-
 -- vtq._worker_stops: a worker that stops cleanly takes its row and its announcement with it.
 --   worker_id   its row in vtq._worker
 --   writes   vtq._worker, vtq._sleeper, vtq._hand_in
@@ -286,8 +277,6 @@ AS $$
     DELETE FROM vtq._hand_in AS h WHERE h.worker_id = $1;
     DELETE FROM vtq._worker AS w WHERE w.worker_id = $1;
 $$;
-
-COMMENT ON FUNCTION vtq._worker_stops(text) IS 'Internal: a worker that stops cleanly takes its rows with it.';
 
 -- vtq._worker_sleeps: a worker announces that it sleeps, and learns how long it may.
 --   queues       the queues it serves
@@ -371,9 +360,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._worker_sleeps(text[], text, interval)
-    IS 'Internal: a worker announces that it sleeps, and learns how long it may.';
-
 -- vtq._worker_wakes: a worker that slept takes back its announcement.
 --   worker_id   its row in vtq._worker
 --   writes   vtq._sleeper
@@ -384,8 +370,6 @@ SET search_path = pg_catalog
 AS $$
     DELETE FROM vtq._sleeper AS s WHERE s.worker_id = $1
 $$;
-
-COMMENT ON FUNCTION vtq._worker_wakes(text) IS 'Internal: a worker that slept takes back its announcement.';
 
 -- vtq._notify: notifies the workers that have asked for it, if there are any.
 --   queue    queue name
@@ -408,8 +392,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._notify(text) IS 'Internal: notifies the workers of a queue that have asked for it.';
-
 -- vtq._slot_freed: tells the workers that sleep on a queue that one message less is in flight, where that is limited.
 --   queue    queue name
 --   writes   nothing; see vtq._notify
@@ -425,9 +407,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._slot_freed(text)
-    IS 'Internal: tells the workers that sleep on a limited queue that one message less is in flight.';
 
 -- vtq._wake: the trigger of a queue's table: notifies the workers that have asked for it, if there are any.
 --   writes   nothing; NOTIFY vtq_<queue> without a payload, at most once a transaction
@@ -456,5 +435,3 @@ BEGIN
     RETURN NULL;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._wake() IS 'Internal: the trigger of a queue''s table; notifies the workers that sleep.';

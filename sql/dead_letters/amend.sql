@@ -106,9 +106,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._amend(text, bigint[], jsonb, bigint, jsonb)
-    IS 'Internal: gives dead letters another body, and keeps them as they were.';
-
 -- vtq._merge_patch: applies a JSON merge patch: https://www.rfc-editor.org/rfc/rfc7396#section-2
 --   target   what is patched; null where there is nothing yet
 --   patch    an object's keys replace those of the target, or remove them where they are null; anything else replaces it whole
@@ -132,5 +129,3 @@ BEGIN
     ), '{}');
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._merge_patch(jsonb, jsonb) IS 'Internal: applies a JSON merge patch (RFC 7396).';

@@ -54,8 +54,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_to_queue(text, text) IS 'Internal: refuses a queue that dead letters cannot go into.';
-
 -- vtq._redrive_to: moves dead letters into another queue.
 --   queue, to_queue   as in vtq.redrive_to, checked
 --   msg_ids           the dead letters, as vtq._untaken picks them
@@ -112,5 +110,3 @@ BEGIN
     RETURN moved_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._redrive_to(text, text, bigint[]) IS 'Internal: moves dead letters into another queue.';

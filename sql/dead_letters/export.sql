@@ -177,5 +177,3 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_letters(text, jsonb[]) IS 'Internal: refuses what vtq.dlq_export has not written.';

@@ -191,8 +191,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._dlq_filter(jsonb) IS 'Internal: takes a filter of dead letters apart.';
-
 -- vtq._dlq_condition: the condition by which dead letters fit a filter.
 --   returns  SQL about a row d, with $1 to $3 for dead_before, dead_after and rest of vtq._dlq_filter
 CREATE OR REPLACE FUNCTION vtq._dlq_condition()
@@ -214,8 +212,6 @@ AS $$
                 AND ($3 -> 'message' IS NULL OR d.message @> ($3 -> 'message'))$sql$
 $$;
 
-COMMENT ON FUNCTION vtq._dlq_condition() IS 'Internal: the condition by which dead letters fit a filter.';
-
 -- vtq._cause_of: the cause of a dead letter.
 --   returns  SQL about a row d: the cause that its block holds, or, for one that an older vtq has set aside, the one that it
 --            would hold
@@ -230,5 +226,3 @@ AS $$
                     d.headers #>> '{vtq_dead_letter,error_code}', d.headers #>> '{vtq_dead_letter,error_message}'
                 ))$sql$
 $$;
-
-COMMENT ON FUNCTION vtq._cause_of() IS 'Internal: the cause of a dead letter, as an expression.';

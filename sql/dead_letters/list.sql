@@ -86,8 +86,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_dlq(text) IS 'Internal: refuses a queue that has lost its table of dead letters.';
-
 -- vtq._count_dead: counts a queue's dead letters.
 --   queue      queue name
 --   is_exact   count every row, however many
@@ -126,5 +124,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._count_dead(text, boolean) IS 'Internal: counts a queue''s dead letters.';

@@ -63,8 +63,6 @@ AS $$
         ('by_operator', 'by_operator', 'operator')
 $$;
 
-COMMENT ON FUNCTION vtq._reasons() IS 'Internal: why the holder of a message may set it aside.';
-
 -- vtq._move_to_dlq: moves messages to the dead letters, each with a block in its headers that says why.
 --   queue            queue name
 --   msg_ids, reasons paired by position; the caller holds the rows' locks and has recorded the last delivery
@@ -197,9 +195,6 @@ EXCEPTION WHEN OTHERS THEN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._move_to_dlq(text, bigint[], text[], text)
-    IS 'Internal: moves messages to the dead letters, each with a block that says why.';
-
 -- vtq._renumber: gives live messages another id if a dead letter has the same one.
 --   queue    queue name
 --   msg_ids  messages locked by the caller, who is about to move them to the dead letters
@@ -258,9 +253,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._renumber(text, bigint[])
-    IS 'Internal: gives those of some live messages another id that share theirs with a dead letter.';
-
 -- vtq._backtrace: what a dead letter's block keeps of an error's detail.
 --   detail   the detail; null passes
 --   returns  its first 10 lines, at most 2000 characters
@@ -272,8 +264,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT vtq._cut(array_to_string((string_to_array(detail, E'\n'))[1:10], E'\n'), 2000)
 $$;
-
-COMMENT ON FUNCTION vtq._backtrace(text) IS 'Internal: the first 10 lines of an error''s detail.';
 
 -- vtq._cause: a fingerprint of why a message died, by which dead letters with the same error are grouped.
 --   reason .. error_message   of its block
@@ -312,9 +302,6 @@ AS $$
     END, 0)), 8), 8, '0')
 $$;
 
-COMMENT ON FUNCTION vtq._cause(text, text, text, text)
-    IS 'Internal: what a message died of, so that those which died of the same have the same.';
-
 -- vtq._redrive_ct: how often a message was redriven.
 --   headers  the message's headers; null passes
 --   returns  the number under vtq_redrives; 0 where there is none, or none that vtq can have written
@@ -331,5 +318,3 @@ AS $$
         ELSE 0
     END
 $$;
-
-COMMENT ON FUNCTION vtq._redrive_ct(jsonb) IS 'Internal: how often a message was redriven.';

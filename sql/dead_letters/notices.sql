@@ -46,8 +46,6 @@ EXCEPTION WHEN OTHERS THEN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._tell_of_deaths(text, bigint[], jsonb) IS 'Internal: sends a notice of dead letters to the queue that is to be told.';
-
 -- vtq._notice: the body of a notice. It leaves out the dead letter's own body, which may be large or secret.
 --   queue, msg_id   the dead letter
 --   block           its vtq_dead_letter
@@ -63,8 +61,6 @@ AS $$
         'dead_lettered_at', $3 ->> 'dead_lettered_at', 'explain', format('vtq explain %s/%s', $1, $2)
     ))
 $$;
-
-COMMENT ON FUNCTION vtq._notice(text, bigint, jsonb) IS 'Internal: what is told of a dead letter.';
 
 -- vtq.try_on_dead: sends a notice as if a message of a queue had died, to see whether it arrives.
 --   queue    queue name, with the option on_dead
@@ -106,8 +102,6 @@ AS $$
     SELECT coalesce(on_dead ->> 'queue', on_dead #>> '{}')
 $$;
 
-COMMENT ON FUNCTION vtq._told(jsonb) IS 'Internal: the queue that an option on_dead names.';
-
 -- vtq._teller: a queue that tells this one of its dead letters; null when none does.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._teller(queue text)
@@ -121,8 +115,6 @@ AS $$
     ORDER BY q.queue
     LIMIT 1
 $$;
-
-COMMENT ON FUNCTION vtq._teller(text) IS 'Internal: a queue that tells this one of its dead letters.';
 
 -- vtq._check_on_dead: checks the option on_dead of a queue.
 --   queue    queue name
@@ -151,5 +143,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_on_dead(text, jsonb) IS 'Internal: checks the option on_dead of a queue.';

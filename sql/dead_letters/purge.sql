@@ -127,6 +127,3 @@ BEGIN
     RETURN removed_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._purge(text, bigint[])
-    IS 'Internal: removes dead letters for good, and lets the groups go on that were paused for them.';

@@ -173,9 +173,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._redrive_some(text, text, integer, jsonb, jsonb, bigint, interval)
-    IS 'Internal: moves dead letters back into their queue, or into another one, the oldest first.';
-
 -- vtq._untaken: picks the dead letters that may go into a queue: no other message there has their unique key or their id.
 --   queue     the queue whose dead letters they are
 --   to_queue  the queue that they go into; where it is another one they get new ids
@@ -206,9 +203,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._untaken(text, text, bigint[])
-    IS 'Internal: those of some dead letters whose unique key and id nobody has in a queue.';
-
 -- vtq._taken_ct: counts the dead letters that cannot be moved, since another message has their unique_key or id.
 --   queue, to_queue, filter   as in vtq._redrive_some
 --   index    _<queue>_dlq_age, _<to_queue>_unique
@@ -235,9 +229,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._taken_ct(text, text, jsonb)
-    IS 'Internal: counts the dead letters that cannot be moved, since another message has their unique_key or their id.';
-
 -- vtq._taken_condition: the condition by which a dead letter cannot be moved: another message has its unique_key or id.
 --   queue, to_queue   as in vtq._redrive_some
 --   returns  SQL about a row d. In another queue the letter gets a new id, so there only the key counts
@@ -252,9 +243,6 @@ AS $$
     ) || CASE WHEN queue = to_queue THEN format(' OR EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id)', queue) ELSE '' END
         || ')'
 $$;
-
-COMMENT ON FUNCTION vtq._taken_condition(text, text)
-    IS 'Internal: the condition by which a dead letter cannot be moved, since another message has its unique_key or id.';
 
 -- vtq._check_untaken: refuses to move a dead letter whose unique_key or id another message has.
 --   queue, to_queue   as in vtq._redrive_some
@@ -292,9 +280,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_untaken(text, text, bigint)
-    IS 'Internal: refuses to move a dead letter whose unique_key or id another message has.';
 
 -- vtq._redrive: moves dead letters back into their queue: same id, whole new budget.
 --   queue    queue name
@@ -366,5 +351,3 @@ BEGIN
     RETURN moved_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._redrive(text, bigint[], interval) IS 'Internal: moves dead letters back into their queue.';

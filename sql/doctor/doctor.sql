@@ -95,8 +95,6 @@ EXCEPTION
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_look(text, text[], text) IS 'Internal: lets one part of vtq.doctor look, and says so where it cannot.';
-
 -- vtq._doctor_server: what is wrong with the server for queues: a standby, settings, connections, wraparound.
 --   returns  as vtq.doctor
 -- A setting is judged by what a new session gets, not by what this one has set for itself.
@@ -180,8 +178,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_server() IS 'Internal: what is wrong with the server, seen from the queues.';
-
 -- vtq._doctor_isolation: an isolation level that keeps messages with a group_key or an exclusive_key waiting.
 --   queues   names of queues
 --   returns  as vtq.doctor
@@ -220,9 +216,6 @@ BEGIN
     ORDER BY i.object;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_isolation(text[])
-    IS 'Internal: an isolation level that keeps messages with a key waiting.';
 
 -- vtq._doctor_grants: roles that have a part in a queue, and lack some of the rights that go with it.
 --   queues   names of queues
@@ -293,8 +286,6 @@ AS $$
         ORDER BY p.place, p.role
     )
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_grants(text[]) IS 'Internal: roles that have a part in a queue, and lack some of the rights that go with it.';
 
 -- vtq._doctor_locks: sessions that block others on the tables of queues and of the catalogue.
 --   queues   names of queues
@@ -395,5 +386,3 @@ BEGIN
     LIMIT 5;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_locks(text[]) IS 'Internal: who stands in the way of whom on the tables of queues.';

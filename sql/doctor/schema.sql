@@ -184,8 +184,6 @@ AS $$
     LIMIT 50
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_changes(text[]) IS 'Internal: what others have changed on vtq''s tables.';
-
 -- vtq._doctor_tables: tables, sequences, functions and indexes of a queue that are missing or broken.
 --   queue    queue name
 --   returns  as vtq.doctor
@@ -262,8 +260,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_tables(text) IS 'Internal: tables, sequences, functions and indexes of a queue that are missing or broken.';
-
 -- vtq._doctor_ids: whether new messages of a queue get ids that nothing else in its tables has.
 --   queue    queue name
 --   returns  as vtq.doctor
@@ -302,8 +298,6 @@ BEGIN
     WHERE f.applies;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_ids(text) IS 'Internal: whether new messages of a queue get ids that nothing else has.';
 
 -- vtq._doctor_schedules: schedules that cannot send, or that no worker fires.
 --   queues   names of queues; schedules that send elsewhere are left out, but not those whose queue is gone
@@ -346,8 +340,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_schedules(text[]) IS 'Internal: schedules that cannot send, or that no worker fires.';
-
 -- vtq._doctor_settings: what vtq.lint says of a queue's settings, but for its notes.
 --   queue    queue name
 --   returns  as vtq.doctor
@@ -361,5 +353,3 @@ AS $$
     FROM vtq.lint($1) AS l
     WHERE l.severity <> 'note'
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_settings(text) IS 'Internal: what vtq.lint says of a queue''s settings.';

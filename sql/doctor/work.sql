@@ -108,8 +108,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_messages(text) IS 'Internal: messages of a queue that do not run, or die.';
-
 -- vtq._doctor_workers: workers that are gone, hang, hear nothing or are of an older version.
 --   queues   names of queues; workers that serve none of them are left out
 --   returns  as vtq.doctor; one row for each trouble, however many workers have it
@@ -180,8 +178,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._doctor_workers(text[]) IS 'Internal: workers that are gone, hang, hear nothing or are of an older version.';
-
 -- vtq._doctor_storage: tables of a queue that grow: no retention, no maintenance, no vacuum.
 --   queue    queue name
 --   returns  as vtq.doctor
@@ -247,8 +243,6 @@ BEGIN
     WHERE dead_ct >= 5 * many AND dead_ct > 10 * live_ct AND coalesce(vacuumed_at, setting.created_at) < at - interval '10 min';
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_storage(text) IS 'Internal: tables of a queue that grow: no retention, no maintenance, no vacuum.';
 
 -- vtq._doctor_vacuum: what keeps vacuum from removing dead rows, and which queues suffer from it.
 --   queues   names of queues
@@ -341,5 +335,3 @@ BEGIN
     WHERE bloated IS NOT NULL AND NOT pg_has_role('pg_read_all_stats', 'USAGE');
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._doctor_vacuum(text[]) IS 'Internal: what keeps vacuum from removing dead rows, and which queues suffer from it.';

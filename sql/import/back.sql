@@ -81,8 +81,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._give_back_queue(text) IS 'Internal: has a queue be one of PGMQ, with its messages.';
-
 -- pg_temp._switch_triggers: has triggers of a table not fire, or fire again.
 --   names   which
 --   word    DISABLE, ENABLE
@@ -99,9 +97,6 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._switch_triggers(regclass, text[], text)
-    IS 'Internal: has triggers of a table not fire, or fire again.';
 
 -- pg_temp._give_back_settings: has PGMQ know what was said of queues since: which were dropped, topics, notifications.
 CREATE OR REPLACE FUNCTION pg_temp._give_back_settings()
@@ -150,6 +145,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._give_back_settings()
-    IS 'Internal: has PGMQ know what was said of queues since: which were dropped, topics, notifications.';

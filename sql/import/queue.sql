@@ -23,8 +23,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._prepare_queue(text) IS 'Internal: creates the queue of vtq that a queue of PGMQ is to be.';
-
 -- pg_temp._check_vacant: refuses a queue of vtq that has messages of its own where those of PGMQ are to go.
 --   queue    what vtq calls it
 --   old      PGMQ's table of live messages
@@ -52,9 +50,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._check_vacant(text, regclass)
-    IS 'Internal: refuses a queue of vtq that has messages of its own where those of PGMQ are to go.';
-
 -- pg_temp._is_prepared: whether a queue of vtq is one that an import has begun to fill.
 CREATE OR REPLACE FUNCTION pg_temp._is_prepared(queue text)
 RETURNS boolean
@@ -64,8 +59,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = $1 AND q.pause_reason = 'vtq import pgmq has not come to its end')
 $$;
-
-COMMENT ON FUNCTION pg_temp._is_prepared(text) IS 'Internal: whether a queue of vtq is one that an import has begun to fill.';
 
 -- pg_temp._copy_batch: copies the next messages of a queue, by their ids, behind what is copied.
 --   qty      how many at the most
@@ -89,8 +82,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._copy_batch(text, integer) IS 'Internal: copies the next messages of a queue.';
-
 -- pg_temp._columns: the columns of vtq's table that say what PGMQ knows of a message.
 CREATE OR REPLACE FUNCTION pg_temp._columns()
 RETURNS text
@@ -100,8 +91,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT 'msg_id, ready_at, enqueued_at, vt, last_read_at, read_ct, started_read_ct, headers, message'
 $$;
-
-COMMENT ON FUNCTION pg_temp._columns() IS 'Internal: the columns of vtq''s table that say what PGMQ knows of a message.';
 
 -- pg_temp._messages: the messages of a table of PGMQ as vtq keeps them.
 --   returns  a SELECT of pg_temp._columns
@@ -127,8 +116,6 @@ AS $$
         $sql$, $1, pg_temp._column($1, 'last_read_at', 'timestamptz'), pg_temp._column($1, 'headers', 'jsonb')
     )
 $$;
-
-COMMENT ON FUNCTION pg_temp._messages(regclass) IS 'Internal: the messages of a table of PGMQ as vtq keeps them.';
 
 -- pg_temp._take_queue: has a queue of PGMQ be one of vtq, with its messages.
 --   given    the name as PGMQ lists it
@@ -189,8 +176,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._take_queue(text) IS 'Internal: has a queue of PGMQ be one of vtq, with its messages.';
-
 -- pg_temp._move_archive: moves the archive of a queue to another schema, partitions included.
 --   given        the name as PGMQ lists it
 --   source, target   the schemas
@@ -219,8 +204,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._move_archive(text, text, text) IS 'Internal: moves the archive of a queue to another schema.';
-
 -- pg_temp._leave_extension: has a table not go with the extension. Those of PGMQ before 1.5 belong to it.
 CREATE OR REPLACE FUNCTION pg_temp._leave_extension(relation regclass)
 RETURNS void
@@ -233,8 +216,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._leave_extension(regclass) IS 'Internal: has a table not go with the extension.';
 
 -- pg_temp._column: a column of a queue's table o, or null where an older PGMQ does not have it.
 --   returns  SQL
@@ -250,9 +231,6 @@ AS $$
     END
 $$;
 
-COMMENT ON FUNCTION pg_temp._column(regclass, text, text)
-    IS 'Internal: a column of a queue''s table, or null where an older PGMQ does not have it.';
-
 -- pg_temp._copy_id: has a sequence go on where another one is.
 --   source, target   their names, quoted; a target that is further on stays
 CREATE OR REPLACE FUNCTION pg_temp._copy_id(source text, target text)
@@ -267,5 +245,3 @@ BEGIN
     );
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._copy_id(text, text) IS 'Internal: has a sequence go on where another one is.';

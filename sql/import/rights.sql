@@ -38,8 +38,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._copy_schema_rights() IS 'Internal: gives the roles of the old schema the same in schema pgmq.';
-
 -- pg_temp._copy_rights: gives the roles of a table the same on another one, and has the same policies bind them.
 --   old   a table; or a sequence, in whose place new is a view
 CREATE OR REPLACE FUNCTION pg_temp._copy_rights(old regclass, new regclass)
@@ -77,9 +75,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._copy_rights(regclass, regclass)
-    IS 'Internal: gives the roles of a table the same on another one, and has the same policies bind them.';
-
 -- pg_temp._role: a role as GRANT names it.
 CREATE OR REPLACE FUNCTION pg_temp._role(oid)
 RETURNS text
@@ -89,8 +84,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT CASE WHEN $1 = 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid($1)) END
 $$;
-
-COMMENT ON FUNCTION pg_temp._role(oid) IS 'Internal: a role as GRANT names it.';
 
 -- pg_temp._copy_triggers: has the triggers that somebody put on a queue's table fire for messages of vtq too.
 -- Those of PGMQ itself call functions of its schema. The layer has its own for what they do.
@@ -112,6 +105,3 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._copy_triggers(regclass, regclass)
-    IS 'Internal: has the triggers that somebody put on a queue''s table fire for messages of vtq too.';

@@ -36,8 +36,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._move_types(text, text) IS 'Internal: moves the types that the functions answer to another schema.';
-
 -- pg_temp._take_settings: takes over what is said of queues elsewhere: topics, notifications, pg_partman.
 --   writes   pgmq.topic_bindings, pgmq.notify_insert_throttle and its triggers
 -- The tables came with versions of PGMQ. Before them a queue notified each time.
@@ -70,8 +68,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pg_temp._take_settings() IS 'Internal: takes over what is said of queues elsewhere.';
-
 -- pg_temp._rename_for_partman: tells pg_partman, where it is, in which schema the partitioned tables of live messages are.
 --   source, target   the schema before, and now
 --   maintenance      on, off: whether it is to look after them
@@ -97,9 +93,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION pg_temp._rename_for_partman(text, text, text)
-    IS 'Internal: tells pg_partman in which schema the partitioned tables of live messages are.';
 
 -- pg_temp._left_behind: what still looks at the old schema, and would be dropped with it.
 --   returns  a sentence for each
@@ -128,5 +121,3 @@ AS $$
     WHERE i.schema IS DISTINCT FROM 'pgmq_before_vtq'
     ORDER BY 1
 $$;
-
-COMMENT ON FUNCTION pg_temp._left_behind() IS 'Internal: what still looks at the old schema, and would be dropped with it.';

@@ -141,6 +141,3 @@ BEGIN
     RETURN lanes;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._busy_lanes(text, integer)
-    IS 'Internal: the lanes of a queue with the most messages, as far as a sample of it tells.';

@@ -202,10 +202,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_keys(
-    integer, timestamptz, timestamptz, text[], text, interval, text, interval, interval, text[], text[]
-) IS 'Internal: checks what a send says about keys and about the deadline for retries.';
-
 -- vtq._check_deadlines: refuses a deadline for retries that contradicts what else is said of the message.
 --   queue         queue name
 --   due           when the message is due; vtq._check_keys has seen that retry_until is later
@@ -247,9 +243,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_deadlines(text, timestamptz, timestamptz, timestamptz, integer, jsonb)
-    IS 'Internal: refuses a deadline for retries that contradicts what else is said of the message.';
 
 -- vtq._insert_keyed: puts messages into a queue, but those whose unique key is taken.
 --   queue .. exclusive_keys   as in vtq.send_batch_report, checked; unique_keys null where no message has one
@@ -354,8 +347,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._insert_keyed(
-    text, jsonb[], jsonb[], timestamptz, timestamptz, smallint, integer, jsonb, timestamptz, timestamptz, text[], text,
-    interval, interval, text[], text[]
-) IS 'Internal: puts messages into a queue, but those whose unique key is taken.';

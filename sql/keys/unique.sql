@@ -95,9 +95,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._take_unique(text, text, text, jsonb, jsonb, interval, interval)
-    IS 'Internal: what becomes of a send whose unique key may be taken.';
-
 -- vtq._keep_key: what a success means for the unique key of its message.
 --   queue .. unique_for   of the message, which the caller's statement is removing
 --   done_at               the instant of the success
@@ -134,9 +131,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._keep_key(text, bigint, text, interval, timestamptz)
-    IS 'Internal: what a success means for the unique key of its message.';
-
 -- vtq._key_holder: which message has a unique key.
 --   queue, unique_key   the key
 --   returns  the msg_id of the live message that has it, else of the one that succeeded and keeps it taken; null: none
@@ -162,8 +156,6 @@ BEGIN
     RETURN holder;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._key_holder(text, text) IS 'Internal: which message has a unique key.';
 
 -- vtq._retake_key: a message that was started waits again: it takes its key back, or gives way to a newer copy.
 --   queue    queue name
@@ -208,9 +200,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._retake_key(text, bigint)
-    IS 'Internal: a message that was started waits again: it takes its key back, or gives way to a newer copy.';
-
 -- vtq._look_again: after a unique_violation: whether looking again can show which message took the key.
 --   queue    queue name
 --   raises   40001 in a transaction that sees the database as it was when it began: it must start anew
@@ -227,9 +216,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._look_again(text)
-    IS 'Internal: whether looking again can show who took a unique key.';
 
 -- vtq._supersede: takes a message out of its queue for the sake of a newer copy: into the archive, marked so.
 --   queue    queue name
@@ -275,9 +261,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._supersede(text, bigint, bigint)
-    IS 'Internal: takes a message out of its queue for the sake of a newer copy, into the archive.';
-
 -- vtq._superseder: the newer copy that a message gives way to, if it should run again.
 --   queue .. unique_key   of a message whose key is free because it was started
 --   returns  the newer copy's msg_id: one that is live, or has succeeded; null when there is none
@@ -309,9 +292,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._superseder(text, bigint, text)
-    IS 'Internal: the newer copy that a message gives way to, if it should run again.';
-
 -- vtq._local_key: tags a key that vtq makes itself as local: every shard accepts it, and it is unique per shard.
 CREATE OR REPLACE FUNCTION vtq._local_key(key text)
 RETURNS text
@@ -323,5 +303,3 @@ BEGIN
     RETURN CASE WHEN to_regclass('vtq._shard') IS NULL THEN key ELSE '{vtq_local}' || key END;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._local_key(text) IS 'Internal: makes a key of vtq''s own hold on each shard by itself.';

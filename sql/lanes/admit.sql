@@ -24,8 +24,6 @@ AS $$
     SELECT coalesce('g:' || group_key, 'x:' || exclusive_key)
 $$;
 
-COMMENT ON FUNCTION vtq._lane(text, text) IS 'Internal: the lane that a message waits its turn in.';
-
 -- vtq._create_admit: builds a queue's own admit, which lets arrived messages take their place in their lanes.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.admit"(); vtq._queue is read, vtq.<queue> written
@@ -185,8 +183,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_admit(text) IS 'Internal: builds a queue''s own admit.';
-
 -- vtq._create_admit_groups: builds a queue's own admit_groups, which lets arrived messages of groups take their places.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.admit_groups"(lanes, arrived, at), called by the queue's own admit, which has
@@ -305,8 +301,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_admit_groups(text) IS 'Internal: builds a queue''s own admit_groups.';
-
 -- vtq._sees_all: whether this transaction sees everything that has been committed.
 --   returns  true under READ COMMITTED. Under REPEATABLE READ and SERIALIZABLE: true while no transaction has committed
 --            since this one began to look
@@ -348,5 +342,3 @@ BEGIN
     END;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._sees_all() IS 'Internal: whether this transaction sees everything that has been committed.';

@@ -72,8 +72,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_promote(text) IS 'Internal: builds a queue''s own promote.';
-
 -- vtq._promote: lets the next messages of lanes run, by the queue's own promote.
 --   queue          queue name
 --   lanes, places  of the heads that ended, paired by position; null: none did
@@ -88,8 +86,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._promote(text, text[], bigint[]) IS 'Internal: lets the next messages of lanes run.';
 
 -- vtq._end_lanes: finds the lanes whose turn ends with messages that are about to go.
 --   queue    queue name
@@ -111,8 +107,6 @@ BEGIN
     $sql$, queue) INTO lanes, places USING msg_ids;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._end_lanes(text, bigint[]) IS 'Internal: notes whose turn ends with messages that are about to go.';
 
 -- vtq._create_free: builds a queue's own free, which finds lanes that stand still and lets them go on.
 --   queue    queue name, checked
@@ -240,8 +234,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_free(text) IS 'Internal: builds a queue''s own free.';
-
 -- vtq._create_fill: builds a queue's own fill, which lets the first messages of lanes run where fewer do than may.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.fill"(lanes), which returns how many messages it let run; vtq.<queue>
@@ -308,8 +300,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_fill(text) IS 'Internal: builds a queue''s own fill.';
-
 -- vtq._key_slot: takes a token of a lane's bucket, and says when it is good.
 --   queue    queue name
 --   lane     the lane
@@ -358,8 +348,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._key_slot(text, text, timestamptz) IS 'Internal: takes a token of a lane''s bucket, and says when it is good.';
-
 -- vtq._shorten_key_waits: brings forward what waits for the key_rate that its queue had before.
 --   queue    queue name
 --   writes   vtq.<queue>: messages whose turn has come, and that no run has put off, are due within the interval of
@@ -398,9 +386,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._shorten_key_waits(text)
-    IS 'Internal: brings forward what waits for the key_rate that its queue had before.';
-
 -- vtq._unpause_groups: lets groups go on whose dead letter is gone, in a queue where such a group pauses.
 --   queue    queue name
 --   groups   their keys; null or empty: none
@@ -436,5 +421,3 @@ BEGIN
     PERFORM vtq._notify(queue);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._unpause_groups(text, text[]) IS 'Internal: lets groups go on whose dead letter is gone.';

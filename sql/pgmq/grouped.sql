@@ -63,8 +63,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._read_grouped(text, integer, integer, text) IS 'Internal: reads messages in groups.';
-
 -- pgmq._poll_grouped: the same, and waits as pgmq.read_with_poll does.
 CREATE OR REPLACE FUNCTION pgmq._poll_grouped(
     queue_name text,
@@ -87,9 +85,6 @@ BEGIN
     END LOOP;
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._poll_grouped(text, integer, integer, text, integer, integer)
-    IS 'Internal: reads messages in groups, and waits for some where there are none.';
 
 -- pgmq.read_grouped: reads in groups: from the first group as many as there are, then from the next.
 --   queue_name, vt, qty   as in pgmq.read

@@ -22,8 +22,6 @@ AS $$
     END
 $$;
 
-COMMENT ON FUNCTION pgmq._queue(text) IS 'Internal: what vtq calls a queue of PGMQ''s clients.';
-
 -- pgmq._create_own: creates the queue of vtq, or what it lacks.
 --   queue_name    as in pgmq.create
 --   is_unlogged   as in pgmq._create
@@ -43,5 +41,3 @@ BEGIN
     END);
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._create_own(text, boolean) IS 'Internal: creates the queue of vtq, or what it lacks.';

@@ -132,5 +132,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._check_throttle(integer) IS 'Internal: refuses an interval between notifications that is none.';

@@ -91,8 +91,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._attach(text) IS 'Internal: builds what a queue has in schema pgmq, or what is missing of it.';
-
 -- pgmq._detach: removes what a queue has in schema pgmq.
 --   queue    what vtq calls it; one that PGMQ's clients do not know is no error
 --   writes   pgmq.meta, pgmq.topic_bindings, pgmq.notify_insert_throttle; what pgmq._attach has built
@@ -130,8 +128,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._detach(text) IS 'Internal: removes what a queue has in schema pgmq.';
-
 -- pgmq._repair: builds what queues lack in schema pgmq, and their functions anew.
 --   queue    what vtq calls it; null: all that PGMQ's clients know
 --   returns  a sentence for each queue that could not be mended
@@ -158,8 +154,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._repair(text) IS 'Internal: builds what queues lack in schema pgmq, and their functions anew.';
-
 -- pgmq._table: the table of a queue in schema pgmq.
 --   queue_name   the name as given
 --   raises   42P01 in PostgreSQL's words, which clients compare
@@ -180,8 +174,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._table(text) IS 'Internal: the table of a queue in schema pgmq.';
-
 -- pgmq._is_bound: whether the caller has to go through a queue's table in schema pgmq.
 --   relation   that table
 -- So it is where policies bind the caller, which hold for that table and not for vtq's; and where the caller has
@@ -198,9 +190,6 @@ AS $$
         ELSE true
     END
 $$;
-
-COMMENT ON FUNCTION pgmq._is_bound(regclass)
-    IS 'Internal: whether the caller has to go through a queue''s table in schema pgmq.';
 
 -- pgmq._admits: whether the caller may insert a row into a queue's table.
 --   relation   the table in schema pgmq
@@ -247,9 +236,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._admits(regclass, pgmq.message_record)
-    IS 'Internal: whether the caller may insert a row into a queue''s table.';
-
 -- pgmq._refuse_copy: the trigger of a queue's table in schema pgmq: refuses COPY, which knows no rules.
 --   raises   0A000
 CREATE OR REPLACE FUNCTION pgmq._refuse_copy()
@@ -262,5 +248,3 @@ BEGIN
         USING ERRCODE = '0A000', HINT = 'Send with pgmq.send_batch, or INSERT.';
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._refuse_copy() IS 'Internal: refuses COPY into a queue''s table, which knows no rules.';

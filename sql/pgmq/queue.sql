@@ -229,8 +229,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._create(text, boolean, boolean) IS 'Internal: creates a queue that is not there.';
-
 -- pgmq._check_known: refuses a queue that PGMQ's clients do not have.
 --   raises   P0001: what is said of a queue, and not done with its table, is refused so
 CREATE OR REPLACE FUNCTION pgmq._check_known(queue_name text)
@@ -247,8 +245,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._check_known(text) IS 'Internal: refuses a queue that PGMQ''s clients do not have.';
-
 -- pgmq._is_listed: whether PGMQ's clients have a queue of this name, however it is written.
 CREATE OR REPLACE FUNCTION pgmq._is_listed(queue_name text)
 RETURNS boolean
@@ -258,5 +254,3 @@ SET search_path = pg_catalog
 AS $$
     SELECT EXISTS (SELECT FROM pgmq.meta AS m WHERE lower(m.queue_name) = lower($1))
 $$;
-
-COMMENT ON FUNCTION pgmq._is_listed(text) IS 'Internal: whether PGMQ''s clients have a queue of this name.';

@@ -106,8 +106,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._pick(regclass, text, integer, jsonb) IS 'Internal: locks the next messages that a read may hand out.';
-
 -- pgmq._lease: hands out messages.
 --   relation, queue_name   as in pgmq._pick
 --   msg_ids   locked by the caller
@@ -132,8 +130,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._lease(regclass, text, bigint[], integer) IS 'Internal: hands out messages.';
-
 -- pgmq._waits: waits a moment for messages.
 --   until            when there is nothing left to wait for
 --   interval_ms      how long a moment is
@@ -151,5 +147,3 @@ BEGIN
     RETURN false;
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._waits(timestamptz, integer) IS 'Internal: waits a moment for messages.';

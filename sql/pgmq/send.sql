@@ -183,8 +183,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._send(text, jsonb, jsonb, interval, timestamptz) IS 'Internal: sends a message.';
-
 -- pgmq._send_batch: the same for many messages, with the queue's own send_batch.
 CREATE OR REPLACE FUNCTION pgmq._send_batch(
     queue_name text,
@@ -215,8 +213,6 @@ BEGIN
     USING msgs, array_replace(headers, 'null', NULL), delay, visible_at;
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._send_batch(text, jsonb[], jsonb[], interval, timestamptz) IS 'Internal: sends many messages.';
 
 -- pgmq._send_bound: sends messages for a role that has to go through the queue's table: see pgmq._is_bound.
 --   relation   that table
@@ -251,9 +247,6 @@ EXCEPTION WHEN insufficient_privilege THEN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._send_bound(regclass, text, jsonb[], jsonb[], interval, timestamptz)
-    IS 'Internal: sends messages for a role that has to go through the queue''s table.';
-
 -- pgmq._length: seconds as vtq takes them for a delay.
 --   returns  the length; null for none, and for a negative one: visible now
 -- A plain SQL expression without SET, so that the planner folds it into what uses it.
@@ -265,5 +258,3 @@ PARALLEL SAFE
 AS $$
     SELECT CASE WHEN seconds > 0 THEN pg_catalog.make_interval(secs => seconds) END
 $$;
-
-COMMENT ON FUNCTION pgmq._length(integer) IS 'Internal: seconds as vtq takes them for a delay.';

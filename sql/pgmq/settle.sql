@@ -168,8 +168,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._remove(regclass, text, bigint[], text) IS 'Internal: takes messages out of their queue.';
-
 -- pgmq._hide: moves the instant from which messages are visible.
 CREATE OR REPLACE FUNCTION pgmq._hide(queue_name text, msg_ids bigint[], until timestamptz)
 RETURNS SETOF pgmq.message_record
@@ -190,5 +188,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION pgmq._hide(text, bigint[], timestamptz) IS 'Internal: moves the instant from which messages are visible.';

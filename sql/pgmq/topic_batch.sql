@@ -25,9 +25,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._send_batch_topic(text, jsonb[], jsonb[], interval, timestamptz)
-    IS 'Internal: sends messages to each queue that has a pattern for a key.';
-
 -- pgmq.send_batch_topic: sends messages to each queue that has a pattern for the key.
 --   returns  the msg_ids, in order of queue and message
 --   raises   P0001

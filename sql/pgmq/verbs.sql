@@ -248,8 +248,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION pgmq._create_verbs(text) IS 'Internal: builds a queue''s own functions in schema pgmq.';
-
 -- pgmq._own_function: the name of a queue's own function in schema pgmq, quoted, with its schema.
 --   queue    what vtq calls the queue
 --   verb     one of pgmq._own_verbs
@@ -263,8 +261,6 @@ AS $$
     SELECT 'pgmq.' || quote_ident(queue || '.' || verb)
 $$;
 
-COMMENT ON FUNCTION pgmq._own_function(text, text) IS 'Internal: the name of a queue''s own function in schema pgmq.';
-
 -- pgmq._own_verbs: what a queue has functions of its own for in schema pgmq.
 CREATE OR REPLACE FUNCTION pgmq._own_verbs()
 RETURNS text[]
@@ -274,5 +270,3 @@ SET search_path = pg_catalog
 AS $$
     SELECT '{read,pick,lease,remove,archive,hide}'::text[]
 $$;
-
-COMMENT ON FUNCTION pgmq._own_verbs() IS 'Internal: what a queue has functions of its own for in schema pgmq.';

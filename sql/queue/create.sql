@@ -159,8 +159,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_missing(text) IS 'Internal: builds those tables of a queue that are not there, and its functions.';
-
 -- vtq._tell_pgmq: has the functions for PGMQ's clients follow what becomes of a queue, where `vtq migrate --pgmq` has
 -- installed them.
 --   verb     _detach: the queue is about to go · _repair: its tables were built anew
@@ -179,9 +177,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._tell_pgmq(text, text)
-    IS 'Internal: has the functions for PGMQ''s clients follow what becomes of a queue.';
 
 -- vtq._is_whole: whether a queue exists with all of its tables and functions, its front and its trigger.
 --   queue    queue name
@@ -208,8 +203,6 @@ AS $$
         )
 $$;
 
-COMMENT ON FUNCTION vtq._is_whole(text) IS 'Internal: whether a queue exists with all of its tables and functions.';
-
 -- vtq._moved: where a table of vtq has gone that is not in its schema: somebody has moved it to another one.
 --   name     the table's name, without a schema
 --   returns  the table with its schema; null: nobody has
@@ -228,8 +221,6 @@ AS $$
     ORDER BY c.oid
     LIMIT 1
 $$;
-
-COMMENT ON FUNCTION vtq._moved(text) IS 'Internal: where a table of vtq has gone that is not in its schema.';
 
 -- vtq._repair: repairs queues that a restore, a cutover or a change by hand has left incomplete.
 --   is_rebuilt   whether to build the functions that each queue has of its own anew
@@ -298,9 +289,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._repair(boolean)
-    IS 'Internal: makes the queues whole that a restore, a cutover or a hand has left half there.';
-
 -- vtq._lost_queues: queues whose tables are there and whose row in the catalogue is not.
 --   returns  their names, in order
 -- This happens in a copy without the catalogue's rows, and after every table of a database was truncated. Only a table
@@ -323,6 +311,3 @@ AS $$
         )
     ORDER BY c.relname COLLATE "C"
 $$;
-
-COMMENT ON FUNCTION vtq._lost_queues()
-    IS 'Internal: queues whose tables are there and whose row in the catalogue is not.';

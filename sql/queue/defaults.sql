@@ -90,8 +90,6 @@ AS $$
     ORDER BY o.key
 $$;
 
-COMMENT ON FUNCTION vtq._with_sources(jsonb, jsonb) IS 'Internal: options with where their values come from.';
-
 -- vtq._defaults: every option as it holds where a queue has none of its own.
 CREATE OR REPLACE FUNCTION vtq._defaults()
 RETURNS jsonb
@@ -107,8 +105,6 @@ BEGIN
     );
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._defaults() IS 'Internal: every option as it holds where a queue has none of its own.';
 
 -- vtq._changed_options: what is set after a change, of a queue or for all.
 --   present  what is set
@@ -140,5 +136,3 @@ BEGIN
     RETURN (present || options) - given_back;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._changed_options(jsonb, jsonb) IS 'Internal: what is set after a change of options.';

@@ -109,5 +109,3 @@ BEGIN
     WHERE l.applies;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._lint_options(jsonb) IS 'Internal: what the options of a queue say against each other.';

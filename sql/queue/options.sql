@@ -113,8 +113,6 @@ AS $$
     }'
 $$;
 
-COMMENT ON FUNCTION vtq._default_options() IS 'The options of a queue that sets none.';
-
 -- vtq._apply_options: writes a queue's row in the catalogue from its options.
 --   queue    queue name, checked
 --   options  what is set on the queue, nothing else
@@ -188,8 +186,6 @@ BEGIN
         unlogged = excluded.unlogged;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._apply_options(text, jsonb) IS 'Internal: writes a queue''s row in the catalogue from its options.';
 
 -- vtq._check_options: checks the options of a queue.
 --   options  as given to create_queue or set_queue
@@ -266,8 +262,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_options(jsonb) IS 'Internal: checks the options of a queue and fills in the defaults.';
-
 -- vtq._are_levels: whether a JSON value lists the priority levels of a queue.
 --   value    the JSON value
 --   returns  true for an array of 1 to 16 different smallints
@@ -287,8 +281,6 @@ AS $$
             FROM jsonb_array_elements(CASE WHEN jsonb_typeof(value) = 'array' THEN value ELSE '[]' END) AS level
         )
 $$;
-
-COMMENT ON FUNCTION vtq._are_levels(jsonb) IS 'Internal: whether a JSON value lists the priority levels of a queue.';
 
 -- vtq._is_rate: whether an option is a rate: null, or {"limit", "interval"}.
 --   rate     as given
@@ -312,8 +304,6 @@ BEGIN
     RETURN vtq._seconds('interval', rate -> 'interval', '1 ms', '365 days') IS NOT NULL;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._is_rate(jsonb) IS 'Internal: whether an option is a rate.';
 
 -- vtq._check_policy: checks a message's own policy.
 --   below    the backoff of the queue, which the message's own is laid over
@@ -346,8 +336,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_policy(jsonb, jsonb) IS 'Internal: checks a message''s own policy.';
-
 -- vtq._refuse_contradiction: refuses options of a queue that contradict each other.
 --   queue    queue name, for the hint
 --   options  what is to be set on the queue, whole
@@ -366,5 +354,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._refuse_contradiction(text, jsonb) IS 'Internal: refuses options of a queue that contradict each other.';

@@ -37,8 +37,6 @@ EXCEPTION WHEN insufficient_privilege THEN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_verbs(text) IS 'Internal: builds a queue''s own functions, or builds them anew.';
-
 -- vtq._build_own: builds one of a queue's own functions.
 --   queue      queue name, checked
 --   template   the statement that creates it, with
@@ -88,8 +86,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._build_own(text, text, jsonb) IS 'Internal: builds one of a queue''s own functions.';
-
 -- vtq._own_function: the name of a queue's own function for a verb, quoted, with its schema.
 --   queue    queue name as given; null makes a name that no function has
 --   verb     one of vtq._own_verbs
@@ -104,8 +100,6 @@ AS $$
     SELECT 'vtq.' || quote_ident('_' || coalesce(queue, '') || '.' || verb)
 $$;
 
-COMMENT ON FUNCTION vtq._own_function(text, text) IS 'Internal: the name of a queue''s own function for a verb.';
-
 -- vtq._own_verbs: what a queue has functions of its own for. vtq._create_verbs builds each.
 --   returns  the one list of them: what is built, looked for and dropped goes by it
 CREATE OR REPLACE FUNCTION vtq._own_verbs()
@@ -117,8 +111,6 @@ AS $$
     SELECT '{read,claim,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
 $$;
 
-COMMENT ON FUNCTION vtq._own_verbs() IS 'Internal: what a queue has functions of its own for.';
-
 -- vtq._own_functions: the names of all functions that a queue has of its own, as vtq._own_function makes them.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._own_functions(queue text)
@@ -129,8 +121,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT vtq._own_function($1, v.verb) FROM unnest(vtq._own_verbs()) AS v (verb)
 $$;
-
-COMMENT ON FUNCTION vtq._own_functions(text) IS 'Internal: the names of all functions that a queue has of its own.';
 
 -- vtq._no_queue: refuses a queue that does not exist, a name that no queue can have, or a queue without its functions.
 --   queue    queue name as given
@@ -158,8 +148,6 @@ BEGIN
         USING ERRCODE = 'VT001', HINT = format('Create it: SELECT vtq.create_queue(%L);', queue);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._no_queue(text) IS 'Internal: refuses a queue that does not exist, or a name against the rule.';
 
 -- vtq._check_queue: refuses a name that no queue can have.
 --   queue    the name as given
@@ -193,8 +181,6 @@ BEGIN
     RETURN queue;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_queue(text) IS 'Internal: refuses a name that no queue can have, and says the rule.';
 
 -- vtq._advance_ids: has the ids of new messages go on behind the highest that a table of the queue has.
 --   queue    queue name
@@ -230,9 +216,6 @@ EXCEPTION
         RETURN NULL;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._advance_ids(text)
-    IS 'Internal: has the ids of new messages go on behind the highest that a table of the queue has.';
 
 -- vtq._ids: from which id a queue's new messages go on, and the highest that any of its tables has.
 --   queue    queue name
@@ -278,5 +261,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._ids(text) IS 'Internal: from which id a queue''s new messages go on, and the highest that any of its tables has.';

@@ -101,9 +101,6 @@ AS $$
     JOIN pg_catalog.pg_proc AS p ON p.pronamespace = 'vtq'::regnamespace AND p.proname = '_' || queue || '.' || v.verb
 $$;
 
-COMMENT ON FUNCTION vtq._renamings(text, text, text[])
-    IS 'Internal: the statements that give what a queue has in the schema its new names.';
-
 -- vtq._rename_in_catalogue: writes a queue's new name wherever the catalogue has the old one.
 --   queue, new_name   as in vtq.rename_queue, checked
 --   writes   every table of the catalogue that has a column queue
@@ -143,9 +140,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._rename_in_catalogue(text, text)
-    IS 'Internal: writes a queue''s new name wherever the catalogue has the old one.';
-
 -- vtq._is_known_to_pgmq: whether PGMQ's clients know a queue, where `vtq migrate --pgmq` has installed what stands in for it.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._is_known_to_pgmq(queue text)
@@ -164,5 +158,3 @@ BEGIN
     RETURN is_known;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._is_known_to_pgmq(text) IS 'Internal: whether PGMQ''s clients know a queue.';

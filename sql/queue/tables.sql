@@ -111,8 +111,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_live(text, boolean) IS 'Internal: builds the table of a queue''s live messages.';
-
 -- vtq._create_dlq: builds the table of a queue's dead letters.
 --   queue    queue name, checked
 --   writes   the table vtq.<queue>_dlq and its index
@@ -160,8 +158,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_dlq(text) IS 'Internal: builds the table of a queue''s dead letters.';
-
 -- vtq._indexes: the indexes of a queue's tables, but for their primary keys.
 --   queue    queue name
 --   returns  relation: the table without its schema · index: its name · statement: what creates it
@@ -187,8 +183,6 @@ AS $$
     CROSS JOIN LATERAL (SELECT $1 || d.suffix AS relation) AS r
     CROSS JOIN LATERAL (SELECT format('_%s_%s', r.relation, d.name) AS index) AS i
 $$;
-
-COMMENT ON FUNCTION vtq._indexes(text) IS 'Internal: the indexes of a queue''s tables, but for their primary keys.';
 
 -- vtq._add_columns: gives the tables of all queues the columns that those of a new queue have, and they lack.
 --   writes   the tables of every queue that an older vtq has built
@@ -224,6 +218,3 @@ BEGIN
     DROP TABLE vtq._new, vtq._new_dlq, vtq._new_attempts, vtq._new_archive;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._add_columns()
-    IS 'Internal: gives the tables of all queues the columns that those of a new queue have, and they lack.';

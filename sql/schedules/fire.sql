@@ -24,9 +24,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._due_schedules(integer, text)
-    IS 'Internal: the schedules that a worker has to look at next.';
-
 -- vtq._due_for: the schedules that a worker has to look at next.
 --   queues   the queues that it serves
 --   qty      the most rows
@@ -58,8 +55,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._due_for(text[], integer) IS 'Internal: the schedules that a worker has to look at next.';
 
 -- vtq._due_in: the schedules of some queues that a worker has to look at next: those due, and the one after them.
 --   queues     names of queues; null: all, also of schedules whose queue is gone
@@ -100,9 +95,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._due_in(text[], integer, text)
-    IS 'Internal: the schedules of some queues that somebody has to look at next.';
-
 -- vtq._due_as_owner: the schedules that a worker has to look at next, for a role that may not read them.
 --   queues   the queues that it serves
 --   qty      the most rows
@@ -137,9 +129,6 @@ BEGIN
     RETURN QUERY SELECT d.* FROM vtq._due_in(served, qty, NULL::text) AS d;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._due_as_owner(text[], integer)
-    IS 'Internal: the schedules that a worker has to look at next, for a role that may not read them.';
 
 -- vtq._fire: sends ticks of a schedule and moves its plan on, in one transaction.
 --   name, revision, seen_next_at   the schedule as the caller read it; seen_next_at null: not worked out yet
@@ -224,9 +213,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._fire(text, bigint, timestamptz, timestamptz[], timestamptz, bigint)
-    IS 'Internal: sends ticks of a schedule and moves its plan on, in one transaction.';
-
 -- vtq._fire_as_owner: does vtq._fire for a role that may work in the schedule's queue and may not fire by itself.
 --   name .. skipped_ct   as in vtq._fire
 --   returns, writes   as vtq._fire
@@ -277,9 +263,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._fire_as_owner(text, bigint, timestamptz, timestamptz[], timestamptz, bigint)
-    IS 'Internal: does vtq._fire for a role that may work in the schedule''s queue and may not fire by itself.';
-
 -- vtq._failed_as_owner: does vtq._schedule_failed for a role that may work in the schedule's queue.
 --   name .. retry_in   as in vtq._schedule_failed; retry_in is an hour at the most
 --   writes   vtq._schedule
@@ -303,9 +286,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._failed_as_owner(text, bigint, text, interval)
-    IS 'Internal: does vtq._schedule_failed for a role that may work in the schedule''s queue.';
 
 -- vtq._send_scheduled: sends the message of a schedule, with the header vtq_schedule.
 --   schedule  its row
@@ -344,9 +324,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._send_scheduled(vtq._schedule, timestamptz)
-    IS 'Internal: sends the message of a schedule, with the header vtq_schedule.';
-
 -- vtq._schedule_failed: writes down why a schedule cannot send, and when to try again.
 --   name, revision  the schedule as the caller read it; one that has changed is left alone
 --   error           the sentence
@@ -373,6 +350,3 @@ BEGIN
         AND s.due_at <= started;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._schedule_failed(text, bigint, text, interval)
-    IS 'Internal: writes down why a schedule cannot send, and when to try again.';

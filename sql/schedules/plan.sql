@@ -307,8 +307,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_schedule(text) IS 'Internal: refuses a name that no schedule can have, and says the rule.';
-
 -- vtq._check_cron: refuses what cannot be a plan, as far as the database can tell.
 --   cron      the expression
 --   timezone  the time zone
@@ -350,8 +348,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_cron(text, text) IS 'Internal: refuses what cannot be a cron expression or a time zone.';
-
 -- vtq._no_schedule: refuses a schedule that does not exist, or a name that no schedule can have.
 --   name     the name as given
 --   raises   22023 for a name against the rule, VT006 for a schedule that is not there
@@ -365,5 +361,3 @@ BEGIN
     RAISE EXCEPTION 'schedule "%" does not exist', name USING ERRCODE = 'VT006';
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._no_schedule(text) IS 'Internal: refuses a schedule that does not exist, or a name against the rule.';

@@ -198,8 +198,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_ack(text) IS 'Internal: builds a queue''s own ack.';
-
 -- vtq.extend: lengthens live leases (the heartbeat).
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
@@ -334,5 +332,3 @@ BEGIN
     $template$, jsonb_build_object('is_held', vtq._held_condition()));
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._create_extend(text) IS 'Internal: builds a queue''s own extend.';

@@ -47,9 +47,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._fail_resting(text, bigint, integer, jsonb, interval, integer)
-    IS 'Internal: settles a delivery as failed, while its queue rests.';
-
 -- vtq._rest_reason: how the reason begins of a delivery that failed while its queue rested.
 CREATE OR REPLACE FUNCTION vtq._rest_reason()
 RETURNS text
@@ -59,8 +56,6 @@ SET search_path = pg_catalog
 AS $$
     SELECT 'the queue rests'
 $$;
-
-COMMENT ON FUNCTION vtq._rest_reason() IS 'Internal: how the reason begins of a delivery that failed while its queue rested.';
 
 -- vtq._untried: where in the line the first messages stand that have never run.
 --   queue    queue name
@@ -98,8 +93,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._untried(text) IS 'Internal: where in the line the first messages stand that have never run.';
-
 -- vtq._rested: one sentence on a queue that rests, for a message of it that is ready.
 --   queue    queue name
 --   at       the instant to judge at
@@ -132,5 +125,3 @@ BEGIN
     ) END;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._rested(text, timestamptz) IS 'Internal: one sentence on a queue that rests, for a message of it that is ready.';

@@ -125,8 +125,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._error_of(text) IS 'Internal: reads an error that is given as a text.';
-
 -- vtq.defer: gives a delivery back for later. It does not count as an attempt.
 --   queue, msg_id, read_ct   the lease
 --   delay        due again after this long, 0 to 36500 days
@@ -262,9 +260,6 @@ AS $$
     FROM (SELECT least(interval '30 s', greatest(interval '0', (deadline - enqueued_at) / 20)) AS margin) AS m
 $$;
 
-COMMENT ON FUNCTION vtq._last_try(timestamptz, timestamptz, timestamptz)
-    IS 'Internal: when a message runs once more before its deadline, where the backoff would end past it.';
-
 -- vtq._fail_without_dlq: settles a failed delivery whose message should die while its table of dead letters is missing.
 --   queue, msg_id, read_ct, holder   the lease
 --   reason   as in vtq.dead_letter; null: no attempt is left
@@ -308,6 +303,3 @@ BEGIN
     RETURN true;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._fail_without_dlq(text, bigint, integer, text, jsonb, integer)
-    IS 'Internal: settles a failed delivery whose message should die while its table of dead letters is missing.';

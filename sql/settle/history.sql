@@ -72,9 +72,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._record(text, bigint, integer, integer, timestamptz, text, timestamptz, text, jsonb)
-    IS 'Internal: writes down a delivery that did not succeed.';
-
 -- vtq._record_many: writes down deliveries that did not succeed. Nothing else adds rows to vtq.<queue>_attempts,
 -- but for vtq.dlq_import, which copies them.
 --   queue, msg_ids, read_cts   the deliveries, as all arrays that follow paired by position
@@ -129,10 +126,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._record_many(
-    text, bigint[], integer[], integer[], text[], timestamptz[], timestamptz[], timestamptz[], text, jsonb
-) IS 'Internal: writes down deliveries that did not succeed.';
-
 -- vtq._record_lapsed: writes down deliveries that left no outcome, which the next read or sweep notices.
 --   queue .. vts   as in vtq._record_many; outcomes are 'abandoned' or 'never_started', a delivery ended when its lease
 --                  lapsed, and vts says when each message was to be due again
@@ -165,9 +158,6 @@ EXCEPTION WHEN OTHERS THEN
     RETURN 0;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._record_lapsed(text, bigint[], integer[], integer[], text[], timestamptz[], timestamptz[], timestamptz[])
-    IS 'Internal: writes down deliveries that left no outcome.';
 
 -- vtq._clean_error: brings an error into the shape that is stored, so that recording one can never fail.
 --   error    an object with class, code, message, detail, worker; a string is taken for the message,
@@ -205,8 +195,6 @@ BEGIN
     worker := vtq._cut(whole ->> 'worker', 200);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._clean_error(jsonb) IS 'Internal: brings an error into the shape that is stored.';
 
 -- vtq._create_attempts: builds the table of a queue's deliveries that did not succeed.
 --   queue    queue name, checked
@@ -256,8 +244,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._create_attempts(text) IS 'Internal: builds the table of a queue''s deliveries that did not succeed.';
-
 -- vtq._archive_insert: the statement that puts messages into the archive. Nothing else adds rows to it.
 --   queue           queue name, checked
 --   at              the instant, as an expression
@@ -284,9 +270,6 @@ AS $$
                             r.unique_key, r.group_key, %3$s, r.message, %4$s
                         FROM removed AS r$sql$, queue || '_archive', at, headers, superseded_by)
 $$;
-
-COMMENT ON FUNCTION vtq._archive_insert(text, text, text, text)
-    IS 'Internal: the statement that puts messages into the archive.';
 
 -- vtq._create_archive: builds the table of a queue's settled messages, partitioned by day.
 --   queue    queue name, checked
@@ -320,8 +303,6 @@ BEGIN
     $sql$, queue || '_archive', '_' || queue || '_archive_pkey');
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._create_archive(text) IS 'Internal: builds the table of a queue''s settled messages.';
 
 -- vtq._archive_ahead: makes the archive's partitions from today on.
 --   queue    queue name
@@ -371,8 +352,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._archive_ahead(text) IS 'Internal: makes the archive''s partitions from today on.';
-
 -- vtq._check_plain: refuses a table of another role whose definition holds code, before a copy of it is made.
 --   relation  the table
 --   raises   42501; 25001 in a transaction that may not see the code
@@ -413,9 +392,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_plain(regclass)
-    IS 'Internal: refuses a table of another role whose definition holds code, before a copy of it is made.';
-
 -- vtq._is_refusal: whether an error means that a table does not take a row, and will not take it later either.
 --   state    its SQLSTATE
 -- This happens when users have added a constraint, a trigger or a column to a table of a queue. A transient error, such
@@ -428,6 +404,3 @@ SET search_path = pg_catalog
 AS $$
     SELECT state !~ '^(08|40|53|55|57|58|VT|XX)' AND state NOT IN ('42501', '42P01')
 $$;
-
-COMMENT ON FUNCTION vtq._is_refusal(text)
-    IS 'Internal: whether an error means that a table does not take a row.';

@@ -40,9 +40,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._record_late(text, bigint[], integer[], text[])
-    IS 'Internal: writes down how runs ended whose leases were lost.';
-
 -- vtq._endings: how deliveries ended whose leases are gone: their own handlers may have settled them.
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
@@ -84,9 +81,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._endings(text, bigint[], integer[])
-    IS 'Internal: how deliveries ended whose leases are gone.';
-
 -- vtq._locked: which messages another transaction has locked, without waiting for it.
 --   queue     queue name
 --   msg_ids   messages
@@ -111,9 +105,6 @@ BEGIN
     ) USING msg_ids, free_ids;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._locked(text, bigint[])
-    IS 'Internal: which messages another transaction has locked, without waiting for it.';
 
 -- vtq._ack_dead_letter: settles as done what a sweep made a dead letter while its run went on and succeeded.
 --   queue               queue name
@@ -188,9 +179,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._ack_dead_letter(text, bigint[], integer[])
-    IS 'Internal: settles as done what a sweep has buried meanwhile.';
-
 -- vtq._renew_lapsed: after an outage, lengthens once more the leases that lapsed meanwhile.
 --   queue    queue name
 --   away     how long the worker that asks could not reach the database
@@ -259,6 +247,3 @@ BEGIN
     RETURN renewed;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._renew_lapsed(text, interval, integer)
-    IS 'Internal: after an outage, lengthens once more the leases that lapsed meanwhile.';

@@ -14,9 +14,6 @@ AS $$
     SELECT format('m.read_ct > 0 AND m.vt <> m.ready_at AND (m.holder = %1$s OR %1$s IS NULL)', reader)
 $$;
 
-COMMENT ON FUNCTION vtq._fence(text)
-    IS 'Internal: whether the last delivery of a row may still be settled, as a condition for statements.';
-
 -- vtq._check_leases: refuses two arrays that are not leases paired by position.
 --   msg_ids, read_cts   as given to a settling verb
 --   raises   22023 with both lengths
@@ -35,8 +32,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_leases(bigint[], integer[]) IS 'Internal: refuses leases that are not paired.';
 
 -- vtq._lock_lease: locks the message of a lease and says what its holder needs to settle it.
 --   queue, msg_id, read_ct, holder   the lease; holder as in vtq.ack
@@ -80,9 +75,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._lock_lease(text, bigint, integer, integer)
-    IS 'Internal: locks the message of a lease and says what its holder needs to settle it.';
-
 -- vtq._held_condition: the condition by which a queue's own functions find the rows whose leases they were given.
 --   returns  SQL about a row m, a CTE lease with the arrays msg_ids and read_cts, paired and in order of msg_id and
 --            read_ct, and a variable reader: the worker's number, or null
@@ -109,9 +101,6 @@ AS $$
                         )
                         AND $sql$ || vtq._fence('reader')
 $$;
-
-COMMENT ON FUNCTION vtq._held_condition()
-    IS 'Internal: the condition by which a queue''s own functions find the rows whose leases they were given.';
 
 -- vtq._settled_before: what a repeated settling call is to be told.
 --   queue, msg_id, read_ct   the lease of the call
@@ -189,9 +178,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._settled_before(text, bigint, integer, text)
-    IS 'Internal: what a repeated settling call is to be told.';
-
 -- vtq._end_lease: ends a lease and gives the message its next due time.
 --   queue, msg_id    the message, locked by the caller
 --   due              when it is due again
@@ -236,6 +222,3 @@ BEGIN
     RETURN CASE WHEN updated.is_key_free THEN vtq._retake_key(queue, msg_id) END;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._end_lease(text, bigint, timestamptz, boolean)
-    IS 'Internal: ends a lease and gives the message its next due time.';

@@ -34,8 +34,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_joining(integer) IS 'Internal: refuses a database that cannot become this shard.';
-
 -- vtq._check_own_ids: refuses a queue whose messages would be looked for on another shard than this one.
 --   raises   VT005
 CREATE OR REPLACE FUNCTION vtq._check_own_ids(queue text, shard integer)
@@ -54,9 +52,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._check_own_ids(text, integer)
-    IS 'Internal: refuses a queue whose messages would be looked for on another shard.';
-
 -- vtq._queues_to_copy: the options for all queues, and each queue with its own, as vtq._copy_queues takes them.
 CREATE OR REPLACE FUNCTION vtq._queues_to_copy()
 RETURNS jsonb
@@ -69,8 +64,6 @@ AS $$
         'queues', coalesce((SELECT jsonb_agg(q ORDER BY q.queue) FROM vtq._queue AS q), '[]')
     )
 $$;
-
-COMMENT ON FUNCTION vtq._queues_to_copy() IS 'Internal: the options for all queues, and each queue with its own.';
 
 -- vtq._copy_queues: gives a new shard the queues of the first one, with their options and their pauses.
 --   model    what vtq._queues_to_copy answers there
@@ -104,8 +97,6 @@ BEGIN
     RETURN true;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._copy_queues(jsonb) IS 'Internal: gives a new shard the queues of the first one.';
 
 -- vtq._become_shard: gives this database its number, unless it has one.
 --   number   from 0 to 255. The first shard goes on taking all keys; the others take none yet
@@ -156,8 +147,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._become_shard(integer) IS 'Internal: gives this database its number as a shard.';
-
 -- vtq._pin_keys: gives up the keys that hash to another shard, but for those in use here.
 --   all_ids  the ids of all shards, in their order: those that this one knows, and perhaps more
 --   returns  the keys that stay: key_hash · home: the shard that they hash to
@@ -197,8 +186,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._pin_keys(text[]) IS 'Internal: gives up the keys that hash to another shard, but for those in use here.';
-
 -- vtq._keys_in_use: the keys of all messages that are live or can come back, and those that are taken or under a rate.
 -- It is STABLE, and so sees all tables at one instant: a message that goes from one to another is not missed.
 CREATE OR REPLACE FUNCTION vtq._keys_in_use()
@@ -229,8 +216,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._keys_in_use() IS 'Internal: the keys that must stay on this shard.';
-
 -- vtq._open_shard: takes the keys that hash to this shard, but for those that are pinned elsewhere.
 --   all_ids         as given to vtq._pin_keys
 --   hashes, shards  the keys that are pinned, and where, paired by position
@@ -253,6 +238,3 @@ BEGIN
     INSERT INTO vtq._pin SELECT * FROM unnest(hashes, shards);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._open_shard(text[], bytea[], integer[])
-    IS 'Internal: takes the keys that hash to this shard, but for those that are pinned elsewhere.';

@@ -77,8 +77,6 @@ AS $$
     ))
 $$;
 
-COMMENT ON FUNCTION vtq._key_hash(text) IS 'Internal: the hash of the part of a key that decides on its shard.';
-
 -- vtq._jump: the shard of a hash, among so many.
 -- This is a jump consistent hash, with SHA-256 for its random numbers: each shard gets an equal part of the keys, and when
 -- shards are added, keys move to the new ones only.
@@ -106,8 +104,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._jump(bytea, integer) IS 'Internal: the shard of a hash, among so many.';
-
 -- vtq._check_tags: refuses a message whose two keys could belong to two shards.
 --   unique_keys .. exclusive_keys   as given to vtq.send_batch
 --   raises   22023, also where both are on one shard by chance: the next message would not be so lucky
@@ -131,9 +127,6 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._check_tags(text[], text[], text[])
-    IS 'Internal: refuses a message whose two keys could belong to two shards.';
 
 -- vtq._hold_keys: refuses keys of other shards, and keeps the others on this one until the transaction ends.
 --   keys     of any kind; nulls pass
@@ -168,9 +161,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._hold_keys(text[])
-    IS 'Internal: refuses keys of other shards, and keeps the others on this one until the transaction ends.';
-
 -- vtq._hold_letters: refuses to import dead letters whose ids or keys are those of another shard.
 --   letters  as given to vtq.dlq_import, checked
 --   raises   VT008, 40001
@@ -199,9 +189,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._hold_letters(jsonb[])
-    IS 'Internal: refuses to import dead letters whose ids or keys are those of another shard.';
-
 -- vtq._id_base: the number after which this database's msg_ids begin: its shard times 2^45.
 -- So an id tells its shard, the first shard keeps the ids that it had, and those of 256 shards stay below 2^53, up to which
 -- every reader of JSON is exact.
@@ -215,8 +202,6 @@ BEGIN
     RETURN coalesce((SELECT s.shard::bigint << 45 FROM vtq.shard() AS s), 0);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._id_base() IS 'Internal: the number after which this database''s msg_ids begin.';
 
 -- vtq._confine_ids: confines the sequence of a queue to the ids of this shard, so that no restart of it can leave them.
 --   queue    queue name, checked
@@ -240,8 +225,6 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq._confine_ids(text) IS 'Internal: confines the sequence of a queue to the ids of this shard.';
-
 -- vtq._refuse_limits: refuses the options that no shard can keep, since it knows nothing of what the others hand out.
 --   queue    queue name
 --   options  all of its options
@@ -264,5 +247,3 @@ BEGIN
     END IF;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq._refuse_limits(text, jsonb) IS 'Internal: refuses the options that no shard can keep.';

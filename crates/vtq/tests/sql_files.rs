@@ -118,14 +118,16 @@ fn every_file_begins_by_saying_what_it_holds_and_ends_in_time() {
 }
 
 #[test]
-fn every_object_is_introduced_and_has_a_comment() {
+fn every_object_is_introduced_and_has_a_comment_unless_it_is_a_private_function() {
     let mut count = 0;
     for file in files().iter().filter(|file| !file.is_migration()) {
         for Object { name, header, .. } in file.objects() {
             count += 1;
             assert!(header.starts_with(&format!("-- {name}: ")), "{}: {name} begins {header:?}", file.name);
             let kinds = ["FUNCTION", "TABLE"].map(|kind| format!("\nCOMMENT ON {kind} {name}"));
-            assert!(kinds.iter().any(|comment| file.text.contains(comment)), "{}: {name}", file.name);
+            let is_private_function = name.contains("._") && file.text.contains(&format!("FUNCTION {name}("));
+            let has_comment = kinds.iter().any(|comment| file.text.contains(comment));
+            assert_eq!(has_comment, !is_private_function, "{}: {name}", file.name);
         }
     }
     assert!(count > 150, "{count} objects");

@@ -40,15 +40,15 @@ FROM pg_proc AS p WHERE p.oid = $1::text::regproc";
 /// application's own functions alone. They are found by `age(xmin) <= 0`, because each savepoint has its own, higher
 /// transaction id.
 ///
-/// It also transfers them to the owner of the catalogue, whichever role migrates. Some are SECURITY DEFINER and call
-/// the others, so their owner must have exactly the privileges on the queues.
+/// It also marks the private ones as such, and transfers all to the owner of the catalogue, whichever role migrates. Some are
+/// SECURITY DEFINER and call the others, so their owner must have exactly the privileges on the queues.
 pub(crate) const CLOSE: &str = concat!(
     "DO $$
 DECLARE
     installed record;
 BEGIN
     FOR installed IN
-        SELECT p.oid::regprocedure AS function, quote_ident(k.name) AS keeper,
+        SELECT p.oid::regprocedure AS function, starts_with(p.proname, '_') AS is_private, quote_ident(k.name) AS keeper,
             k.name <> pg_get_userbyid(p.proowner) AND ",
     may_become!("k.name"),
     "
@@ -58,6 +58,9 @@ BEGIN
         WHERE p.pronamespace = 'vtq'::regnamespace AND age(p.xmin) <= 0 AND p.proname NOT LIKE '%.%'
     LOOP
         EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', installed.function);
+        IF installed.is_private THEN
+            EXECUTE format('COMMENT ON FUNCTION %s IS %L', installed.function, 'Private: it may change or go at any release.');
+        END IF;
         IF installed.is_moved THEN
             EXECUTE format('ALTER FUNCTION %s OWNER TO %s', installed.function, installed.keeper);
         END IF;
