@@ -70,7 +70,7 @@ COMMENT ON FUNCTION vtq.read(text, interval, integer, timestamptz[], bigint[], i
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.read"; its arguments are those of vtq.read, its answer is in vtq._read_parts
 -- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces. Workers take a short cut
--- for most of their reads: sql/claim.sql.
+-- for most of their reads, so a new rule that holds messages back must make sql/quick_claim.sql leave them to this read.
 -- The lease is written into each row. One record for the whole batch would be less work, but every other function
 -- would have to look there too, and vtq.<queue> would show running messages as ready.
 CREATE OR REPLACE FUNCTION vtq._create_read(queue text)
@@ -221,8 +221,8 @@ BEGIN
 END;
 $$;
 
--- vtq._read_parts: the pieces of a queue's own read that have a name, most of them because its claim has them too.
---   returns  parts for vtq._build_own
+-- vtq._read_parts: the named pieces of a queue's own read, which its quick claim shares.
+--   returns  parts for vtq._build_own. They use the variables setting, started, place, due_by and wanted
 CREATE OR REPLACE FUNCTION vtq._read_parts()
 RETURNS jsonb
 LANGUAGE sql

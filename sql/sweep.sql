@@ -84,10 +84,9 @@ BEGIN
                     WHEN l.has_lapsed THEN 'worker_died'
                     ELSE coalesce((
                         -- The reason that its holder gave, if it could not be moved then: see vtq._fail_without_dlq.
-                        SELECT coalesce(a.reason, r.reason)
+                        SELECT min(coalesce(a.reason, r.reason))
                         FROM vtq.%2$I AS a JOIN vtq._reasons() AS r ON r.outcome = a.outcome
                         WHERE l.unstarted_ct > 0 AND a.msg_id = l.msg_id AND a.read_ct = l.read_ct
-                        LIMIT 1
                     ), 'attempts_exhausted')
                 END ORDER BY l.msg_id) FILTER (WHERE l.state <> 'ready'),
                 coalesce((

@@ -240,7 +240,7 @@ $$;
 
 -- vtq._as_worker: sets up the transaction of a worker's read or heartbeat.
 --   holder         the worker's number
---   lock_timeout   how long it waits for a lock, which a claim (sql/claim.sql) must limit; null: as the session does
+--   lock_timeout   how long it waits for a lock, which a quick claim (sql/quick_claim.sql) must limit; null: as the session does
 --   returns  holder, so that the call can stand among the arguments of the verb, and runs before it
 -- The commit does not wait for the disk: a read or a heartbeat that a crash undoes is only done again. Where there is a
 -- synchronous standby it waits as any other does. So a primary that its standbys have left hands out nothing, and the

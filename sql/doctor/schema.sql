@@ -223,7 +223,7 @@ BEGIN
             'vtq.%I', '_' || q.queue || '.' || to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYYMMDD')
         )) IS NULL;
     RETURN QUERY
-    SELECT 'error', format('queue %s', queue), format('it lacks %s: it cannot be read, or not be sent to', string_agg(m.name, ', ')),
+    SELECT 'error', format('queue %s', queue), format('it lacks %s: reads or sends fail, or are slower', string_agg(m.name, ', ')),
         format('SELECT vtq.create_queue(%L);', queue)
     FROM (
         SELECT own AS name FROM vtq._own_functions(queue) AS own WHERE to_regproc(own) IS NULL

@@ -18,7 +18,7 @@ AS $$
 BEGIN
     PERFORM vtq._create_front(queue);
     PERFORM vtq._create_read(queue);
-    PERFORM vtq._create_claim(queue);
+    PERFORM vtq._create_quick_claim(queue);
     PERFORM vtq._create_ack(queue);
     PERFORM vtq._create_extend(queue);
     PERFORM vtq._create_send(queue);
@@ -108,7 +108,7 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT '{read,claim,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
+    SELECT '{read,quick_claim,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
 $$;
 
 -- vtq._own_functions: the names of all functions that a queue has of its own, as vtq._own_function makes them.

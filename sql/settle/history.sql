@@ -78,7 +78,7 @@ $$;
 --   attempts, outcomes         the attempt that each was, and how it ended; see the check on the table
 --   started_ats, ended_ats     when each began and ended
 --   vts                        when each message is due again; null: no further run is granted
---   reason                     what the holder said when it gave them back
+--   reason                     what the holder said when it gave them back; in vtq._fail_without_dlq, why they are to die
 --   error                      as given to vtq.fail
 --   returns  how many rows were written
 --   writes   vtq.<queue>_attempts

@@ -113,6 +113,11 @@ impl Error {
         self.code() == Some("42883")
     }
 
+    /// Tells whether the statement named a table or a sequence that does not exist.
+    pub(crate) fn is_missing_relation(&self) -> bool {
+        self.code() == Some("42P01")
+    }
+
     /// Tells whether a function answers without a column that this version asks for.
     pub(crate) fn is_missing_column(&self) -> bool {
         self.code() == Some("42703")

@@ -123,7 +123,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "lanes/admit",
     "lanes/promote",
     "read",
-    "claim",
+    "quick_claim",
     "settle/ack",
     "settle/fail",
     "settle/lease",
@@ -200,7 +200,7 @@ macro_rules! columns {
 }
 
 pub(crate) const READ: &str = concat!("SELECT ", columns!(), " FROM vtq.read($1, $2, $3)");
-/// A worker reads by the queue's own function, see [`own::claim`]. Where that is missing, this public verb raises an error that
+/// A worker reads by the queue's own read, see [`own::claim`]. Where that is missing, this public verb raises an error that
 /// says so. Where it was built by an older vtq and answers fewer columns, this verb works until `vtq migrate` has run.
 pub(crate) const CLAIM: &str = concat!(
     "SELECT ",
@@ -228,7 +228,7 @@ pub(crate) mod own {
         format!("SELECT {columns} FROM vtq.\"_{queue}.read\"($2, $3, NULL, NULL, NULL)")
     }
 
-    /// A worker's call of `verb`, which is `claim` or `read`. The condition is always true. It names the table, so that the
+    /// A worker's call of `verb`, which is `quick_claim` or `read`. The condition is always true. It names the table, so that the
     /// server locks it before the short limit for locks holds: a compaction then keeps the claim waiting, and does not fail it.
     pub(crate) fn claim(queue: &QueueName, verb: &str) -> String {
         let columns = columns!();

@@ -196,3 +196,22 @@ async fn paused_queue_hands_out_nothing_until_it_is_resumed() {
     until_archived(&fixture, 1).await;
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_without_its_quick_claim_or_its_front_is_served_without_trouble() {
+    for damage in [r#"DROP FUNCTION vtq."_q.quick_claim""#, "DROP SEQUENCE vtq._q_front"] {
+        let fixture = Fixture::new(QueueOptions::new()).await;
+        fixture.client.batch_execute(damage).await.unwrap();
+        fixture.send_all(0..500).await;
+
+        let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+
+        until_archived(&fixture, 500).await;
+        assert_eq!(
+            worker.events.count(|event| matches!(event, WorkerEvent::QueueTrouble { .. })),
+            0,
+            "{damage}"
+        );
+        worker.stop().await;
+    }
+}

@@ -137,7 +137,7 @@ pub struct Attempt {
     /// When the message was to be due again; `None`: no further run was granted.
     #[serde(alias = "vt")]
     pub visible_at: Option<DateTime<Utc>>,
-    /// The reason a holder gave for giving it back.
+    /// The reason a holder gave for giving it back, or for a death that had to wait for the table of dead letters.
     #[debug(skip)]
     pub reason: Option<String>,
     /// The error's class.

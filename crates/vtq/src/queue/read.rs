@@ -50,7 +50,7 @@ const HAS_LANE: usize = 12;
 const MAX_ATTEMPTS: usize = 13;
 
 /// How long a quick claim waits for a row.
-const SHORT_LOCK_WAIT: &str = "50ms";
+const QUICK_CLAIM_LOCK_TIMEOUT: &str = "50ms";
 
 /// A place in the line of one priority level.
 pub(crate) type Position = (DateTime<Utc>, MessageId);
@@ -95,7 +95,7 @@ pub(crate) struct Claimed {
 }
 
 /// Reads as a worker does: after its read positions, and under its number. A quick claim takes the short cut of
-/// `sql/claim.sql`, and fails soon if it meets a lock.
+/// `sql/quick_claim.sql`, and fails if the queue lacks that or it meets a lock.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -104,7 +104,8 @@ pub(crate) async fn claim<C: Caller>(
     holder: i32,
     is_quick: bool,
 ) -> Result<Vec<Claimed>> {
-    let (verb, lock_timeout) = if is_quick { ("claim", Some(SHORT_LOCK_WAIT)) } else { ("read", None) };
+    let (verb, lock_timeout) =
+        if is_quick { ("quick_claim", Some(QUICK_CLAIM_LOCK_TIMEOUT)) } else { ("read", None) };
     let qty = qty(options.qty)?;
     let visibility_timeout = options.visibility_timeout.map(Interval);
     let ready_at = positions.map(|positions| &positions.ready_at);
@@ -119,9 +120,10 @@ pub(crate) async fn claim<C: Caller>(
         (&lock_timeout, Type::TEXT),
     ];
     let what = format!("read from queue `{queue}`");
-    let rows = call::own_rows(client, &what, &sql::own::claim(queue, verb), sql::CLAIM, &params).await;
-    let rows = match rows {
-        Err(error) if error.is_missing_column() => call::rows(client, &what, sql::CLAIM, &params).await?,
+    let rows = match call::rows(client, &what, &sql::own::claim(queue, verb), &params).await {
+        Err(error) if !is_quick && (error.is_missing_function() || error.is_missing_column()) => {
+            call::rows(client, &what, sql::CLAIM, &params).await?
+        }
         rows => rows?,
     };
     let claimed = |row| {

@@ -14,7 +14,9 @@ fn read_all(worker: i32, qty: i32) -> String {
 }
 
 fn claim(worker: i32, qty: i32, position: &str) -> String {
-    format!("SELECT msg_id FROM vtq.\"_q.claim\"('30 s', {qty}, {position}, {worker}) ORDER BY ready_at")
+    format!(
+        "SELECT msg_id FROM vtq.\"_q.quick_claim\"('30 s', {qty}, {position}, {worker}) ORDER BY ready_at"
+    )
 }
 
 /// A queue with messages that became due one after the other, a millisecond apart.

@@ -167,7 +167,8 @@ async fn creating_and_dropping_at_once_leaves_a_whole_queue_or_none() {
 }
 
 /// What a worker asks when it goes on from where it was. A quick claim locks no row that nobody has touched.
-const CLAIM: &str = "SELECT msg_id FROM vtq.\"_q.claim\"('1 min', 3, '{-infinity}', '{0}', 1) ORDER BY 1";
+const CLAIM: &str =
+    "SELECT msg_id FROM vtq.\"_q.quick_claim\"('1 min', 3, '{-infinity}', '{0}', 1) ORDER BY 1";
 
 #[tokio::test]
 async fn a_claim_passes_by_what_an_open_transaction_has_read() {

@@ -16,6 +16,8 @@ const POLLING: Duration = Duration::from_millis(30);
 const NOTIFIED: Duration = Duration::from_millis(100);
 /// The slowest poll of a worker that shares its queue with others, or that cannot sleep though nothing comes.
 const CROWDED: Duration = Duration::from_millis(200);
+/// The wait after notifications that brought nothing; it doubles with each of them.
+const GIVE_WAY: Duration = Duration::from_millis(4);
 /// From so many messages a second on, polls get slower.
 const FLOOD: f64 = 4000.0;
 
@@ -64,7 +66,7 @@ impl Pace {
         self.is_notified = true;
         match self.misses {
             0 | 1 => Duration::ZERO,
-            misses => jittered((QUICKEST * 2 * 2_u32.pow(misses.min(6))).min(POLLING * pollers)),
+            misses => jittered((GIVE_WAY * 2_u32.pow(misses.min(6))).min(POLLING * pollers)),
         }
     }
 

@@ -56,6 +56,9 @@ pub(super) struct Reader<'a> {
     away_since: Option<Moment>,
     /// Whether the last claim brought a suspect. They run one by one, so more than one a read would only be given back.
     has_suspects: bool,
+    /// Whether the queue lacks its quick claim or its front, as when its functions belong to a role that has not built them
+    /// anew since an upgrade.
+    lacks_quick_claim: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -72,6 +75,7 @@ impl<'a> Reader<'a> {
             trouble: Trouble::default(),
             away_since: None,
             has_suspects: false,
+            lacks_quick_claim: false,
         }
     }
 
@@ -81,7 +85,7 @@ impl<'a> Reader<'a> {
         held_until.into_iter().flatten().fold(self.poll_due, Instant::max)
     }
 
-    /// Claims up to `room` messages and takes them in. `None`: a suspect or a lock was in the way, and the read is still due.
+    /// Claims up to `room` messages and takes them in. `None`: a suspect was in the way or a quick claim failed, and the read is still due.
     pub(super) async fn read(
         &mut self,
         session: &mut Session,
@@ -150,14 +154,15 @@ impl<'a> Reader<'a> {
         Ok(Request { positions: self.cursor.positions(from), qty: room, from: Some(from) })
     }
 
-    /// Runs the statement. `None`: it was a quick claim, and gave up on a lock.
+    /// Runs the statement. `None`: it was a quick claim, and a plain one has to follow.
     async fn claim(
         &mut self,
         session: &Session,
         client: &NamingClient,
         request: &Request,
     ) -> Result<Option<Vec<Claimed>>> {
-        let is_quick = matches!(request.from, Some(ReadFrom::Position | ReadFrom::Recent));
+        let has_position = matches!(request.from, Some(ReadFrom::Position | ReadFrom::Recent));
+        let is_quick = has_position && !self.lacks_quick_claim;
         let lease = self.shared.visibility_timeout(self.queue);
         let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
         let positions = request.positions.as_ref();
@@ -168,6 +173,10 @@ impl<'a> Reader<'a> {
                 // The claim was rolled back, and other workers may have moved the front past its messages. A read
                 // from the start finds them, and waits for locks.
                 self.rewind();
+                Ok(None)
+            }
+            Err(error) if is_quick && (error.is_missing_function() || error.is_missing_relation()) => {
+                self.lacks_quick_claim = true;
                 Ok(None)
             }
             claimed => claimed.map(Some),
@@ -264,6 +273,8 @@ impl<'a> Reader<'a> {
     /// Puts the next read off after an error, and returns whether the trouble lasts.
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
         self.make_due();
+        // The whole queue may be missing, and come back with all its functions.
+        self.lacks_quick_claim = false;
         self.trouble.note(self.shared, self.queue, error)
     }
 

@@ -1,25 +1,25 @@
--- A worker's short cut for reading: the claim. It hands out what vtq.read would, and costs the server less.
+-- A worker's short cut for reading: the quick claim. It hands out what vtq.read would, and costs the server less.
 
--- vtq._create_claim: builds a queue's own claim, which a worker calls where it goes on from its read positions.
+-- vtq._create_quick_claim: builds a queue's own quick claim, which a worker calls where it goes on from its read positions.
 --   queue    queue name, checked
---   writes   the function vtq."_<queue>.claim"; its arguments and its answer are those of the queue's own read, but the
+--   writes   the function vtq."_<queue>.quick_claim"; its arguments and its answer are those of the queue's own read, but the
 --            messages of a level come in any order
--- A claim leases messages that were never delivered, in a queue where nothing holds them back. All else it leaves to the
--- queue's own read (sql/read.sql), which has the rules. It saves in three ways:
+-- It leases messages that were never delivered, in a queue where nothing holds them back. All else it leaves to the
+-- queue's own read (sql/read.sql), which has the rules and raises the errors. It saves in three ways:
 -- * Its statements are short. The server prepares their expressions anew for each call.
 -- * It begins after what the other workers were given: see vtq._create_front. A read position without a msg_id opts out.
--- * It picks without row locks, because each is written to the WAL. An advisory lock lets one worker at a time do so, and
---   it leases only rows that no other session has touched (xmax = 0). A row that is locked between that check and the
---   update is waited for, so the caller sets a short lock_timeout (vtq._as_worker), and reads instead if that runs out.
+-- * It first picks without row locks, because each is written to the WAL. An advisory lock lets one worker at a time do so.
+--   A row that is locked between the check and the update is waited for, so the caller sets a short lock_timeout
+--   (vtq._as_worker), and reads instead if that runs out.
 -- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
-CREATE OR REPLACE FUNCTION vtq._create_claim(queue text)
+CREATE OR REPLACE FUNCTION vtq._create_quick_claim(queue text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
     PERFORM vtq._build_own(queue, $template$
-        CREATE OR REPLACE FUNCTION {queue.claim} {signature}
+        CREATE OR REPLACE FUNCTION {queue.quick_claim} {signature}
         {by_index}
         AS $body$
         #variable_conflict use_column
@@ -29,6 +29,7 @@ BEGIN
             reader integer := holder;
             wanted integer := qty;
             setting record;
+            length interval;
             -- Whether the short cut can do all that is to be done.
             is_plain boolean;
             picked record;
@@ -49,7 +50,8 @@ BEGIN
             INTO setting
             FROM vtq._queue AS q
             WHERE q.queue = {name};
-            is_plain := FOUND AND setting.is_open;
+            is_plain := FOUND AND setting.is_open AND (qty BETWEEN 1 AND 10000) IS TRUE AND reader IS NOT NULL;
+            length := {length};
 
             IF setting.front > started THEN
                 -- The clock was put back.
@@ -65,6 +67,7 @@ BEGIN
 
             FOR place IN 1..coalesce(cardinality(setting.priorities), 0) LOOP
                 EXIT WHEN NOT is_plain OR wanted = 0;
+                -- Without row locks, only rows that no other session has touched (xmax = 0) can be leased.
                 IF setting.is_alone THEN
                     SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
                     INTO picked
@@ -76,6 +79,7 @@ BEGIN
                     wanted := wanted - got;
                     CONTINUE WHEN got = cardinality(picked.tids);
                 END IF;
+                -- What is left is picked with row locks.
                 SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
                 INTO picked
                 FROM (SELECT m.ctid, m.ready_at {next_in_line} FOR UPDATE SKIP LOCKED) AS p;
@@ -84,6 +88,7 @@ BEGIN
                 RETURN QUERY {lease} RETURNING {answer};
                 GET DIAGNOSTICS got = ROW_COUNT;
                 wanted := wanted - got;
+                -- A message that was picked and not leased needs the read, before a lower level can overtake it.
                 is_plain := got = cardinality(picked.tids);
             END LOOP;
 
@@ -93,7 +98,7 @@ BEGIN
         END;
         $body$
     $template$, vtq._read_parts() || jsonb_build_object(
-        -- The front moves in steps of 10 ms, so that a small claim need not write it. Two workers may move it back a little,
+        -- The front moves in steps of 10 ms, so that a small read need not write it. Two workers may move it back a little,
         -- which does no harm.
         'move_front', $sql$
             IF picked.last_at >= setting.front + interval '10 ms' THEN
@@ -104,7 +109,7 @@ BEGIN
         -- Leases the picked messages that were never delivered, and hold no key that their start would free.
         'lease', $sql$
             UPDATE {queue} AS m
-            SET vt = started + {length}, last_read_at = started, read_ct = 1, holder = reader
+            SET vt = started + length, last_read_at = started, read_ct = 1, holder = reader
             WHERE m.ctid = ANY (picked.tids) AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
         $sql$
     ));
