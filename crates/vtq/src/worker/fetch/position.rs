@@ -15,6 +15,8 @@ const START_SHARE: u32 = 100;
 const LEAST_BETWEEN: Duration = Duration::from_millis(20);
 /// A read that took long for another reason, such as a huge message, must not put off the next for minutes.
 const MOST_BETWEEN: Duration = Duration::from_secs(10);
+/// A read from the start that takes longer than this is slow, and must not hold up a message that has just been sent.
+const SLOW: Duration = Duration::from_millis(3);
 /// How long a moment is: longer than most transactions that send.
 const MOMENT: chrono::TimeDelta = chrono::TimeDelta::seconds(1);
 
@@ -91,7 +93,7 @@ pub(super) enum ReadResult {
 }
 
 /// When a queue is next read from further back.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(super) struct Lookback {
     recent_due: Option<Instant>,
     start_due: Option<Instant>,
@@ -100,13 +102,17 @@ pub(super) struct Lookback {
     start_took: Duration,
     /// Whether the last read from further back was full.
     is_unfinished: bool,
+    /// Whether a slow read from the start is due, and another read has gone before it.
+    is_start_next: bool,
 }
 
 impl Lookback {
-    /// Where the next read begins.
+    /// Where the next read begins. A slow read from the start does not take the place of a read that new messages wait for:
+    /// it follows that read.
     pub(super) fn next(&self, now: Instant) -> ReadFrom {
         let is_due = |due: Option<Instant>| due.is_none_or(|due| due <= now);
-        if is_due(self.start_due) {
+        let may_start = self.start_took <= SLOW || self.start_due.is_none() || self.is_start_next;
+        if is_due(self.start_due) && may_start {
             ReadFrom::Start
         } else if is_due(self.recent_due) {
             ReadFrom::Recent
@@ -124,6 +130,9 @@ impl Lookback {
     /// If a read was full, the next one follows at once where no read from the position would find them, or
     /// where there is nothing else to do.
     pub(super) fn note(&mut self, read_from: ReadFrom, result: ReadResult, now: Instant, took: Duration) {
+        self.is_start_next = read_from != ReadFrom::Start
+            && self.start_took > SLOW
+            && self.start_due.is_some_and(|due| due <= now);
         let before = match read_from {
             ReadFrom::Position => {
                 if self.is_unfinished && result == ReadResult::Short {
@@ -143,6 +152,11 @@ impl Lookback {
         self.is_unfinished = result != ReadResult::Short;
     }
 
+    /// Whether a read from the start has let the last read go first, and is to follow at once.
+    pub(super) fn is_start_next(&self) -> bool {
+        self.is_start_next
+    }
+
     /// Has the next read begin a moment before the position, or further back.
     pub(super) fn step_back(&mut self) {
         self.recent_due = None;
@@ -160,6 +174,25 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
+    /// Whether a read from the start comes at this instant, at once or after one other read.
+    fn starts(lookback: &Lookback, now: Instant) -> bool {
+        let mut lookback = lookback.clone();
+        let first = lookback.next(now);
+        lookback.note(first, ReadResult::Short, now, MS);
+        first == ReadFrom::Start || lookback.is_start_next() && lookback.next(now) == ReadFrom::Start
+    }
+
+    #[test]
+    fn slow_read_from_the_start_lets_one_other_go_first_and_a_quick_one_does_not() {
+        for (took, first) in [(SLOW, ReadFrom::Start), (SLOW + MS, ReadFrom::Recent)] {
+            let (mut lookback, now) = (Lookback::default(), Instant::now());
+            lookback.note(ReadFrom::Start, ReadResult::Short, now, took);
+
+            assert_eq!(lookback.next(now + MOST_BETWEEN), first);
+            assert!(starts(&lookback, now + MOST_BETWEEN));
+        }
+    }
+
     #[test]
     fn first_read_begins_at_the_start_then_one_is_recent_and_most_begin_at_the_position() {
         let mut lookback = Lookback::default();
@@ -170,7 +203,7 @@ mod tests {
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 4 * MS);
         assert_eq!(lookback.next(now + 39 * MS), ReadFrom::Position);
         assert_eq!(lookback.next(now + 40 * MS), ReadFrom::Recent);
-        assert_eq!(lookback.next(now + 400 * MS), ReadFrom::Start);
+        assert!(starts(&lookback, now + 400 * MS));
 
         lookback.rewind();
         assert_eq!(lookback.next(now), ReadFrom::Start);
@@ -189,7 +222,7 @@ mod tests {
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 60_000 * MS);
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 60_000 * MS);
         assert_eq!(lookback.next(now + MOST_BETWEEN - MS), ReadFrom::Position);
-        assert_eq!(lookback.next(now + MOST_BETWEEN), ReadFrom::Start);
+        assert!(starts(&lookback, now + MOST_BETWEEN));
     }
 
     #[test]
@@ -199,7 +232,7 @@ mod tests {
 
         // The first read takes long because the server plans the session's statements.
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 500 * MS);
-        assert_eq!(lookback.next(now + LEAST_BETWEEN), ReadFrom::Start);
+        assert!(starts(&lookback, now + LEAST_BETWEEN));
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 4 * MS);
         lookback.note(ReadFrom::Recent, ReadResult::Short, now, 4 * MS);
 
@@ -207,7 +240,7 @@ mod tests {
         lookback.rewind();
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 900 * MS);
         assert_eq!(lookback.next(now + 40 * MS), ReadFrom::Recent);
-        assert_eq!(lookback.next(now + 400 * MS), ReadFrom::Start);
+        assert!(starts(&lookback, now + 400 * MS));
     }
 
     #[test]

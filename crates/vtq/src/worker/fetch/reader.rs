@@ -203,7 +203,7 @@ impl<'a> Reader<'a> {
             // A sender has notified, so a message may have committed after a later one and lie before the position.
             return self.lookback.step_back();
         }
-        if !is_full {
+        if !is_full && !self.lookback.is_start_next() {
             self.poll_due = now + self.pace.poll(pollers);
         }
     }
@@ -222,9 +222,11 @@ impl<'a> Reader<'a> {
         }
         let began = Instant::now();
         let swept = session.bounded("sweep", dead_letter::sweep(client, &self.served.name, 1000)).await;
-        // All workers together may spend a hundredth of the time on the sweeps of all queues.
+        // All workers together may spend a hundredth of the time on the sweeps of all queues, and less on those that find
+        // nothing: a message that is sent meanwhile waits for their end.
+        let share = if swept.as_ref().is_ok_and(|swept| swept.dead == 0) { 400 } else { 100 };
         let pollers = self.shared.pollers_of(self.queue);
-        let wait = began.elapsed() * 100 * pollers * self.shared.queues.len() as u32;
+        let wait = began.elapsed() * share * pollers * self.shared.queues.len() as u32;
         self.sweep_due =
             Some(Instant::now() + wait.clamp(LEAST_BETWEEN_SWEEPS * pollers, MOST_BETWEEN_SWEEPS));
         let dead = swept?.dead;
