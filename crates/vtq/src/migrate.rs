@@ -8,11 +8,12 @@ mod pgmq;
 mod report;
 mod tables;
 
+use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 
 use self::file::checksum;
 pub use self::history::SchemaState;
-use self::history::{FUNCTIONS_VERSION, History, LOCK, PGMQ_VERSION, record, record_sql};
+use self::history::{FUNCTIONS_VERSION, History, LOCK, PGMQ_VERSION, record_sql};
 pub(crate) use self::history::{VERSION, schema_state};
 pub use self::report::MigrateReport;
 use self::tables::{Schema, create_schema, run_migrations};
@@ -21,6 +22,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::{self, BASELINE_VERSION, MIGRATIONS, SCHEMA_FILE, install};
+
+/// What an error says could not be done.
+const WHAT: &str = "migrate";
 
 impl Vtq {
     /// Brings the database's schema up to what this library works with, in one transaction.
@@ -114,64 +118,61 @@ impl Vtq {
     }
 }
 
+/// The steps of a migration, in one transaction.
 async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<MigrateReport> {
-    let what = "migrate";
-    let db = |error: tokio_postgres::Error| Error::db(what, &error);
-    let mut tx = client.start_transaction().await.map_err(db)?;
-    call::rows(&tx, what, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
+    let mut tx = client.start_transaction().await.map_err(failed)?;
+    call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
+
+    // 1. What is there.
     let history = History::load(&tx).await?;
     history.check()?;
     let schema = Schema::load(&tx).await?;
     let layer = pgmq::Layer::load(&tx, is_pgmq_wanted).await?;
-    let runners = call::rows(&tx, what, install::RUNNERS, &[]).await?;
+    let runners: Vec<String> = call::values(&tx, WHAT, install::RUNNERS, &[]).await?;
 
-    let mut report = MigrateReport {
-        applied: Vec::new(),
-        recorded: Vec::new(),
-        installed_functions: false,
-        installed_pgmq: false,
-        version: MIGRATIONS.last().map_or(0, |last| last.version),
-        remarks: Vec::new(),
-    };
-    tx.batch_execute("SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning")
-        .await
-        .map_err(db)?;
+    // 2. The tables of the catalogue.
+    let mut report = MigrateReport::new(MIGRATIONS.last().map_or(0, |last| last.version));
+    let settings = "SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
+    tx.batch_execute(settings).await.map_err(failed)?;
     if !history.has(1) {
         create_schema(&tx, schema).await?;
     }
     run_migrations(&tx, &history, schema, &mut report).await?;
-    let functions = checksum(sql::FUNCTIONS);
-    let is_known = history.checksum_of(FUNCTIONS_VERSION) == Some(&functions);
-    if !is_known || !functions::changed(&tx).await?.is_empty() {
-        for file in sql::FUNCTIONS {
-            functions::install(&tx, file).await?;
-        }
-        tx.batch_execute(install::CLOSE).await.map_err(db)?;
-        report.installed_functions = true;
-    }
+
+    // 3. The functions, and with them what each queue has of its own.
+    report.installed_functions = functions::install_if_changed(&tx, &history).await?;
     let params: [Param<'_>; 1] = [(&report.installed_functions, Type::BOOL)];
-    report.remarks.extend(call::values::<_, String>(&tx, what, install::REPAIR, &params).await?);
-    tx.batch_execute(install::HAND_OVER).await.map_err(db)?;
+    report.remarks.extend(call::values::<_, String>(&tx, WHAT, install::REPAIR, &params).await?);
+    tx.batch_execute(install::HAND_OVER).await.map_err(failed)?;
     if report.installed_functions {
-        for row in &runners {
-            let role: String = call::column(row, 0, what)?;
-            let grant = format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO {role}");
-            // The GRANT fails if the schema has functions of other owners. A savepoint keeps that from aborting the
-            // migration.
-            let step = tx.transaction().await.map_err(db)?;
-            match step.batch_execute(&grant).await {
-                Ok(()) => step.commit().await.map_err(db)?,
-                Err(_) => {
-                    step.rollback().await.map_err(db)?;
-                    report.remarks.push(format!("role {role} may not run all functions yet: {grant};"));
-                }
-            }
-        }
-        record(&tx, FUNCTIONS_VERSION, "functions", &functions).await?;
+        report.remarks.extend(grant_all_functions(&mut tx, &runners).await?);
     }
+
+    // 4. The schema for PGMQ's clients.
     pgmq::install(&tx, &history, layer, &mut report).await?;
-    tx.commit().await.map_err(db)?;
+    tx.commit().await.map_err(failed)?;
     Ok(report)
+}
+
+/// Lets these roles run the new functions too, and returns a remark for each that could not be granted them.
+async fn grant_all_functions(tx: &mut Transaction<'_>, roles: &[String]) -> Result<Vec<String>> {
+    let mut remarks = Vec::new();
+    for role in roles {
+        let grant = format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO {role}");
+        // The GRANT fails if the schema has functions of other owners. A savepoint keeps that from aborting the migration.
+        let step = tx.transaction().await.map_err(failed)?;
+        if step.batch_execute(&grant).await.is_ok() {
+            step.commit().await.map_err(failed)?;
+        } else {
+            step.rollback().await.map_err(failed)?;
+            remarks.push(format!("role {role} may not run all functions yet: {grant};"));
+        }
+    }
+    Ok(remarks)
+}
+
+fn failed(error: tokio_postgres::Error) -> Error {
+    Error::db(WHAT, &error)
 }
 
 /// Rewords a permission error to name the missing GRANT. Returns it unchanged if none is found.

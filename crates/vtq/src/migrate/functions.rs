@@ -4,10 +4,28 @@ use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use super::file::{hex_digest, run_file};
+use super::file::{checksum, hex_digest, run_file};
+use super::history::{FUNCTIONS_VERSION, History, record};
 use crate::error::{Error, Result};
 use crate::sql::call::{self, Caller, Param};
 use crate::sql::{self, File, install};
+
+/// Installs all functions, unless those in the database are this library's. Returns whether it did.
+pub(super) async fn install_if_changed<C: GenericClient + Caller>(
+    client: &C,
+    history: &History,
+) -> Result<bool> {
+    let ours = checksum(sql::FUNCTIONS);
+    if history.checksum_of(FUNCTIONS_VERSION) == Some(&ours) && changed(client).await?.is_empty() {
+        return Ok(false);
+    }
+    for file in sql::FUNCTIONS {
+        install(client, file).await?;
+    }
+    client.batch_execute(install::CLOSE).await.map_err(|error| Error::db("migrate", &error))?;
+    record(client, FUNCTIONS_VERSION, "functions", &ours).await?;
+    Ok(true)
+}
 
 /// Installs the functions of a file, in place of those that are there.
 ///

@@ -21,6 +21,14 @@ pub struct MigrateReport {
     pub remarks: Vec<String>,
 }
 
+impl MigrateReport {
+    /// The report of a migration to this version that has done nothing yet.
+    pub(super) fn new(version: i32) -> Self {
+        let (applied, recorded, remarks) = Default::default();
+        Self { applied, recorded, installed_functions: false, installed_pgmq: false, version, remarks }
+    }
+}
+
 impl Merge for MigrateReport {
     fn merge(&mut self, other: Self) {
         for (all, more) in [(&mut self.applied, other.applied), (&mut self.recorded, other.recorded)] {
