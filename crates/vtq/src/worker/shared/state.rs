@@ -193,11 +193,11 @@ impl Shared {
 
     /// How this worker learns of work when it is idle, as `vtq._worker` has it.
     pub(crate) fn wake_up(&self) -> Option<&'static str> {
-        match (&self.settings.wake_up, *lock(&self.hearing)) {
-            (WakeUp::Poll, _) => Some("polling"),
-            (_, Some(true)) => Some("listening"),
-            (_, Some(false)) => Some("deaf"),
-            (_, None) => None,
+        match self.settings.wake_up {
+            WakeUp::Poll => Some("polling"),
+            WakeUp::Listen | WakeUp::ListenAt(_) => {
+                lock(&self.hearing).map(|hears| if hears { "listening" } else { "deaf" })
+            }
         }
     }
 
