@@ -174,22 +174,24 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Whether a read from the start comes at this instant, at once or after one other read.
-    fn starts(lookback: &Lookback, now: Instant) -> bool {
+    /// Where the next two reads begin, if both come at this instant.
+    fn next_two(lookback: &Lookback, now: Instant) -> [ReadFrom; 2] {
         let mut lookback = lookback.clone();
         let first = lookback.next(now);
         lookback.note(first, ReadResult::Short, now, MS);
-        first == ReadFrom::Start || lookback.is_start_next() && lookback.next(now) == ReadFrom::Start
+        let second = lookback.next(now);
+        assert_eq!(lookback.is_start_next(), second == ReadFrom::Start);
+        [first, second]
     }
 
     #[test]
     fn slow_read_from_the_start_lets_one_other_go_first_and_a_quick_one_does_not() {
-        for (took, first) in [(SLOW, ReadFrom::Start), (SLOW + MS, ReadFrom::Recent)] {
+        let (quick, slow) = ([ReadFrom::Start, ReadFrom::Position], [ReadFrom::Recent, ReadFrom::Start]);
+        for (took, reads) in [(SLOW, quick), (SLOW + MS, slow)] {
             let (mut lookback, now) = (Lookback::default(), Instant::now());
             lookback.note(ReadFrom::Start, ReadResult::Short, now, took);
 
-            assert_eq!(lookback.next(now + MOST_BETWEEN), first);
-            assert!(starts(&lookback, now + MOST_BETWEEN));
+            assert_eq!(next_two(&lookback, now + MOST_BETWEEN), reads);
         }
     }
 
@@ -203,7 +205,7 @@ mod tests {
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 4 * MS);
         assert_eq!(lookback.next(now + 39 * MS), ReadFrom::Position);
         assert_eq!(lookback.next(now + 40 * MS), ReadFrom::Recent);
-        assert!(starts(&lookback, now + 400 * MS));
+        assert_eq!(next_two(&lookback, now + 400 * MS), [ReadFrom::Recent, ReadFrom::Start]);
 
         lookback.rewind();
         assert_eq!(lookback.next(now), ReadFrom::Start);
@@ -222,7 +224,7 @@ mod tests {
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 60_000 * MS);
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 60_000 * MS);
         assert_eq!(lookback.next(now + MOST_BETWEEN - MS), ReadFrom::Position);
-        assert!(starts(&lookback, now + MOST_BETWEEN));
+        assert_eq!(next_two(&lookback, now + MOST_BETWEEN), [ReadFrom::Recent, ReadFrom::Start]);
     }
 
     #[test]
@@ -232,7 +234,7 @@ mod tests {
 
         // The first read takes long because the server plans the session's statements.
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 500 * MS);
-        assert!(starts(&lookback, now + LEAST_BETWEEN));
+        assert_eq!(next_two(&lookback, now + LEAST_BETWEEN), [ReadFrom::Recent, ReadFrom::Start]);
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 4 * MS);
         lookback.note(ReadFrom::Recent, ReadResult::Short, now, 4 * MS);
 
@@ -240,7 +242,7 @@ mod tests {
         lookback.rewind();
         lookback.note(ReadFrom::Start, ReadResult::Short, now, 900 * MS);
         assert_eq!(lookback.next(now + 40 * MS), ReadFrom::Recent);
-        assert!(starts(&lookback, now + 400 * MS));
+        assert_eq!(next_two(&lookback, now + 400 * MS), [ReadFrom::Recent, ReadFrom::Start]);
     }
 
     #[test]
