@@ -1,14 +1,15 @@
 -- Messages that share a group or an exclusive key wait in a lane: how they get into it.
 -- What stands in braces is put in for each queue: see sql/queue/own.sql.
 --
--- Two columns say how far a message of a lane has come. The conditions here and in promote.sql test for these stages:
+-- Two columns say how far a message of a lane has come:
 --
 --   stage      arrives_at       ready_at     next step
---   arriving   when it is due   infinity     a read admits it: admit, admit_groups
+--   arriving   when it is due   infinity     a read admits it
 --   waiting    null             infinity     it becomes a head when one ends (promote) or is missing (fill)
 --   head       null             an instant   it is in the line, and is read and settled like any other message
 --
--- A group has one head at the most, an exclusive key as many as the queue's exclusive_limit.
+-- All lanes work alike, and differ in two things. A group has one head at the most, and its order is kept. An exclusive
+-- key has as many heads as the queue's exclusive_limit, and no order is promised.
 
 -- vtq._lane: the lane that a message waits its turn in.
 --   group_key      the message's group
@@ -24,24 +25,30 @@ AS $$
     SELECT coalesce('g:' || group_key, 'x:' || exclusive_key)
 $$;
 
+-- vtq._lane_parts: the named pieces of the functions that a queue has for its lanes.
+--   returns  parts for vtq._build_own: conditions for the stages of a message m
+CREATE OR REPLACE FUNCTION vtq._lane_parts()
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT jsonb_build_object(
+        'is_arriving', 'm.arrives_at IS NOT NULL',
+        'is_admitted', 'm.arrives_at IS NULL',
+        'is_waiting', $sql$(m.arrives_at IS NULL AND m.ready_at = 'infinity')$sql$,
+        'is_head', $sql$(m.arrives_at IS NULL AND m.ready_at < 'infinity')$sql$
+    )
+$$;
+
 -- vtq._create_admit: builds a queue's own admit, which lets arrived messages take their place in their lanes.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.admit"(); vtq._queue is read, vtq.<queue> written
 -- A message with a group_key or an exclusive_key is sent with ready_at = infinity, so that no reader walks past it. It
--- arrives when it is due, and the next read admits it to its lane. The first message of a free lane becomes its head
--- and goes into the line. The others wait, still at infinity, until the end of the head promotes them
--- (vtq._create_promote).
--- So reads find heads only, and a million waiting messages cost them nothing. The order in a lane is that of the
--- commits as the admission sees them: by msg_id, and behind what was admitted before.
--- One session at a time admits to a lane. Meanwhile the last row of the lane is locked: a transaction that ends the
--- head waits for it, and so sees what was admitted. If another session has locked a row that is needed, the lane is
--- left to the next read.
--- A transaction under REPEATABLE READ that ends a message may have begun before others came to wait behind it. It would
--- not see them, and nothing would let them run. So when the first message comes to wait behind those that run, an UPDATE
--- changes their rows and no value in them: PostgreSQL then refuses such a transaction with 40001, and it sees what waits
--- when it is run again.
--- For the same reason a session under REPEATABLE READ admits only while it sees all that other sessions have admitted:
--- see vtq._sees_all.
+-- arrives when it is due, and the next read admits it to its lane. Only heads go into the line, so a million waiting
+-- messages cost the reads nothing. The order in a lane is that of the commits as the admission sees them: by msg_id, and
+-- behind what was admitted before.
+-- It never waits. If another session has locked a lane, or a row that is needed, that lane is left to the next read.
 CREATE OR REPLACE FUNCTION vtq._create_admit(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -59,251 +66,153 @@ BEGIN
         DECLARE
             at timestamptz := clock_timestamp();
             setting record;
-            arrived bigint[];
-            lanes text[];
-            lane text;
             first_lane text;
-            previous_lane text;
+            next_lane text;
             has_wrapped boolean := false;
-            arrival record;
-            last record;
-            head_ct integer;
-            locked bigint[];
-            is_first_to_wait boolean;
-            head_place bigint;
+            lanes text[];
+            arrivals record;
+            guards record;
+            placed record;
         BEGIN
-            -- Takes the lane of the oldest arrival and those that follow it in the index, which begins again after its
+            -- 1. Lock the lane of the oldest arrival and those that follow it in the index, which begins again after its
             -- end. So no lane is left behind, and one with a million arrivals holds up no other. The number is limited
             -- because each lock is held until the commit, and the server has room for some thousands.
             SELECT m.lane INTO first_lane
             FROM {queue} AS m
-            WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= at
+            WHERE {is_arriving} AND m.arrives_at <= at
             ORDER BY m.arrives_at, m.msg_id
             LIMIT 1;
             -- Checked before the locks are taken, so that no lane is locked in vain, and again under the locks.
             IF NOT vtq._sees_all() THEN
                 RETURN;
             END IF;
-            lane := first_lane;
+            next_lane := first_lane;
             FOR i IN 1..40 LOOP
-                EXIT WHEN lane IS NULL;
-                IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || lane, 0)) THEN
-                    lanes := lanes || lane;
+                EXIT WHEN next_lane IS NULL;
+                IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || next_lane, 0)) THEN
+                    lanes := lanes || next_lane;
                 END IF;
-                previous_lane := lane;
-                SELECT m.lane INTO lane FROM {queue} AS m
-                WHERE m.arrives_at IS NOT NULL AND m.lane > previous_lane ORDER BY m.lane LIMIT 1;
-                IF lane IS NULL AND NOT has_wrapped THEN
+                SELECT m.lane INTO next_lane FROM {queue} AS m WHERE {is_arriving} AND m.lane > next_lane ORDER BY m.lane LIMIT 1;
+                IF next_lane IS NULL AND NOT has_wrapped THEN
                     has_wrapped := true;
-                    SELECT m.lane INTO lane FROM {queue} AS m
-                    WHERE m.arrives_at IS NOT NULL AND m.lane > '' ORDER BY m.lane LIMIT 1;
+                    SELECT m.lane INTO next_lane FROM {queue} AS m WHERE {is_arriving} AND m.lane > '' ORDER BY m.lane LIMIT 1;
                 END IF;
-                EXIT WHEN has_wrapped AND lane >= first_lane;
+                EXIT WHEN has_wrapped AND next_lane >= first_lane;
             END LOOP;
-            SELECT array_agg(a.msg_id) INTO arrived
-            FROM unnest(lanes) AS l
-            CROSS JOIN LATERAL (
-                SELECT m.msg_id FROM {queue} AS m
-                WHERE m.lane = l AND m.arrives_at IS NOT NULL AND m.arrives_at <= at
-                ORDER BY m.arrives_at, m.msg_id
-                LIMIT 200 / cardinality(lanes)
-            ) AS a;
-            IF arrived IS NULL OR NOT vtq._sees_all() THEN
+            IF lanes IS NULL OR NOT vtq._sees_all() THEN
                 RETURN;
             END IF;
-            SELECT q.exclusive_limit, q.group_on_dead INTO setting FROM vtq._queue AS q WHERE q.queue = {name};
-            IF setting.group_on_dead = 'continue' THEN
-                PERFORM {queue.admit_groups}(ARRAY(SELECT l FROM unnest(lanes) AS l WHERE starts_with(l, 'g:')), arrived, at);
-                lanes := ARRAY(SELECT l FROM unnest(lanes) AS l WHERE NOT starts_with(l, 'g:'));
-            END IF;
-            FOR arrival IN
-                SELECT a.lane, array_agg(a.msg_id ORDER BY a.msg_id) AS ids,
-                    bool_or(a.lane_place IS NOT NULL) AS is_redriven
-                FROM (
-                    SELECT m.msg_id, m.lane, m.lane_place FROM {queue} AS m
-                    -- By the primary key: the index of arrivals would lead past every message that has not been
-                    -- admitted yet.
-                    WHERE m.msg_id = ANY (arrived) AND m.lane = ANY (lanes) AND coalesce(m.arrives_at <= at, false)
-                    FOR UPDATE SKIP LOCKED
-                ) AS a
-                GROUP BY a.lane
-            LOOP
-                SELECT m.msg_id, {place} AS place INTO last
-                FROM {queue} AS m
-                WHERE m.lane = arrival.lane AND m.arrives_at IS NULL
-                ORDER BY {place} DESC, m.msg_id DESC
-                LIMIT 1;
-                IF starts_with(arrival.lane, 'g:') THEN
-                    locked := ARRAY(
-                        SELECT m.msg_id FROM {queue} AS m WHERE m.msg_id = last.msg_id FOR UPDATE SKIP LOCKED
-                    );
-                    CONTINUE WHEN locked = '{}' AND last.msg_id IS NOT NULL;
-                ELSE
-                    SELECT count(*) INTO head_ct FROM (
-                        SELECT FROM {queue} AS m
-                        WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
-                        ORDER BY {place}, m.msg_id LIMIT setting.exclusive_limit
-                    ) AS h;
-                    locked := ARRAY(
-                        SELECT m.msg_id FROM {queue} AS m
-                        WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
-                        ORDER BY {place}, m.msg_id LIMIT setting.exclusive_limit
-                        FOR UPDATE SKIP LOCKED
-                    );
-                    CONTINUE WHEN cardinality(locked) < head_ct;
-                END IF;
-                is_first_to_wait := locked <> '{}' AND NOT EXISTS (
-                    SELECT FROM {queue} AS m
-                    WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at = 'infinity'
-                );
-                head_place := NULL;
-                IF arrival.is_redriven THEN
-                    SELECT {place} INTO head_place
-                    FROM {queue} AS m
-                    WHERE m.lane = arrival.lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
-                    ORDER BY {place}, m.msg_id
-                    LIMIT 1;
-                END IF;
-                UPDATE {queue} AS m
-                SET arrives_at = NULL,
-                    lane_place = CASE
-                        -- A redriven message for which its group has waited. If another message of the group runs all
-                        -- the same, this one is next: when that one ends, the search begins at its place.
-                        WHEN m.lane_place IS NOT NULL THEN greatest(m.lane_place, head_place)
-                        WHEN m.msg_id < last.place THEN last.place + 1
-                    END
-                WHERE m.msg_id = ANY (arrival.ids);
-                IF {queue.fill}(ARRAY[arrival.lane]) < cardinality(arrival.ids) AND is_first_to_wait THEN
-                    UPDATE {queue} AS m SET vt = m.vt WHERE m.msg_id = ANY (locked);
-                END IF;
-            END LOOP;
-        END;
-        $body$
-    $template$);
-END;
-$$;
 
--- vtq._create_admit_groups: builds a queue's own admit_groups, which lets arrived messages of groups take their places.
---   queue    queue name, checked
---   writes   the function vtq."_<queue>.admit_groups"(lanes, arrived, at), called by the queue's own admit, which has
---            the lanes locked; vtq.<queue>
--- It handles all groups at once. If groups pause for a dead letter, the queue's own admit handles them, since each
--- needs more checks then.
--- The message that runs is written anew when the first one comes to wait behind it; see vtq._create_admit.
-CREATE OR REPLACE FUNCTION vtq._create_admit_groups(queue text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-AS $$
-BEGIN
-    PERFORM vtq._build_own(queue, $template$
-        CREATE OR REPLACE FUNCTION {queue.admit_groups}(lanes text[], arrived bigint[], at timestamptz)
-        RETURNS void
-        {by_index}
-        AS $body$
-        DECLARE
-            has_rate boolean := (SELECT q.key_rate_limit IS NOT NULL FROM vtq._queue AS q WHERE q.queue = {name});
-            arrivals record;
-            lasts record;
-            places record;
-        BEGIN
+            -- 2. Lock the messages that have arrived in them.
             SELECT array_agg(a.msg_id) AS msg_ids, array_agg(a.lane) AS lanes, array_agg(a.lane_place) AS places
             INTO arrivals
             FROM (
                 SELECT m.msg_id, m.lane, m.lane_place FROM {queue} AS m
-                -- By the primary key: the index of arrivals would lead past every message that has not been admitted
-                -- yet.
-                WHERE m.msg_id = ANY (arrived) AND m.lane = ANY (lanes) AND coalesce(m.arrives_at <= at, false)
+                WHERE m.msg_id = ANY (ARRAY(
+                        SELECT due.msg_id
+                        FROM unnest(lanes) AS l (lane)
+                        CROSS JOIN LATERAL (
+                            SELECT m.msg_id FROM {queue} AS m
+                            WHERE m.lane = l.lane AND {is_arriving} AND m.arrives_at <= at
+                            ORDER BY m.arrives_at, m.msg_id
+                            LIMIT 200 / cardinality(lanes)
+                        ) AS due
+                    ))
+                    -- The coalesce keeps the planner from the index of arrivals, which would lead past all of them.
+                    AND coalesce(m.arrives_at <= at, false)
                 FOR UPDATE SKIP LOCKED
             ) AS a;
-            -- The last message of each group that has one. It is locked below, so that a transaction that ends the
-            -- group's head waits for this admission.
-            SELECT array_agg(l.lane) AS lanes, array_agg(l.msg_id) AS msg_ids, array_agg(l.place) AS places,
-                array_agg(l.lane) FILTER (WHERE l.is_standing) AS standing
-            INTO lasts
-            FROM (
-                SELECT of.lane, t.msg_id, t.place,
-                    -- If the last message waits, the first one should run. If it does not, the one that ran was removed
-                    -- without its end being noticed.
-                    t.is_waiting AND (
-                        SELECT m.ready_at = 'infinity' FROM {queue} AS m
-                        WHERE m.lane = of.lane AND m.arrives_at IS NULL
-                        ORDER BY {place}, m.msg_id LIMIT 1
-                    ) AS is_standing
-                FROM (SELECT DISTINCT lane FROM unnest(arrivals.lanes) AS lane) AS of
-                CROSS JOIN LATERAL (
-                    SELECT m.msg_id, {place} AS place, m.ready_at = 'infinity' AS is_waiting
-                    FROM {queue} AS m
-                    WHERE m.lane = of.lane AND m.arrives_at IS NULL
-                    ORDER BY {place} DESC, m.msg_id DESC
-                    LIMIT 1
-                ) AS t
-            ) AS l;
-            WITH locked AS MATERIALIZED (
-                SELECT m.msg_id, m.ready_at < 'infinity' AS is_head
-                FROM {queue} AS m
-                WHERE m.msg_id = ANY (lasts.msg_ids)
-                FOR UPDATE SKIP LOCKED
+            IF arrivals.msg_ids IS NULL THEN
+                RETURN;
+            END IF;
+            lanes := ARRAY(SELECT DISTINCT unnest(arrivals.lanes));
+
+            -- 3. A transaction that ends a head now cannot see the arrivals, and would find nothing to promote. So the
+            -- guards of each lane are locked, which makes it wait for this admission: of a group the last message, of an
+            -- exclusive key all heads.
+            SELECT q.exclusive_limit, q.key_rate_limit IS NULL AND q.group_on_dead = 'continue' AS is_plain INTO setting
+            FROM vtq._queue AS q WHERE q.queue = {name};
+            SELECT array_agg(l.lane) FILTER (WHERE locked.msg_id IS NULL) AS busy_lanes,
+                array_agg(locked.msg_id) FILTER (WHERE locked.is_head) AS heads,
+                array_agg(DISTINCT l.lane) FILTER (WHERE locked.is_head) AS lanes_of_heads
+            INTO guards
+            FROM unnest(lanes) AS l (lane)
+            CROSS JOIN LATERAL (
+                (
+                    SELECT m.msg_id FROM {queue} AS m WHERE starts_with(l.lane, 'g:') AND m.lane = l.lane AND {is_admitted}
+                    ORDER BY {place} DESC, m.msg_id DESC LIMIT 1
+                )
+                UNION ALL
+                (
+                    SELECT m.msg_id FROM {queue} AS m WHERE starts_with(l.lane, 'x:') AND m.lane = l.lane AND {is_head}
+                    ORDER BY {place}, m.msg_id LIMIT setting.exclusive_limit
+                )
+            ) AS guard
+            LEFT JOIN LATERAL (
+                SELECT m.msg_id, {is_head} AS is_head FROM {queue} AS m WHERE m.msg_id = guard.msg_id FOR UPDATE SKIP LOCKED
+            ) AS locked ON true;
+            lanes := ARRAY(SELECT l FROM unnest(lanes) AS l WHERE (l = ANY (guards.busy_lanes)) IS NOT TRUE ORDER BY l);
+
+            -- 4. Give the arrivals their places.
+            WITH last AS MATERIALIZED (
+                SELECT l.lane, (
+                    SELECT {place} FROM {queue} AS m WHERE m.lane = l.lane AND {is_admitted}
+                    ORDER BY {place} DESC, m.msg_id DESC LIMIT 1
+                ) AS place
+                FROM unnest(lanes) AS l (lane)
             ),
-            last AS (
-                SELECT l.lane, l.place, k.msg_id IS NOT NULL AS is_locked
-                FROM unnest(lasts.lanes, lasts.msg_ids, lasts.places) AS l (lane, msg_id, place)
-                LEFT JOIN locked AS k ON k.msg_id = l.msg_id
-            ),
-            placed AS (
-                SELECT a.msg_id, a.lane,
+            planned AS (
+                SELECT a.msg_id,
                     CASE
                         -- A redriven message for which its group has waited has a place already. If another message of
-                        -- the group runs all the same, this one is next: when that one ends, the search begins at its
-                        -- place.
+                        -- the group runs all the same, this one is next: when that one ends, the search begins at its place.
                         WHEN a.place IS NOT NULL THEN greatest(a.place, (
-                            SELECT {place} FROM {queue} AS m
-                            WHERE m.lane = a.lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
+                            SELECT {place} FROM {queue} AS m WHERE m.lane = a.lane AND {is_head}
                             ORDER BY {place}, m.msg_id LIMIT 1
                         ))
-                        WHEN a.msg_id < l.place THEN l.place + 1
+                        WHEN a.msg_id < last.place THEN last.place + 1
                     END AS place,
-                    l.lane IS NULL AND row_number() OVER (
-                        PARTITION BY a.lane ORDER BY coalesce(a.place, a.msg_id), a.msg_id
-                    ) = 1 AS is_head
+                    -- Where nothing can hold it back, the first of an empty lane is a head at once: that saves it a write.
+                    setting.is_plain AND last.place IS NULL
+                        AND row_number() OVER (PARTITION BY a.lane ORDER BY coalesce(a.place, a.msg_id), a.msg_id) = 1 AS is_head
                 FROM unnest(arrivals.msg_ids, arrivals.lanes, arrivals.places) AS a (msg_id, lane, place)
-                LEFT JOIN last AS l ON l.lane = a.lane
-                -- If another session has locked the last message, the group is left to the next read.
-                WHERE l.is_locked IS NOT FALSE
+                JOIN last ON last.lane = a.lane
             )
             SELECT array_agg(p.msg_id ORDER BY p.msg_id) AS msg_ids, array_agg(p.place ORDER BY p.msg_id) AS places,
-                array_agg(
-                    CASE
-                        WHEN NOT p.is_head THEN 'infinity'
-                        WHEN has_rate THEN coalesce(vtq._key_slot({name}, p.lane, at), 'infinity')
-                        ELSE at
-                    END
-                    ORDER BY p.msg_id
-                ) AS due,
-                (SELECT array_agg(k.msg_id) FROM locked AS k WHERE k.is_head) AS heads
-            INTO places
-            FROM placed AS p;
+                array_agg(CASE WHEN p.is_head THEN at ELSE 'infinity' END ORDER BY p.msg_id) AS due
+            INTO placed
+            FROM planned AS p;
+            -- A join might be planned for an empty table. width_bucket finds a message in the sorted array instead.
             UPDATE {queue} AS m
             SET arrives_at = NULL,
-                lane_place = places.places[width_bucket(m.msg_id, places.msg_ids)],
-                ready_at = places.due[width_bucket(m.msg_id, places.msg_ids)],
-                vt = places.due[width_bucket(m.msg_id, places.msg_ids)]
-            WHERE m.msg_id = ANY (places.msg_ids);
-            IF places.heads IS NOT NULL THEN
-                UPDATE {queue} AS m SET vt = m.vt WHERE m.msg_id = ANY (places.heads);
-            END IF;
-            IF lasts.standing IS NOT NULL THEN
-                PERFORM {queue.fill}(lasts.standing);
+                lane_place = placed.places[width_bucket(m.msg_id, placed.msg_ids)],
+                ready_at = placed.due[width_bucket(m.msg_id, placed.msg_ids)],
+                vt = placed.due[width_bucket(m.msg_id, placed.msg_ids)]
+            WHERE m.msg_id = ANY (placed.msg_ids);
+            PERFORM {queue.fill}(lanes);
+
+            -- 5. A transaction under REPEATABLE READ that ends a head may have begun before others came to wait behind it.
+            -- It would not see them, and nothing would let them run. So when the first message comes to wait, the heads are
+            -- written anew: PostgreSQL then refuses such a transaction with 40001, and it sees what waits when it is run again.
+            IF guards.heads IS NOT NULL THEN
+                UPDATE {queue} AS h SET vt = h.vt
+                WHERE h.msg_id = ANY (guards.heads) AND array_position(ARRAY(
+                    SELECT l.lane FROM unnest(guards.lanes_of_heads) AS l (lane)
+                    WHERE (
+                        SELECT m.msg_id FROM {queue} AS m WHERE m.lane = l.lane AND {is_waiting} ORDER BY {place}, m.msg_id LIMIT 1
+                    ) = ANY (placed.msg_ids)
+                ), h.lane) IS NOT NULL;
             END IF;
         END;
         $body$
-    $template$);
+    $template$, vtq._lane_parts());
 END;
 $$;
 
 -- vtq._sees_all: whether this transaction sees everything that has been committed.
 --   returns  true under READ COMMITTED. Under REPEATABLE READ and SERIALIZABLE: true while no transaction has committed
 --            since this one began to look
+-- A session that cannot see what others have admitted must not admit: it would give a lane a second head.
 -- A statement of such a transaction sees the database as it was at the first one. But whether another transaction has
 -- committed is told as it is now (https://www.postgresql.org/docs/current/functions-info.html#FUNCTIONS-INFO-SNAPSHOT).
 -- So this function asks for each transaction that the old snapshot leaves out. If none of them has committed, a new

@@ -32,8 +32,7 @@ BEGIN
                     -- Waits for an admission that has this row locked.
                     SELECT m.msg_id INTO next
                     FROM {queue} AS m
-                    WHERE m.lane = ended.lane AND m.arrives_at IS NULL AND {place} >= ended.place
-                        AND m.ready_at = 'infinity'
+                    WHERE m.lane = ended.lane AND {is_waiting} AND {place} >= ended.place
                     ORDER BY {place}, m.msg_id
                     LIMIT 1
                     FOR UPDATE;
@@ -43,7 +42,7 @@ BEGIN
                         SELECT count(*) FILTER (WHERE f.ready_at < 'infinity') >= max_heads
                         FROM (
                             SELECT m.ready_at FROM {queue} AS m
-                            WHERE m.lane = ended.lane AND m.arrives_at IS NULL
+                            WHERE m.lane = ended.lane AND {is_admitted}
                             ORDER BY {place}, m.msg_id
                             LIMIT max_heads
                         ) AS f
@@ -51,8 +50,7 @@ BEGIN
                     -- A locked message is skipped: another session, whose head has ended too, is promoting it.
                     SELECT m.msg_id INTO next
                     FROM {queue} AS m
-                    WHERE m.lane = ended.lane AND m.arrives_at IS NULL AND {place} >= ended.place
-                        AND m.ready_at = 'infinity'
+                    WHERE m.lane = ended.lane AND {is_waiting} AND {place} >= ended.place
                     ORDER BY {place}, m.msg_id
                     LIMIT 1
                     FOR UPDATE SKIP LOCKED;
@@ -68,7 +66,7 @@ BEGIN
             END IF;
         END;
         $body$
-    $template$);
+    $template$, vtq._lane_parts());
 END;
 $$;
 
@@ -169,7 +167,7 @@ BEGIN
                 WITH RECURSIVE walk AS (
                     (
                         SELECT m.lane, m.ready_at FROM {queue} AS m
-                        WHERE m.lane >= CASE turn WHEN 1 THEN coalesce(first_lane, '') ELSE '' END AND m.arrives_at IS NULL
+                        WHERE m.lane >= CASE turn WHEN 1 THEN coalesce(first_lane, '') ELSE '' END AND {is_admitted}
                         ORDER BY m.lane, {place}, m.msg_id LIMIT 1
                     )
                     UNION ALL
@@ -177,7 +175,7 @@ BEGIN
                     FROM walk AS w
                     CROSS JOIN LATERAL (
                         SELECT m.lane, m.ready_at FROM {queue} AS m
-                        WHERE m.lane > w.lane AND m.arrives_at IS NULL
+                        WHERE m.lane > w.lane AND {is_admitted}
                         ORDER BY m.lane, {place}, m.msg_id LIMIT 1
                     ) AS n
                     WHERE turn = 1 OR w.lane < first_lane
@@ -188,7 +186,7 @@ BEGIN
                             -- An exclusive key may have several heads, and only some of them may be missing.
                             OR setting.exclusive_limit > 1 AND starts_with(w.lane, 'x:') AND EXISTS (
                                 SELECT FROM (
-                                    SELECT m.ready_at FROM {queue} AS m WHERE m.lane = w.lane AND m.arrives_at IS NULL
+                                    SELECT m.ready_at FROM {queue} AS m WHERE m.lane = w.lane AND {is_admitted}
                                     ORDER BY {place}, m.msg_id LIMIT setting.exclusive_limit
                                 ) AS f
                                 WHERE f.ready_at = 'infinity'
@@ -197,7 +195,7 @@ BEGIN
                         -- If messages have arrived in the lane, their admission lets it go on.
                         AND NOT EXISTS (
                             SELECT FROM {queue} AS m
-                            WHERE m.lane = w.lane AND m.arrives_at IS NOT NULL AND m.arrives_at <= at
+                            WHERE m.lane = w.lane AND {is_arriving} AND m.arrives_at <= at
                         )
                         AND NOT (setting.is_pausing AND starts_with(w.lane, 'g:') AND EXISTS (
                             SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(w.lane, 3)
@@ -230,7 +228,7 @@ BEGIN
             RETURN filled_ct;
         END;
         $body$
-    $template$);
+    $template$, vtq._lane_parts());
 END;
 $$;
 
@@ -256,38 +254,38 @@ BEGIN
         DECLARE
             at timestamptz := clock_timestamp();
             setting record;
-            lane text;
-            max_heads integer;
-            head_ct integer;
+            vacant record;
             next bigint;
             due timestamptz;
             filled_ct integer := 0;
         BEGIN
-            SELECT q.exclusive_limit, q.group_on_dead INTO setting FROM vtq._queue AS q WHERE q.queue = {name};
-            FOREACH lane IN ARRAY lanes LOOP
-                max_heads := CASE WHEN starts_with(lane, 'g:') THEN 1 ELSE setting.exclusive_limit END;
-                IF setting.group_on_dead = 'pause' AND starts_with(lane, 'g:') THEN
-                    CONTINUE WHEN EXISTS (SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(lane, 3));
+            SELECT q.exclusive_limit, q.group_on_dead = 'pause' AS is_pausing INTO setting
+            FROM vtq._queue AS q WHERE q.queue = {name};
+            FOR vacant IN
+                SELECT l.lane, most.heads - now.heads AS room
+                FROM unnest(lanes) AS l (lane)
+                CROSS JOIN LATERAL (VALUES (CASE WHEN starts_with(l.lane, 'g:') THEN 1 ELSE setting.exclusive_limit END)) AS most (heads)
+                CROSS JOIN LATERAL (
+                    SELECT count(*) FROM (
+                        SELECT FROM {queue} AS m WHERE m.lane = l.lane AND {is_head} ORDER BY {place}, m.msg_id LIMIT most.heads
+                    ) AS h
+                ) AS now (heads)
+                WHERE now.heads < most.heads
+            LOOP
+                IF setting.is_pausing AND starts_with(vacant.lane, 'g:') THEN
+                    -- The group waits for its dead letter. Once that is redriven, it waits for its admission.
+                    CONTINUE WHEN EXISTS (SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(vacant.lane, 3))
+                        OR EXISTS (SELECT FROM {queue} AS m WHERE m.lane = vacant.lane AND {is_arriving} AND m.lane_place IS NOT NULL);
                 END IF;
-                SELECT count(*) INTO head_ct FROM (
-                    SELECT FROM {queue} AS m
-                    WHERE m.lane = lane AND m.arrives_at IS NULL AND m.ready_at < 'infinity'
-                    ORDER BY {place}, m.msg_id LIMIT max_heads
-                ) AS h;
-                -- If a group has waited for a redriven message, that one comes first, once it is admitted.
-                CONTINUE WHEN head_ct = 0 AND setting.group_on_dead = 'pause' AND EXISTS (
-                    SELECT FROM {queue} AS m
-                    WHERE m.lane = lane AND m.arrives_at IS NOT NULL AND m.lane_place IS NOT NULL
-                );
-                FOR i IN 1..max_heads - head_ct LOOP
+                FOR i IN 1..vacant.room LOOP
                     SELECT m.msg_id INTO next
                     FROM {queue} AS m
-                    WHERE m.lane = lane AND m.arrives_at IS NULL AND m.ready_at = 'infinity'
+                    WHERE m.lane = vacant.lane AND {is_waiting}
                     ORDER BY {place}, m.msg_id
                     LIMIT 1
                     FOR UPDATE SKIP LOCKED;
                     EXIT WHEN next IS NULL;
-                    due := vtq._key_slot({name}, lane, at);
+                    due := vtq._key_slot({name}, vacant.lane, at);
                     EXIT WHEN due IS NULL;
                     UPDATE {queue} AS m SET ready_at = due, vt = due WHERE m.msg_id = next;
                     filled_ct := filled_ct + 1;
@@ -296,7 +294,7 @@ BEGIN
             RETURN filled_ct;
         END;
         $body$
-    $template$);
+    $template$, vtq._lane_parts());
 END;
 $$;
 

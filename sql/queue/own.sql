@@ -15,6 +15,8 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
+DECLARE
+    outdated regprocedure;
 BEGIN
     PERFORM vtq._create_front(queue);
     PERFORM vtq._create_read(queue);
@@ -24,13 +26,20 @@ BEGIN
     PERFORM vtq._create_send(queue);
     PERFORM vtq._create_fill(queue);
     PERFORM vtq._create_free(queue);
-    PERFORM vtq._create_admit_groups(queue);
     PERFORM vtq._create_admit(queue);
     PERFORM vtq._create_promote(queue);
     EXECUTE (
         SELECT string_agg(format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC;', own), ' ')
         FROM vtq._own_functions(queue) AS own
     );
+    -- An earlier release may have built more. The names that begin with "_<queue>." lie before "_<queue>/" in the index.
+    FOR outdated IN
+        SELECT p.oid FROM pg_catalog.pg_proc AS p
+        WHERE p.proname > ('_' || queue || '.')::name AND p.proname < ('_' || queue || '/')::name
+            AND p.pronamespace = 'vtq'::regnamespace AND split_part(p.proname, '.', 2) <> ALL (vtq._own_verbs())
+    LOOP
+        EXECUTE format('DROP FUNCTION %s', outdated);
+    END LOOP;
 EXCEPTION WHEN insufficient_privilege THEN
     RAISE WARNING 'queue "%" keeps the functions that it has: they belong to another role', queue
         USING HINT = format('Its owner can build them anew: SELECT vtq._create_verbs(%L);', queue);
@@ -108,7 +117,7 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT '{read,quick_claim,ack,extend,send,send_batch,fill,free,admit,admit_groups,promote}'::text[]
+    SELECT '{read,quick_claim,ack,extend,send,send_batch,fill,free,admit,promote}'::text[]
 $$;
 
 -- vtq._own_functions: the names of all functions that a queue has of its own, as vtq._own_function makes them.
