@@ -32,6 +32,8 @@ BEGIN
             length interval;
             -- Whether the short cut can do all that is to be done.
             is_plain boolean;
+            place integer := 1;
+            is_locking boolean;
             picked record;
             got integer;
             -- An assignment needs no plan, as PERFORM would.
@@ -65,31 +67,45 @@ BEGIN
                 is_plain := is_plain AND NOT EXISTS ({aged_levels});
             END IF;
 
-            FOR place IN 1..coalesce(cardinality(setting.priorities), 0) LOOP
-                EXIT WHEN NOT is_plain OR wanted = 0;
-                -- Without row locks, only rows that no other session has touched (xmax = 0) can be leased.
-                IF setting.is_alone THEN
-                    SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
-                    INTO picked
+            is_locking := NOT setting.is_alone;
+            WHILE is_plain AND wanted > 0 AND place <= cardinality(setting.priorities) LOOP
+                IF is_locking THEN
+                    SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at INTO picked
+                    FROM (SELECT m.ctid, m.ready_at {next_in_line} FOR UPDATE SKIP LOCKED) AS p;
+                ELSE
+                    SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at INTO picked
                     FROM (SELECT m.ctid, m.ready_at {next_in_line}) AS p;
-                    CONTINUE WHEN picked.tids IS NULL;
-                    {move_front}
-                    RETURN QUERY {lease} AND m.xmax = 0 AND m.vt <= started RETURNING {answer};
-                    GET DIAGNOSTICS got = ROW_COUNT;
-                    wanted := wanted - got;
-                    CONTINUE WHEN got = cardinality(picked.tids);
                 END IF;
-                -- What is left is picked with row locks.
-                SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at
-                INTO picked
-                FROM (SELECT m.ctid, m.ready_at {next_in_line} FOR UPDATE SKIP LOCKED) AS p;
-                CONTINUE WHEN picked.tids IS NULL;
-                {move_front}
-                RETURN QUERY {lease} RETURNING {answer};
+                IF picked.tids IS NULL THEN
+                    place := place + 1;
+                    CONTINUE;
+                END IF;
+                -- The front moves in steps, so that a small read need not write it. Two workers may move it back a little,
+                -- which does no harm.
+                IF picked.last_at >= setting.front + interval '10 ms' THEN
+                    ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
+                END IF;
+
+                RETURN QUERY
+                UPDATE {queue} AS m
+                SET vt = started + length, last_read_at = started, read_ct = 1, holder = reader
+                WHERE m.ctid = ANY (picked.tids)
+                    -- It was never delivered, and holds no key that its start would free.
+                    AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
+                    -- Without a row lock, only a row that no other session has touched can be leased.
+                    AND (is_locking OR m.xmax = 0 AND m.vt <= started)
+                RETURNING {answer};
                 GET DIAGNOSTICS got = ROW_COUNT;
                 wanted := wanted - got;
-                -- A message that was picked and not leased needs the read, before a lower level can overtake it.
-                is_plain := got = cardinality(picked.tids);
+
+                -- A message that was picked and not leased needs a row lock, or else the read. No lower level may overtake it.
+                IF got = cardinality(picked.tids) THEN
+                    place := place + 1;
+                ELSIF NOT is_locking THEN
+                    is_locking := true;
+                ELSE
+                    is_plain := false;
+                END IF;
             END LOOP;
 
             IF NOT is_plain THEN
@@ -97,22 +113,7 @@ BEGIN
             END IF;
         END;
         $body$
-    $template$, vtq._read_parts() || jsonb_build_object(
-        -- The front moves in steps of 10 ms, so that a small read need not write it. Two workers may move it back a little,
-        -- which does no harm.
-        'move_front', $sql$
-            IF picked.last_at >= setting.front + interval '10 ms' THEN
-                ignored := setval('{queue_front}', (extract(epoch FROM picked.last_at) * 1000000)::bigint);
-            END IF;
-        $sql$,
-
-        -- Leases the picked messages that were never delivered, and hold no key that their start would free.
-        'lease', $sql$
-            UPDATE {queue} AS m
-            SET vt = started + length, last_read_at = started, read_ct = 1, holder = reader
-            WHERE m.ctid = ANY (picked.tids) AND m.read_ct = 0 AND m.unique_until IS DISTINCT FROM 'started'
-        $sql$
-    ));
+    $template$, vtq._read_parts());
 END;
 $$;
 
