@@ -257,8 +257,8 @@ impl Queue {
             settle::fail,
             &self.name,
             lease,
-            &failure.0.error,
-            failure.wait(),
+            failure,
+            settle::Cost::Attempt,
             None
         )
     }

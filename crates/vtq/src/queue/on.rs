@@ -32,7 +32,7 @@ use crate::queue::export::{self, ImportedLetters};
 use crate::queue::manage;
 use crate::queue::read::{self, ReadOptions};
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
-use crate::queue::settle::{self, Fate, Settled};
+use crate::queue::settle::{self, Cost, Fate, Settled};
 
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 pub use self::sqlx::{QueueOnSqlx, SqlxConnection};
@@ -129,7 +129,7 @@ impl<C: GenericClient> QueueOn<'_, C> {
 
     /// As [`Queue::fail`].
     pub async fn fail(&self, lease: Lease, failure: &Failure) -> Result<Fate> {
-        settle::fail(self.client, self.name, lease, &failure.0.error, failure.wait(), None).await
+        settle::fail(self.client, self.name, lease, failure, Cost::Attempt, None).await
     }
 
     /// As [`Queue::defer`].

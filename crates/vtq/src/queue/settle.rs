@@ -7,7 +7,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::failure::{Failure, Reason, Record};
+use crate::failure::{Failure, Reason, Wish};
 use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
@@ -117,6 +117,9 @@ pub(crate) async fn endings<C: Caller>(
     queue: &QueueName,
     leases: &[Lease],
 ) -> Result<Vec<(MessageId, String)>> {
+    if leases.is_empty() {
+        return Ok(Vec::new());
+    }
     let leases = LeaseParams::new(queue, leases);
     let params = leases.and(&[]);
     let what = format!("look up how runs ended in queue `{queue}`");
@@ -158,47 +161,35 @@ pub(crate) async fn renew_lapsed<C: Caller>(
     call::value(client, &format!("renew leases of queue `{queue}`"), sql::RENEW_LAPSED, &params).await
 }
 
+/// What a failure costs its message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Cost {
+    Attempt,
+    /// While the circuit breaker is open, only a message's first run counts.
+    FirstAttemptOnly,
+}
+
 /// Settles as failed.
 pub(crate) async fn fail<C: Caller>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
-    error: &Record,
-    retry_after: Option<Duration>,
-    holder: Holder,
-) -> Result<Fate> {
-    fail_by(sql::FAIL, client, queue, lease, error, retry_after, holder).await
-}
-
-/// Settles as failed while the circuit breaker is open: only a message's first run counts as an attempt.
-pub(crate) async fn fail_resting<C: Caller>(
-    client: &C,
-    queue: &QueueName,
-    lease: Lease,
-    error: &Record,
-    retry_after: Option<Duration>,
-    holder: Holder,
-) -> Result<Fate> {
-    fail_by(sql::FAIL_RESTING, client, queue, lease, error, retry_after, holder).await
-}
-
-async fn fail_by<C: Caller>(
-    statement: &str,
-    client: &C,
-    queue: &QueueName,
-    lease: Lease,
-    error: &Record,
-    retry_after: Option<Duration>,
+    failure: &Failure,
+    cost: Cost,
     holder: Holder,
 ) -> Result<Fate> {
     let what = format!("record a failure in queue `{queue}`");
-    let error = payload::encode("error", error)?;
+    let statement = match cost {
+        Cost::Attempt => sql::FAIL,
+        Cost::FirstAttemptOnly => sql::FAIL_RESTING,
+    };
+    let error = payload::encode("error", &failure.0.error)?;
     let params: [Param<'_>; 6] = [
         (&queue.as_str(), Type::TEXT),
         (&lease.id, Type::INT8),
         (&lease.read_ct, Type::INT4),
         (&Json(&error), Type::JSONB),
-        (&retry_after.map(Interval), Type::INTERVAL),
+        (&failure.wait().map(Interval), Type::INTERVAL),
         (&holder, Type::INT4),
     ];
     fate(&call::row(client, &what, statement, &params).await?, &what)
@@ -240,16 +231,20 @@ pub(crate) async fn defer_batch<C: Caller>(
     call::rows(client, &what, sql::DEFER_BATCH, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
-/// Records a final failure when the dead-letter table is missing. No `reason` means that the attempts are exhausted.
+/// Records a final failure when the dead-letter table is missing.
 pub(crate) async fn fail_without_dlq<C: Caller>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
-    reason: Option<Reason>,
-    error: &Record,
+    failure: &Failure,
     holder: Holder,
 ) -> Result<Settled> {
-    let error = payload::encode("error", error)?;
+    // Without a reason, the attempts are exhausted.
+    let reason = match failure.0.wish {
+        Wish::Retry(_) => None,
+        Wish::Die(reason) => Some(reason),
+    };
+    let error = payload::encode("error", &failure.0.error)?;
     let params: [Param<'_>; 6] = [
         (&queue.as_str(), Type::TEXT),
         (&lease.id, Type::INT8),

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio_postgres::error::DbError;
 use tokio_postgres::types::Type;
-use tokio_util::sync::CancellationToken;
 
 use crate::connect::{NamingClient, Primary, Watch};
 use crate::error::{Error, ErrorKind, Result};
@@ -17,9 +16,6 @@ use crate::worker::mutex::lock;
 use crate::worker::notice;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
-
-/// The part that records outcomes and lengthens leases.
-pub(super) const SETTLE: &str = "settle";
 
 /// The least time that the settler's statements get. Recording a batch can take several round trips; on a slow network
 /// a shorter limit would break a connection that works, and making a new one costs more leases than waiting does.
@@ -84,10 +80,29 @@ pub(super) async fn wait_to_connect(shared: &Shared, retry_delay: &mut RetryDela
     }
 }
 
+/// The parts of the engine that have a connection of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Fetch,
+    Schedule,
+    /// It records outcomes and lengthens leases, and goes on after the others have stopped.
+    Settle,
+}
+
+impl Part {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Fetch => "fetch",
+            Self::Schedule => "schedule",
+            Self::Settle => "settle",
+        }
+    }
+}
+
 /// One connection, made anew when it breaks.
 pub(super) struct Session {
     shared: Arc<Shared>,
-    part: &'static str,
+    part: Part,
     open: Option<Open>,
     /// When the last statement was sent.
     asked_at: Mutex<Moment>,
@@ -160,7 +175,7 @@ impl Open {
 }
 
 impl Session {
-    pub(super) fn new(shared: Arc<Shared>, part: &'static str) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, part: Part) -> Self {
         Self {
             shared,
             part,
@@ -174,8 +189,8 @@ impl Session {
         }
     }
 
-    /// Returns the connection, made if need be; waits for the database as long as it takes, or until `until`.
-    pub(super) async fn client(&mut self, until: &CancellationToken) -> Option<Arc<NamingClient>> {
+    /// Returns the connection, made if need be; waits for the database as long as it takes, or until its part is to end.
+    pub(super) async fn client(&mut self) -> Option<Arc<NamingClient>> {
         loop {
             match &self.open {
                 Some(open) if !open.client.is_closed() => return Some(open.client.clone()),
@@ -183,20 +198,21 @@ impl Session {
                 None => {}
             }
             let shared = self.shared.clone();
+            let until = if self.part == Part::Settle { &shared.close } else { &shared.stop };
             let (began, reached) = (Moment::now(), shared.vtq.reached());
             let opening = self.connect();
             let opened = match self.part {
                 // The settler finishes its try to connect even after `until`: it records the last outcomes when all
                 // else has ended.
-                SETTLE => opening.await,
-                _ => until.run_until_cancelled(opening).await?,
+                Part::Settle => opening.await,
+                Part::Fetch | Part::Schedule => until.run_until_cancelled(opening).await?,
             };
             match opened {
                 // This does not prove that the database is back: a standby accepts connections too. See `worked`.
                 Ok(open) => self.adopt(open),
                 Err(error) => {
                     self.lose(began);
-                    shared.connectivity.down(self.part, &error);
+                    shared.connectivity.down(self.part.name(), &error);
                     let wait = wait_to_connect(&shared, &mut self.retry_delay, reached);
                     until.run_until_cancelled(wait).await?;
                 }
@@ -228,7 +244,7 @@ impl Session {
     /// How long statements wait for a lock. The settler also sends the heartbeats, which must be in time even after
     /// such a wait.
     fn lock_timeout(&self) -> Duration {
-        if self.part == SETTLE { LOCK_TIMEOUT.min(self.shared.heartbeat() / 2) } else { LOCK_TIMEOUT }
+        if self.part == Part::Settle { LOCK_TIMEOUT.min(self.shared.heartbeat() / 2) } else { LOCK_TIMEOUT }
     }
 
     /// Gives up a connection that is of no use since this moment at the latest.
@@ -256,13 +272,31 @@ impl Session {
         self.open = None;
     }
 
+    /// Runs a verb, connecting first if need be, and takes note of what its end says about the connection.
+    pub(super) async fn run<T, Verb>(
+        &mut self,
+        what: &str,
+        verb: impl FnOnce(Arc<NamingClient>) -> Verb,
+    ) -> Result<T>
+    where
+        Verb: Future<Output = Result<T>>,
+    {
+        let client = self.client().await.ok_or_else(|| Error::unavailable("the worker has stopped"))?;
+        let answer = self.bounded(what, verb(client)).await;
+        match &answer {
+            Ok(_) => self.worked(),
+            Err(error) => _ = self.failed(error),
+        }
+        answer
+    }
+
     /// Waits for a verb on the connection, as long as the statement limit allows.
     ///
     /// The settler also sends the heartbeats, so its statements have no longer than until the next one is due, or
     /// `LEAST_LIMIT` if that is longer.
     pub(super) async fn bounded<T>(&self, what: &str, verb: impl Future<Output = Result<T>>) -> Result<T> {
         let mut limit = self.shared.vtq.statement_limit();
-        if self.part == SETTLE {
+        if self.part == Part::Settle {
             limit = limit.min(self.shared.heartbeat().max(LEAST_LIMIT));
         }
         *lock(&self.asked_at) = Moment::now();
@@ -286,10 +320,10 @@ impl Session {
         self.lose(asked_at);
         if is_cut {
             // Mostly the next connection is there at once.
-            self.shared.connectivity.cut(self.part, error);
+            self.shared.connectivity.cut(self.part.name(), error);
             return Some(Duration::ZERO);
         }
-        self.shared.connectivity.down(self.part, error);
+        self.shared.connectivity.down(self.part.name(), error);
         Some(self.retry_delay.next())
     }
 
@@ -299,7 +333,7 @@ impl Session {
         self.lost_at = None;
         self.has_worked = true;
         self.retry_delay = RetryDelay::to_connect();
-        self.shared.connectivity.up(self.part);
+        self.shared.connectivity.up(self.part.name());
     }
 }
 

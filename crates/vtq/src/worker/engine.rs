@@ -21,12 +21,12 @@ use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::CancelCause;
 use crate::worker::mutex::lock;
-use crate::worker::settle::sign_of_life;
 use crate::worker::shared::report::Report;
 use crate::worker::shared::served::QueueSetting;
 use crate::worker::shared::state::{Shard, Shared};
 use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::wake::WakeReason;
+use crate::worker::upkeep::sign_of_life;
 use crate::worker::{fetch, listen, maintain, schedule, settle};
 
 /// How long the last outcomes may take to be recorded once all handlers have ended, also when the drain timeout is
@@ -175,7 +175,7 @@ async fn check(shared: &Arc<Shared>) -> Result<bool> {
         }
         // The worker has given a sign of life and will not run, so `vtq status` must not list it. If that cannot be
         // taken back, the refusal is still the error to report: the worker's row expires by itself.
-        let _ = timeout(limit, sign_of_life::sign_off(shared, &client)).await;
+        let _ = timeout(limit, sign_of_life::sign_off(&client, &shared.worker_id)).await;
     }
     checked.map(|()| true)
 }

@@ -18,6 +18,7 @@ mod settle;
 mod shards;
 mod shared;
 mod trouble;
+mod upkeep;
 
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
 pub use event::{Ending, WorkerEvent};

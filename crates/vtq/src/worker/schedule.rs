@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::connect::NamingClient;
 use crate::error::{Error, ErrorKind, chain};
 use crate::schedule::{Due, due_for};
-use crate::worker::connection::Session;
+use crate::worker::connection::{Part, Session};
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 
@@ -52,7 +52,7 @@ struct Memory {
 
 /// The loop.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut session = Session::new(shared.clone(), "schedule");
+    let mut session = Session::new(shared.clone(), Part::Schedule);
     let mut memory = Memory::default();
     loop {
         let began = Instant::now();
@@ -71,7 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Fires what is due, and answers how long to wait; `None` when it is to stop.
 async fn poll(shared: &Shared, session: &mut Session, memory: &mut Memory) -> Option<Duration> {
-    let client = session.client(&shared.stop).await?;
+    let client = session.client().await?;
     let longest = if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL };
     let queues: Vec<&str> = shared.queues.iter().map(|queue| queue.name.as_str()).collect();
     let found = match session.bounded("look for schedules", due_for(&*client, &queues, QTY)).await {

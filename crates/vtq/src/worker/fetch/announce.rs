@@ -8,25 +8,11 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use tokio_postgres::types::Type;
-
 use crate::connect::NamingClient;
-use crate::error::{Error, Result, chain};
-use crate::sql;
-use crate::sql::call::{self, Param};
-use crate::sql::wire::Interval;
-use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
-use crate::worker::fetch::round::Readers;
 use crate::worker::mutex::lock;
 use crate::worker::shared::state::Shared;
 
-/// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.
-pub(super) const HEARING_POLL: Duration = Duration::from_secs(40);
-/// The slowest poll without a listener that hears, unless another is set.
-pub(super) const DEAF_POLL: Duration = Duration::from_secs(1);
-/// How long an announcement outlives the sleep it was made for.
-const ANNOUNCED_FOR: Duration = Duration::from_secs(60);
 /// The age at which an announcement that still stands is made anew.
 const RENEW_AFTER: Duration = Duration::from_secs(30);
 /// With more notifications a second than this, it is cheaper for the only worker of a queue to poll: it does so about as often.
@@ -43,13 +29,13 @@ pub(super) const COUNTED_FOR: Duration = Duration::from_millis(250);
 /// How long a worker polls after there were too many.
 const POLLING_FOR: Duration = Duration::from_secs(5);
 
-/// What the database answers to an announcement.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Announced {
-    /// How long until the next message is due.
-    pub(super) due_in: Option<Duration>,
-    /// Whether another transaction is writing to a queue: what it sends may be due when it commits.
-    pub(super) is_written: bool,
+/// What is to be done with the announcement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It stays as it is, whether it stands or not.
+    Keep,
+    Make,
+    Withdraw,
 }
 
 /// The worker's row in `vtq._sleeper`.
@@ -89,9 +75,8 @@ impl<'a> Announcement<'a> {
             && !self.shared.queues.iter().any(|served| lock(&served.breaker).is_resting())
     }
 
-    /// Makes the announcement where notifications are worth having, and withdraws it where they are too many. Returns
-    /// whether it did either: then there may be messages for which no notification comes.
-    pub(super) async fn review(&mut self, readers: &mut Readers<'_>, has_room: bool) -> bool {
+    /// Decides by the notifications of late whether they are worth having.
+    pub(super) fn review(&mut self, has_room: bool) -> Step {
         let (shared, now) = (self.shared, Instant::now());
         let workers = (0..shared.queues.len()).map(|queue| shared.workers_of(queue)).fold(1, u32::max);
         // Notifications that other workers have asked for count too. Else each would try for itself whether they are still too
@@ -103,67 +88,34 @@ impl<'a> Announcement<'a> {
         }
         if let Some(since) = self.since {
             if are_too_many || !shared.is_hearing() {
-                self.withdraw(&mut readers.session).await;
-                readers.reset_pace();
-                return true;
+                self.since = None;
+                return Step::Withdraw;
             }
             if since.elapsed() < RENEW_AFTER && self.made_on.strong_count() > 0 {
-                return false;
+                return Step::Keep;
             }
         }
         // With many queues notifications pay even while there is no room: they spare the polls of the empty ones.
         let is_worth_it = has_room || shared.slowdown() > 1.0 && self.refused_ct == 0;
-        let is_wanted = is_worth_it && shared.is_hearing() && self.is_allowed();
-        is_wanted && self.make(readers, HEARING_POLL).await.is_some()
+        if is_worth_it && shared.is_hearing() && self.is_allowed() { Step::Make } else { Step::Keep }
     }
 
-    /// Announces a sleep of this length at the most. `None` when that failed.
-    pub(super) async fn make(&mut self, readers: &mut Readers<'_>, slowest: Duration) -> Option<Announced> {
-        let client = readers.session.client(&self.shared.stop).await?;
-        // A queue that cannot be served would make the announcement fail for all of them.
-        let queues = readers.servable();
-        let sleep = announce(self.shared, &client, &queues, slowest + ANNOUNCED_FOR);
-        match readers.session.bounded("announce the sleep", sleep).await {
-            Ok(answer) => {
-                (self.since, self.made_on) = (Some(Instant::now()), Arc::downgrade(&client));
-                if std::mem::take(&mut self.refused_ct) > 1 {
-                    self.shared.events.emit(WorkerEvent::ListenerHears);
-                }
-                Some(answer)
-            }
-            Err(error) => {
-                if !readers.wait_if_outage(&error).await {
-                    self.poll_instead(readers, error).await;
-                }
-                None
-            }
+    /// Takes note that it stands now.
+    pub(super) fn made(&mut self, on: &Arc<NamingClient>) {
+        (self.since, self.made_on) = (Some(Instant::now()), Arc::downgrade(on));
+        if std::mem::take(&mut self.refused_ct) > 1 {
+            self.shared.events.emit(WorkerEvent::ListenerHears);
         }
     }
 
-    /// Falls back on polls after an announcement that was refused: without one, senders do not notify.
-    async fn poll_instead(&mut self, readers: &mut Readers<'_>, error: Error) {
-        readers.rewind();
+    /// Takes note that the database refused it, and returns whether that lasts. The first time, most likely one queue is to
+    /// blame: the reads that follow find out which, and the next try leaves it out.
+    pub(super) fn refused(&mut self, reason: String) -> bool {
         self.refused_ct = self.refused_ct.saturating_add(1);
-        match self.refused_ct {
-            // Most likely one queue is to blame: the reads that follow find out which, and the next try leaves it out.
-            1 => return,
-            2 => self.shared.events.emit(WorkerEvent::ListenerDeaf { reason: chain(&error) }),
-            _ => {}
+        if self.refused_ct == 2 {
+            self.shared.events.emit(WorkerEvent::ListenerDeaf { reason });
         }
-        readers.keep_if_permanent(error);
-        tokio::time::sleep(DEAF_POLL).await;
-    }
-
-    async fn withdraw(&mut self, session: &mut Session) {
-        let what = "take back the announcement";
-        self.since = None;
-        let Some(client) = session.client(&self.shared.stop).await else { return };
-        let params: [Param<'_>; 1] = [(&&*self.shared.worker_id, Type::TEXT)];
-        if let Err(error) =
-            session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, &params)).await
-        {
-            session.failed(&error);
-        }
+        self.refused_ct > 1
     }
 }
 
@@ -189,23 +141,6 @@ impl NotificationRate {
     }
 }
 
-async fn announce(
-    shared: &Shared,
-    client: &NamingClient,
-    queues: &[&str],
-    at_most: Duration,
-) -> Result<Announced> {
-    let what = "announce the sleep";
-    let params: [Param<'_>; 3] = [
-        (&queues, Type::TEXT_ARRAY),
-        (&&*shared.worker_id, Type::TEXT),
-        (&Interval(at_most), Type::INTERVAL),
-    ];
-    let row = call::row(client, what, sql::WORKER_SLEEPS, &params).await?;
-    let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
-    Ok(Announced { due_in, is_written: call::column(&row, 1, what)? })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -224,6 +159,20 @@ mod tests {
     fn notifications_stay_until_they_are_many() {
         assert!(!is_too_high(MOST_NOTIFICATIONS * 9 / 10, 1));
         assert!(is_too_high(MOST_NOTIFICATIONS * 12 / 10, 1));
+    }
+
+    #[tokio::test]
+    async fn worker_announces_while_it_hears_and_has_room_and_not_after_too_many_notifications() {
+        let (shared, _reports) = Shared::example();
+        let mut announcement = Announcement::new(&shared);
+        assert_eq!(announcement.review(true), Step::Keep);
+
+        shared.set_hearing(true);
+        assert_eq!((announcement.review(false), announcement.review(true)), (Step::Keep, Step::Make));
+
+        announcement.since = Some(Instant::now());
+        announcement.count_messages(100_000_000);
+        assert_eq!((announcement.review(true), announcement.stands()), (Step::Withdraw, false));
     }
 
     #[test]

@@ -59,20 +59,21 @@ impl Cursor {
         (from != ReadFrom::Start).then(|| self.last.iter().map(position).collect())
     }
 
-    /// Moves on after these messages.
-    pub(super) fn advance(&mut self, claimed: &[Claimed]) {
+    /// Moves on after the messages that a read of `qty` brought, and says what they tell of the line.
+    pub(super) fn advance(&mut self, claimed: &[Claimed], qty: usize) -> ReadResult {
+        // Whether the last of them lies before the read position. Then more may be left there, for a read goes by the line.
+        let last = claimed.last().and_then(|one| self.locate(one));
+        let is_before = last.is_some_and(|(level, place)| Some(place) < self.last[level]);
         for one in claimed {
             if let Some((level, place)) = self.locate(one) {
                 self.last[level] = self.last[level].max(Some(place));
             }
         }
-    }
-
-    /// Whether the last of these messages lies before the read position. Then more messages may be left before it, for
-    /// a read brings them in the order of the line.
-    pub(super) fn is_past(&self, claimed: &[Claimed]) -> bool {
-        let last = claimed.last().and_then(|one| self.locate(one));
-        last.is_some_and(|(level, place)| Some(place) < self.last[level])
+        match claimed.len() == qty {
+            false => ReadResult::Short,
+            true if is_before => ReadResult::BeforePosition,
+            true => ReadResult::Full,
+        }
     }
 
     fn locate(&self, Claimed { message, .. }: &Claimed) -> Option<(usize, Position)> {

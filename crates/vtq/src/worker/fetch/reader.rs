@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use crate::connect::NamingClient;
 use crate::error::{Error, Result};
 use crate::queue::read::{self, Claimed, Positions, ReadOptions};
-use crate::queue::{dead_letter, settle};
+use crate::queue::settle;
 use crate::worker::connection::Session;
-use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::pace::{Pace, Polling};
 use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom, ReadResult};
+use crate::worker::fetch::sweep::Sweeper;
 use crate::worker::fetch::take_in::take_in;
 use crate::worker::mutex::lock;
 use crate::worker::shared::moment::Moment;
@@ -18,15 +18,13 @@ use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 use crate::worker::trouble::Trouble;
 
-const LEAST_BETWEEN_SWEEPS: Duration = Duration::from_secs(1);
-const MOST_BETWEEN_SWEEPS: Duration = Duration::from_secs(10);
-/// The least time between two sweeps that will most likely find nothing.
-const BETWEEN_SPARE_SWEEPS: Duration = Duration::from_secs(120);
+/// How long a queue that lacks its quick claim is read without, before that is tried again.
+const WITHOUT_QUICK_CLAIM: Duration = Duration::from_secs(60);
 /// Half of the time that `vtq._renew_lapsed` gives to a lease.
 const SLOW_RENEWAL: Duration = Duration::from_secs(5);
 
 /// What a read brought.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Fetched {
     pub(super) found: usize,
     /// Whether the queue was read from its start, and had fewer messages than were asked for.
@@ -50,15 +48,15 @@ pub(super) struct Reader<'a> {
     lookback: Lookback,
     pace: Pace,
     poll_due: Instant,
-    sweep_due: Option<Instant>,
+    pub(super) sweeper: Sweeper,
     trouble: Trouble,
     /// When an outage or a standstill began in which leases may have lapsed. They are renewed before the next claim.
     away_since: Option<Moment>,
     /// Whether the last claim brought a suspect. They run one by one, so more than one a read would only be given back.
     has_suspects: bool,
-    /// Whether the queue lacks its quick claim or its front, as when its functions belong to a role that has not built them
-    /// anew since an upgrade.
-    lacks_quick_claim: bool,
+    /// When the queue was last found to lack its quick claim or its front, as when its functions belong to a role that has
+    /// not built them anew since an upgrade.
+    lacked_quick_claim: Option<Instant>,
 }
 
 impl<'a> Reader<'a> {
@@ -71,11 +69,11 @@ impl<'a> Reader<'a> {
             lookback: Lookback::default(),
             pace: Pace::new(shared.slowdown()),
             poll_due: Instant::now(),
-            sweep_due: None,
+            sweeper: Sweeper::default(),
             trouble: Trouble::default(),
             away_since: None,
             has_suspects: false,
-            lacks_quick_claim: false,
+            lacked_quick_claim: None,
         }
     }
 
@@ -85,7 +83,8 @@ impl<'a> Reader<'a> {
         held_until.into_iter().flatten().fold(self.poll_due, Instant::max)
     }
 
-    /// Claims up to `room` messages and takes them in. `None`: a suspect was in the way or a quick claim failed, and the read is still due.
+    /// Claims up to `room` messages and takes them in. `None`: a suspect was in the way or a quick claim failed, and the
+    /// read is still due.
     pub(super) async fn read(
         &mut self,
         session: &mut Session,
@@ -106,7 +105,6 @@ impl<'a> Reader<'a> {
         session.worked();
 
         self.plan_next(&request, &claimed, asked_at.elapsed(), polling);
-        self.cursor.advance(&claimed);
         self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
         self.trouble.end(self.shared, self.queue);
         let found = claimed.len();
@@ -134,7 +132,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Since when leases may have lapsed: workers could not lengthen them for half of their length at least.
-    fn lapsed_since(&self) -> Option<Moment> {
+    pub(super) fn lapsed_since(&self) -> Option<Moment> {
         self.away_since.or(self.trouble.since.filter(|since| since.elapsed() >= self.shared.half_lease()))
     }
 
@@ -162,7 +160,8 @@ impl<'a> Reader<'a> {
         request: &Request,
     ) -> Result<Option<Vec<Claimed>>> {
         let has_position = matches!(request.from, Some(ReadFrom::Position | ReadFrom::Recent));
-        let is_quick = has_position && !self.lacks_quick_claim;
+        let is_quick =
+            has_position && self.lacked_quick_claim.is_none_or(|at| at.elapsed() >= WITHOUT_QUICK_CLAIM);
         let lease = self.shared.visibility_timeout(self.queue);
         let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
         let positions = request.positions.as_ref();
@@ -176,7 +175,7 @@ impl<'a> Reader<'a> {
                 Ok(None)
             }
             Err(error) if is_quick && (error.is_missing_function() || error.is_missing_relation()) => {
-                self.lacks_quick_claim = true;
+                self.lacked_quick_claim = Some(Instant::now());
                 Ok(None)
             }
             claimed => claimed.map(Some),
@@ -186,14 +185,10 @@ impl<'a> Reader<'a> {
     /// Works out from the answer to a claim when the next one comes, and where it begins.
     fn plan_next(&mut self, request: &Request, claimed: &[Claimed], took: Duration, polling: Polling) {
         let (now, pollers) = (Instant::now(), self.shared.pollers_of(self.queue));
+        let result = self.cursor.advance(claimed, request.qty);
+        let is_full = result != ReadResult::Short;
         let Some(from) = request.from else {
             return lock(&self.served.breaker).tried(claimed.first().map(|one| &one.message), pollers, now);
-        };
-        let is_full = claimed.len() == request.qty;
-        let result = match is_full {
-            false => ReadResult::Short,
-            true if self.cursor.is_past(claimed) => ReadResult::BeforePosition,
-            true => ReadResult::Full,
         };
         // The upper bound keeps a wrong number in the database from causing an overflow.
         self.lookback.note(from, result, now, took * self.shared.workers_of(self.queue).clamp(1, 1000));
@@ -206,34 +201,6 @@ impl<'a> Reader<'a> {
         if !is_full && !self.lookback.is_start_next() {
             self.poll_due = now + self.pace.poll(pollers);
         }
-    }
-
-    /// Whether to sweep after this read. One that drained the queue has mostly swept already, in SQL.
-    pub(super) fn is_sweep_due(&self, fetched: Fetched) -> bool {
-        let later = if fetched.is_drained { BETWEEN_SPARE_SWEEPS } else { Duration::ZERO };
-        self.sweep_due.is_none_or(|due| due + later <= Instant::now())
-    }
-
-    /// Moves what can no longer run to the dead letters.
-    pub(super) async fn sweep(&mut self, session: &Session, client: &NamingClient) -> Result<()> {
-        if self.lapsed_since().is_some() {
-            // Leases that lapsed in an outage still belong to their workers: the next read renews them first.
-            return Ok(());
-        }
-        let began = Instant::now();
-        let swept = session.bounded("sweep", dead_letter::sweep(client, &self.served.name, 1000)).await;
-        // All workers together may spend a hundredth of the time on the sweeps of all queues, and less on those that find
-        // nothing: a message that is sent meanwhile waits for their end.
-        let share = if swept.as_ref().is_ok_and(|swept| swept.dead == 0) { 400 } else { 100 };
-        let pollers = self.shared.pollers_of(self.queue);
-        let wait = began.elapsed() * share * pollers * self.shared.queues.len() as u32;
-        self.sweep_due =
-            Some(Instant::now() + wait.clamp(LEAST_BETWEEN_SWEEPS * pollers, MOST_BETWEEN_SWEEPS));
-        let dead = swept?.dead;
-        if dead > 0 {
-            self.shared.events.emit(WorkerEvent::Swept { queue: self.served.name.clone(), dead });
-        }
-        Ok(())
     }
 
     /// Brings the next read forward, if the listener or the settler has news of the queue.
@@ -276,7 +243,7 @@ impl<'a> Reader<'a> {
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
         self.make_due();
         // The whole queue may be missing, and come back with all its functions.
-        self.lacks_quick_claim = false;
+        self.lacked_quick_claim = None;
         self.trouble.note(self.shared, self.queue, error)
     }
 

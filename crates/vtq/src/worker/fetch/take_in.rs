@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use crate::message::Message;
 use crate::queue::read::Claimed;
 use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::shared::flight::{Begun, Flight, Phase};
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::report::{Ended, Report, Verdict};
+use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 
@@ -55,11 +56,10 @@ fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment
             Begun::New | Begun::Overtook => begun.push(Delivery { queue, message }),
             Begun::Held => {}
             Begun::ReusedLease => {
-                let verdict = Verdict::Release(
-                    "the queue was created anew, and an older run has the same lease".into(),
-                );
-                let (lease, attempt, ran) = (message.lease, message.attempt, Duration::ZERO);
-                let _ = shared.reports.send(Report::Ended(Ended { queue, lease, attempt, ran, verdict }));
+                let outcome =
+                    Outcome::released("the queue was created anew, and an older run has the same lease");
+                let ended = Ended::new(queue, message.lease, message.attempt, Duration::ZERO, outcome);
+                let _ = shared.reports.send(Report::Ended(ended));
             }
         }
     }

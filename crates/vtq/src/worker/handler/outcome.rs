@@ -36,6 +36,22 @@ impl Outcome {
     pub fn defer(delay: Duration) -> Self {
         Self::Deferred { delay, reason: None }
     }
+
+    pub(crate) fn released(reason: &str) -> Self {
+        Self::Released { reason: Some(reason.into()) }
+    }
+
+    /// Names the outcome as the attempts do, and the class of the error if there was one.
+    pub(crate) fn name_and_class(&self) -> (&'static str, Option<&str>) {
+        match self {
+            Self::Done => ("done", None),
+            Self::Failed(failure) => {
+                (failure.ending(), Some(failure.0.error.class.as_deref().unwrap_or(failure.ending())))
+            }
+            Self::Deferred { .. } => ("deferred", None),
+            Self::Released { .. } => ("released", None),
+        }
+    }
 }
 
 impl fmt::Debug for Outcome {

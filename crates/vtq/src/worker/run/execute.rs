@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use tracing::Instrument;
 
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 use crate::trace::RunSpan;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::{Cancel, CancelCause};
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::{Outcome, panic_text};
 use crate::worker::log;
-use crate::worker::shared::report::{Ended, Verdict};
+use crate::worker::shared::report::Ended;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 
-/// Runs the handler for a message, and hands the verdict to the settler.
+/// Runs the handler for a message, and hands the outcome to the settler.
 pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let Delivery { queue, message } = delivery;
     let (lease, attempt, timeout) = (message.lease, message.attempt, message.timeout);
@@ -52,11 +52,11 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, timeout).await,
         Err(panic) => Returned::Panic(panic),
     };
-    let verdict = verdict(shared, returned, cancel.cause(), timeout);
+    let outcome = judge(shared, returned, cancel.cause(), timeout);
     // What a handler returns after it has settled the message itself changes nothing.
-    let (outcome, error) = if cancel.is_settled() { ("done", None) } else { verdict.outcome() };
-    traced.end(outcome, error);
-    shared.finish_run(Ended { queue, lease, attempt, ran: started.elapsed(), verdict });
+    let (name, class) = if cancel.is_settled() { ("done", None) } else { outcome.name_and_class() };
+    traced.end(name, class);
+    shared.report_run(Ended::new(queue, lease, attempt, started.elapsed(), outcome));
 }
 
 /// How a handler's future came to its end.
@@ -94,54 +94,39 @@ async fn supervise(
 }
 
 /// What is to be recorded for a run.
-fn verdict(
+fn judge(
     shared: &Shared,
     returned: Returned,
     cause: Option<CancelCause>,
     timeout: Option<Duration>,
-) -> Verdict {
+) -> Outcome {
     if cause == Some(CancelCause::TimedOut) {
-        let mut failure = timed_out(shared, timeout);
+        let mut failure = shared.timed_out(timeout);
         // The error that the handler returned may say where the run hung, so it is kept as the detail.
         if let Returned::Outcome(Outcome::Failed(last)) = returned {
             failure.0.error.detail = last.0.error.message.filter(|text| !text.is_empty());
         }
-        return Verdict::Fail(failure);
+        return Outcome::Failed(failure);
     }
     if let Returned::Outcome(Outcome::Failed(failure)) = &returned
         && let Some(delay) = failure.deferral()
     {
-        return Verdict::Defer(delay, Some(failure.message().to_owned()));
+        return Outcome::Deferred { delay, reason: Some(failure.message().to_owned()) };
     }
     match returned {
-        Returned::Outcome(Outcome::Done) => Verdict::Done,
         // The handler was told to stop, and did so. An error that it returns then is no failure of the message.
         Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
             shared.tally().interrupted += 1;
-            Verdict::Release("interrupted by shutdown".into())
+            Outcome::released("interrupted by shutdown")
         }
-        Returned::Outcome(Outcome::Failed(failure)) => Verdict::Fail(signed(shared, failure)),
-        Returned::Outcome(Outcome::Deferred { delay, reason }) => Verdict::Defer(delay, reason),
-        Returned::Outcome(Outcome::Released { reason }) => Verdict::Release(reason.unwrap_or_default()),
-        Returned::Panic(panic) => Verdict::Fail(signed(shared, panicked(&*panic))),
+        Returned::Outcome(Outcome::Failed(failure)) => Outcome::Failed(shared.signed(failure)),
+        Returned::Outcome(outcome) => outcome,
+        Returned::Panic(panic) => {
+            let failure = Failure::new(panic_text(&*panic)).class("panic").outcome("panicked");
+            Outcome::Failed(shared.signed(failure))
+        }
         // The lease is lost, so that whatever is recorded is stale. A cause that `CancelCause` may get later ends here
         // too.
-        Returned::Dropped => Verdict::Release("cancelled".into()),
+        Returned::Dropped => Outcome::released("cancelled"),
     }
-}
-
-/// The failure of a run that went past its limit, whatever it returns.
-pub(crate) fn timed_out(shared: &Shared, timeout: Option<Duration>) -> Failure {
-    let limit = timeout.map_or_else(String::new, |limit| format!(" of {limit:?}"));
-    let failure = Failure::new(format!("the run went past its timeout{limit}")).class("timed_out");
-    signed(shared, failure.outcome("timed_out"))
-}
-
-fn panicked(panic: &(dyn Any + Send)) -> Failure {
-    Failure::new(panic_text(panic)).class("panic").outcome("panicked")
-}
-
-fn signed(shared: &Shared, mut failure: Failure) -> Failure {
-    failure.0.error.worker.get_or_insert_with(|| failure::clean(&shared.worker_id));
-    failure
 }

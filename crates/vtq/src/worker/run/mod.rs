@@ -12,7 +12,7 @@ use crate::worker::shared::wake::WakeReason;
 
 /// Starts handlers for what waits in a capsule, as far as it has slots.
 pub(crate) fn feed(shared: &Arc<Shared>, capsule: usize) {
-    while let Some(delivery) = shared.capsules[capsule].begin() {
+    while let Some(delivery) = shared.capsules[capsule].take_slot() {
         shared.handlers.spawn(slot(shared.clone(), capsule, delivery));
     }
 }
@@ -50,7 +50,7 @@ async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
             drop(pass.take());
             drop(permit);
         }
-        let (next, has_room) = shared.capsules[capsule].next();
+        let (next, has_room) = shared.capsules[capsule].pass_slot_on();
         if has_room {
             shared.wake.up(WakeReason::SlotFree);
         }
@@ -71,8 +71,9 @@ mod tests {
     use super::*;
     use crate::message::Lease;
     use crate::message::Message;
+    use crate::worker::handler::outcome::Outcome;
     use crate::worker::shared::flight::{Flight, Phase};
-    use crate::worker::shared::report::{Ended, Report, Verdict};
+    use crate::worker::shared::report::{Ended, Report};
 
     /// An engine whose slot has begun with a thousand messages.
     async fn busy() -> (Arc<Shared>, mpsc::UnboundedReceiver<Report>) {
@@ -112,9 +113,9 @@ mod tests {
             shared
                 .flights()
                 .begin(0, Flight::example(id, Phase::Running { since: Instant::now(), overdue: None }));
-            let ended = Ended { queue: 0, lease, attempt: 1, ran: Duration::ZERO, verdict: Verdict::Done };
+            let ended = Ended::new(0, lease, 1, Duration::ZERO, Outcome::Done);
             std::thread::scope(|scope| {
-                scope.spawn(|| shared.finish_run(ended));
+                scope.spawn(|| shared.report_run(ended));
                 while !shared.flights().running().is_empty() {}
                 assert!(outcomes.try_recv().is_ok(), "the {id}th run has ended, and its outcome is nowhere");
             });

@@ -89,8 +89,8 @@ pub(crate) fn wake_other_shards(shared: &Shared) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::worker::handler::outcome::Outcome;
     use crate::worker::shared::flight::Flight;
-    use crate::worker::shared::report::Verdict;
 
     #[tokio::test]
     async fn what_a_claim_under_way_brings_is_given_back_before_a_suspect_starts() {
@@ -108,7 +108,7 @@ mod tests {
 
         let given_back = reports.recv().await.unwrap();
         let Report::Ended(given_back) = given_back else { panic!("{given_back:?}") };
-        assert!(matches!(given_back.verdict, Verdict::Release(_)), "{given_back:?}");
+        assert!(matches!(given_back.outcome, Outcome::Released { .. }), "{given_back:?}");
         assert_eq!(given_back.lease.id, 2);
         let starting = reports.recv().await.unwrap();
         assert!(matches!(starting, Report::Starting(_)), "{starting:?}");

@@ -3,25 +3,31 @@
 use std::time::{Duration, Instant};
 
 use crate::error::{Error, ErrorKind};
+use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::event::Ending;
-use crate::worker::settle::elsewhere::{self, Locked};
-use crate::worker::settle::finish::finish;
-use crate::worker::settle::record::record;
-use crate::worker::shared::report::{Ended, Verdict};
+use crate::worker::settle::finish::{Recorded, forget};
+use crate::worker::settle::record::Recorder;
+use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 use crate::worker::trouble::Trouble;
+
+/// How long until the settler looks again whether a message is still locked.
+const BETWEEN_LOCK_CHECKS: Duration = Duration::from_millis(500);
 
 /// Outcomes of one queue that are yet to be recorded. A queue in trouble does not hold up the others.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     queue: usize,
     waiting: Vec<Ended>,
-    locked: Locked,
-    trouble: Trouble,
-    /// Whether these outcomes were sent before and the answer did not come.
+    /// Whether those were sent before, and the answer did not come.
     is_repeat: bool,
+    trouble: Trouble,
+    /// Outcomes of messages that another transaction has locked. They are set aside, so that they hold up no other.
+    locked: Vec<Ended>,
+    /// When to check those locks again; `None` while there are none.
+    check_locks_at: Option<Instant>,
 }
 
 impl Backlog {
@@ -33,39 +39,37 @@ impl Backlog {
         self.waiting.push(ended);
     }
 
-    /// How long until something is to be tried again.
-    pub(super) fn due_in(&self) -> Option<Duration> {
-        let retry_at = self.trouble.retry_at.filter(|_| !self.waiting.is_empty());
-        let due = retry_at.into_iter().chain(self.locked.due_at()).min()?;
-        Some(due.saturating_duration_since(Instant::now()))
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.locked.is_empty()
     }
 
+    /// How long until something is to be tried again.
+    pub(super) fn due_in(&self) -> Option<Duration> {
+        let retry_at = self.trouble.retry_at.filter(|_| !self.waiting.is_empty());
+        let due = retry_at.into_iter().chain(self.check_locks_at).min()?;
+        Some(due.saturating_duration_since(Instant::now()))
+    }
+
     /// Records what waits, unless the queue is in trouble.
     pub(super) async fn settle(&mut self, shared: &Shared, session: &mut Session) {
-        if self.locked.due_at().is_some_and(|at| at <= Instant::now()) {
+        if self.check_locks_at.is_some_and(|at| at <= Instant::now()) {
             self.set_aside_locked(shared, session).await;
         }
         if self.waiting.is_empty() || self.trouble.waits_until().is_some() {
             return;
         }
-        let Some(client) = session.client(&shared.close).await else { return };
-        let batch = &self.waiting;
-        let result = session
-            .bounded("record outcomes", record(shared, &client, self.queue, batch, self.is_repeat))
-            .await;
-        match result {
+        let Some(client) = session.client().await else { return };
+        let recorder = Recorder::new(shared, &client, self.queue, self.is_repeat);
+        match session.bounded("record outcomes", recorder.record(&self.waiting)).await {
             Ok(()) => {
                 session.worked();
                 self.trouble.end(shared, self.queue);
-                *self = Self { locked: std::mem::take(&mut self.locked), ..Self::new(self.queue) };
+                self.waiting.clear();
+                self.is_repeat = false;
             }
             Err(error) => {
-                let is_any_locked = error.is_lock_timeout() && self.set_aside_locked(shared, session).await;
-                if is_any_locked {
+                self.drop_recorded(shared);
+                if error.is_lock_timeout() && self.set_aside_locked(shared, session).await {
                     // The outcomes of messages that are not locked are recorded at once.
                     self.trouble.retry_at = Some(Instant::now());
                 } else {
@@ -76,43 +80,42 @@ impl Backlog {
         shared.wake.up(WakeReason::Recorded);
     }
 
+    /// Drops what was recorded before an error, as far as that is known: it must not be sent again.
+    fn drop_recorded(&mut self, shared: &Shared) {
+        let flights = shared.flights();
+        self.waiting.retain(|ended| ended.is_late || flights.get(ended.queue, ended.lease).is_some());
+    }
+
+    /// Sorts all outcomes anew by whether their messages are locked. Returns whether one of the waiting ones is.
+    async fn set_aside_locked(&mut self, shared: &Shared, session: &mut Session) -> bool {
+        let Some(client) = session.client().await else { return false };
+        self.drop_recorded(shared);
+        let ids: Vec<_> = self.locked.iter().chain(&self.waiting).map(|ended| ended.lease.id).collect();
+        let look_up = settle::locked(&*client, &shared.queues[self.queue].name, &ids);
+        let locked_ids = session.bounded("look up locks", look_up).await.unwrap_or_else(|error| {
+            // All of them wait again, and their next try finds out what is wrong.
+            let wait = session.failed(&error).unwrap_or(BETWEEN_LOCK_CHECKS);
+            self.trouble.retry_at = Some(Instant::now() + wait);
+            Vec::new()
+        });
+        let is_locked = |ended: &Ended| locked_ids.contains(&ended.lease.id);
+        let has_found_more = self.waiting.iter().any(is_locked);
+        (self.locked, self.waiting) =
+            self.locked.drain(..).chain(self.waiting.drain(..)).partition(is_locked);
+        self.check_locks_at = (!self.locked.is_empty()).then(|| Instant::now() + BETWEEN_LOCK_CHECKS);
+        has_found_more
+    }
+
     /// Takes note that outcomes could not be recorded, and when to try again.
     fn back_off(&mut self, shared: &Shared, session: &mut Session, error: &Error) {
-        self.forget_recorded(shared);
         if let Some(wait) = session.failed(error) {
             self.is_repeat = true;
             self.trouble.retry_at = Some(Instant::now() + wait);
         } else if self.trouble.note(shared, self.queue, error) && error.kind() == ErrorKind::QueueNotFound {
             // Waiting cannot mend that the queue is gone, so its outcomes are given up.
             for ended in self.waiting.drain(..) {
-                finish(shared, &[&ended], vec![Ending::LeaseLost]);
+                forget(shared, &[Recorded::new(&ended, Ending::LeaseLost)]);
             }
         }
-    }
-
-    /// Sets aside the outcomes of messages that another transaction has locked, and answers whether there were new ones
-    /// among them.
-    async fn set_aside_locked(&mut self, shared: &Shared, session: &mut Session) -> bool {
-        let Some(client) = session.client(&shared.close).await else { return false };
-        self.forget_recorded(shared);
-        let sorted = self.locked.sort(&*client, &shared.queues[self.queue].name, &mut self.waiting);
-        match session.bounded("look up locks", sorted).await {
-            Ok(is_any) => is_any,
-            Err(error) => {
-                // The outcomes that were set aside wait with the others again, whose next try finds out what is wrong.
-                self.waiting.extend(self.locked.take());
-                let wait = session.failed(&error).unwrap_or(elsewhere::LOOK_AGAIN);
-                self.trouble.retry_at = Some(Instant::now() + wait);
-                false
-            }
-        }
-    }
-
-    /// Drops what was recorded before an error, as far as that is known: it must not be sent again.
-    fn forget_recorded(&mut self, shared: &Shared) {
-        let flights = shared.flights();
-        self.waiting.retain(|ended| {
-            matches!(ended.verdict, Verdict::Late { .. }) || flights.get(ended.queue, ended.lease).is_some()
-        });
     }
 }

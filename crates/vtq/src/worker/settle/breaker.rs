@@ -5,18 +5,20 @@ use std::time::Instant;
 use chrono::{DateTime, Utc};
 
 use crate::failure::Failure;
+use crate::queue::settle::Cost;
 use crate::worker::event::WorkerEvent;
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
-use crate::worker::shared::report::{Ended, Verdict};
+use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 
 /// Takes note of how a run ended, before that is recorded.
-pub(crate) fn on_end(shared: &Shared, ended: &Ended) {
-    match &ended.verdict {
+pub(super) fn on_end(shared: &Shared, ended: &Ended) {
+    match &ended.outcome {
         // Whatever has become of its lease.
-        Verdict::Done | Verdict::Late { is_success: true } => on_success(shared, ended.queue),
-        Verdict::Fail(failure) if ended.attempt == 1 && !failure.is_permanent() => {
+        Outcome::Done => on_success(shared, ended.queue),
+        Outcome::Failed(failure) if ended.attempt == 1 && !ended.is_late && !failure.is_permanent() => {
             if let Some(began) = Instant::now().checked_sub(ended.ran) {
                 lock(&shared.queues[ended.queue].breaker).failed_first(began);
             }
@@ -26,7 +28,7 @@ pub(crate) fn on_end(shared: &Shared, ended: &Ended) {
 }
 
 /// Takes note of a success. A queue that rested goes on.
-pub(crate) fn on_success(shared: &Shared, queue: usize) {
+pub(super) fn on_success(shared: &Shared, queue: usize) {
     let served = &shared.queues[queue];
     let rested = lock(&served.breaker).succeeded(Instant::now());
     if let Some(after) = rested {
@@ -35,11 +37,10 @@ pub(crate) fn on_success(shared: &Shared, queue: usize) {
     }
 }
 
-/// Tells whether a failure that is about to be recorded costs no attempt but the first, as its queue rests. It may be the
-/// one that brings this about.
-pub(crate) fn is_spared(shared: &Shared, ended: &Ended, failure: &Failure) -> bool {
+/// Takes note of a failure that is about to be recorded, which may put its queue to rest. Returns what it costs its message.
+pub(super) fn on_failure(shared: &Shared, ended: &Ended, failure: &Failure) -> Cost {
     if !shared.settings.has_breaker || shared.settings.is_once {
-        return false;
+        return Cost::Attempt;
     }
     let due = shared.flights().get(ended.queue, ended.lease).map(|flight| flight.ready_at);
     let served = &shared.queues[ended.queue];
@@ -51,16 +52,16 @@ pub(crate) fn is_spared(shared: &Shared, ended: &Ended, failure: &Failure) -> bo
         let (error, class) = (failure.told(), failure.0.error.class.clone());
         shared.events.emit(WorkerEvent::QueueRests { queue: served.name.clone(), error, class });
     }
-    is_spared
+    if is_spared { Cost::FirstAttemptOnly } else { Cost::Attempt }
 }
 
 /// Takes note of an end that is recorded, and of when its message is due again if it failed.
-pub(crate) fn on_recorded(shared: &Shared, ended: &Ended, due_again: Option<DateTime<Utc>>) {
+pub(super) fn on_recorded(shared: &Shared, ended: &Ended, due_again: Option<DateTime<Utc>>) {
     let breaker = || lock(&shared.queues[ended.queue].breaker);
-    let is_inconclusive = match &ended.verdict {
-        Verdict::Done | Verdict::Late { .. } => false,
-        Verdict::Fail(failure) => failure.is_permanent(),
-        Verdict::Defer(..) | Verdict::Release(_) => true,
+    let is_inconclusive = match &ended.outcome {
+        Outcome::Done => false,
+        Outcome::Failed(failure) => failure.is_permanent(),
+        Outcome::Deferred { .. } | Outcome::Released { .. } => true,
     };
     if is_inconclusive && breaker().inconclusive(Instant::now()) {
         shared.wake_for(ended.queue, News::Unblocked);

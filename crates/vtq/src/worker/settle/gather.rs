@@ -5,9 +5,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
 
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
 use crate::worker::settle::record::BATCH;
-use crate::worker::shared::report::{Report, Verdict};
+use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::state::Shared;
 
 /// How long the first of a few successes waits for those that end soon after it.
@@ -21,7 +22,7 @@ const EAGER: usize = 100;
 /// Waits for more outcomes to record with these, where that is worth while. Runs that end during this wait are
 /// collected when it is over, or every 5 ms, since one may be among them that cannot wait. `last_batch_at` is when the
 /// batch before was gathered.
-pub(crate) async fn gather(
+pub(super) async fn gather(
     shared: &Shared,
     received: &mut Vec<Report>,
     reports: &mut UnboundedReceiver<Report>,
@@ -47,21 +48,17 @@ pub(crate) async fn gather(
 /// Whether these outcomes may wait for more. `others` is how many have come beside them already. Failures do not wait, nor
 /// what other messages wait for.
 fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
-    let is_free = |report: &Report| match report {
-        Report::Ended(ended) => {
-            matches!(ended.verdict, Verdict::Done) && !lock(&shared.queues[ended.queue].setting).is_capped
-        }
-        Report::Starting(_) => false,
-    };
-    if received.is_empty() || received.len() + others >= EAGER || !received.iter().all(is_free) {
+    if received.is_empty() || received.len() + others >= EAGER {
         return false;
     }
-    let flights = shared.flights();
-    let has_lane = |report: &Report| match report {
-        Report::Ended(ended) => flights.get(ended.queue, ended.lease).is_some_and(|flight| flight.has_lane),
-        Report::Starting(_) => false,
-    };
-    !received.iter().any(has_lane)
+    received.iter().all(|report| {
+        let Report::Ended(Ended { queue, lease, outcome: Outcome::Done, is_late: false, .. }) = *report
+        else {
+            return false;
+        };
+        let is_capped = lock(&shared.queues[queue].setting).is_capped;
+        !is_capped && !shared.flights().get(queue, lease).is_some_and(|flight| flight.has_lane)
+    })
 }
 
 #[cfg(test)]
@@ -69,18 +66,17 @@ mod tests {
     use super::*;
     use crate::message::Lease;
     use crate::worker::shared::flight::{Flight, Phase};
-    use crate::worker::shared::report::Ended;
 
-    fn ended(id: i64, verdict: Verdict) -> Report {
+    fn ended(id: i64, outcome: Outcome) -> Report {
         let lease = Lease { id, read_ct: 1 };
-        Report::Ended(Ended { queue: 0, lease, attempt: 1, ran: Duration::ZERO, verdict })
+        Report::Ended(Ended::new(0, lease, 1, Duration::ZERO, outcome))
     }
 
     /// An engine with `count` messages in flight. With `has_lane` the first of them is in a lane.
     fn shared(count: i64, has_lane: bool) -> std::sync::Arc<Shared> {
         let (shared, _) = Shared::example();
         for id in 1..=count {
-            let flight = Flight { has_lane: has_lane && id == 1, ..Flight::example(id, Phase::Ending) };
+            let flight = Flight { has_lane: has_lane && id == 1, ..Flight::example(id, Phase::Unrecorded) };
             shared.flights().begin(0, flight);
         }
         shared
@@ -103,7 +99,7 @@ mod tests {
     }
 
     fn done(count: i64) -> Vec<Report> {
-        (1..=count).map(|id| ended(id, Verdict::Done)).collect()
+        (1..=count).map(|id| ended(id, Outcome::Done)).collect()
     }
 
     #[tokio::test(start_paused = true)]
@@ -123,16 +119,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failure_ends_the_wait_of_the_others() {
         let mut outcomes = done(2);
-        outcomes.push(ended(3, Verdict::Release(String::new())));
-        outcomes.push(ended(4, Verdict::Done));
+        outcomes.push(ended(3, Outcome::Released { reason: None }));
+        outcomes.push(ended(4, Outcome::Done));
 
         assert_eq!(gathered(&shared(4, false), outcomes, Some(Instant::now())).await, 3);
     }
 
     #[tokio::test]
     async fn enough_do_not_wait() {
-        assert!(can_wait(&shared(200, false), &[ended(1, Verdict::Done)], EAGER - 2));
-        assert!(!can_wait(&shared(200, false), &[ended(1, Verdict::Done)], EAGER - 1));
+        assert!(can_wait(&shared(200, false), &[ended(1, Outcome::Done)], EAGER - 2));
+        assert!(!can_wait(&shared(200, false), &[ended(1, Outcome::Done)], EAGER - 1));
         // Nothing was received before this, as after a heartbeat.
         assert!(!can_wait(&shared(3, false), &[], 1));
     }
@@ -142,8 +138,8 @@ mod tests {
         let capped = shared(2, false);
         lock(&capped.queues[0].setting).is_capped = true;
 
-        assert!(!can_wait(&shared(2, true), &[ended(1, Verdict::Done)], 0));
-        assert!(!can_wait(&capped, &[ended(1, Verdict::Done)], 0));
-        assert!(!can_wait(&shared(2, false), &[ended(1, Verdict::Release(String::new()))], 0));
+        assert!(!can_wait(&shared(2, true), &[ended(1, Outcome::Done)], 0));
+        assert!(!can_wait(&capped, &[ended(1, Outcome::Done)], 0));
+        assert!(!can_wait(&shared(2, false), &[ended(1, Outcome::Released { reason: None })], 0));
     }
 }

@@ -4,33 +4,35 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
+use crate::failure::{self, Failure};
 use crate::message::{Lease, MessageId};
 use crate::worker::event::{Ending, WorkerEvent};
-use crate::worker::shared::report::{Ended, Report, Verdict};
+use crate::worker::handler::outcome::Outcome;
+use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::state::Shared;
 
 impl Shared {
     /// Hands an ended run to the settler; as a late one if its lease is lost.
-    pub(crate) fn finish_run(&self, ended: Ended) {
-        if let Err(ended) = self.try_end(ended) {
+    pub(crate) fn report_run(&self, ended: Ended) {
+        if let Err(ended) = self.hand_to_settler(ended) {
             // If the delivery is still held, another part of the worker has ended it, and has told of it.
             if self.flights().get(ended.queue, ended.lease).is_none() {
                 self.emit_failure(&ended, Ending::LeaseLost, None);
             }
-            self.record_late(&ended);
+            self.report_late(&ended);
         }
     }
 
     /// Ends a delivery from outside of its run. Nothing changes if it has ended meanwhile.
-    pub(crate) fn end(&self, queue: usize, lease: Lease, ran: Duration, verdict: Verdict) {
+    pub(crate) fn end(&self, queue: usize, lease: Lease, ran: Duration, outcome: Outcome) {
         let attempt = self.flights().get(queue, lease).map_or(0, |flight| flight.attempt);
-        let _ = self.try_end(Ended { queue, lease, attempt, ran, verdict });
+        let _ = self.hand_to_settler(Ended::new(queue, lease, attempt, ran, outcome));
     }
 
     /// Ends a delivery without costing its message an attempt.
     pub(crate) fn give_back(&self, queue: usize, lease: Lease, why: &str) {
-        self.end(queue, lease, Duration::ZERO, Verdict::Release(why.into()));
+        self.end(queue, lease, Duration::ZERO, Outcome::released(why));
     }
 
     /// Gives back all deliveries that have not started, but for one, and returns them.
@@ -48,7 +50,7 @@ impl Shared {
     ///
     /// Both happen under one lock. The settler ends when no run is left and no outcome waits for it, so the outcome
     /// must be there before the run counts as ended.
-    fn try_end(&self, ended: Ended) -> Result<(), Ended> {
+    fn hand_to_settler(&self, ended: Ended) -> Result<(), Ended> {
         let mut flights = self.flights();
         if !flights.end(ended.queue, ended.lease) {
             return Err(ended);
@@ -60,9 +62,9 @@ impl Shared {
 
     /// Tells why a run failed, or why a message that was deferred is dead.
     pub(crate) fn emit_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
-        let (error, class) = match &ended.verdict {
-            Verdict::Fail(failure) => (failure.told(), failure.0.error.class.clone()),
-            Verdict::Defer(..) if ending == Ending::Dead => {
+        let (error, class) = match &ended.outcome {
+            Outcome::Failed(failure) => (failure.told(), failure.0.error.class.clone()),
+            Outcome::Deferred { .. } if ending == Ending::Dead => {
                 ("it was put off until after its deadline".to_owned(), None)
             }
             _ => return,
@@ -74,18 +76,27 @@ impl Shared {
 
     /// Has the database write down a run whose lease was lost before it ended: the sign that a visibility timeout is
     /// too short.
-    pub(crate) fn record_late(&self, ended: &Ended) {
-        let is_success = match ended.verdict {
-            Verdict::Done => true,
-            Verdict::Fail(_) => false,
-            Verdict::Defer(..) | Verdict::Release(_) | Verdict::Late { .. } => return,
-        };
-        self.tally().late += 1;
-        let late = Ended { verdict: Verdict::Late { is_success }, ..*ended };
-        let _ = self.reports.send(Report::Ended(late));
+    pub(crate) fn report_late(&self, ended: &Ended) {
+        if !ended.is_late && matches!(ended.outcome, Outcome::Done | Outcome::Failed(_)) {
+            self.tally().late += 1;
+            let _ = self.reports.send(Report::Ended(Ended { is_late: true, ..ended.clone() }));
+        }
     }
 
-    /// Counts and reports a lease that was lost before its run had ended.
+    /// The failure of a run that went past its limit, whatever it returns.
+    pub(crate) fn timed_out(&self, timeout: Option<Duration>) -> Failure {
+        let limit = timeout.map_or_else(String::new, |limit| format!(" of {limit:?}"));
+        let failure = Failure::new(format!("the run went past its timeout{limit}")).class("timed_out");
+        self.signed(failure.outcome("timed_out"))
+    }
+
+    /// Names this worker in a failure, unless the handler has named one.
+    pub(crate) fn signed(&self, mut failure: Failure) -> Failure {
+        failure.0.error.worker.get_or_insert_with(|| failure::clean(&self.worker_id));
+        failure
+    }
+
+    /// Counts and reports a lease that was lost.
     pub(crate) fn lease_lost(&self, queue: usize, id: MessageId) {
         self.tally().lost += 1;
         self.events.emit(WorkerEvent::LeaseLost { queue: self.queues[queue].name.clone(), id });

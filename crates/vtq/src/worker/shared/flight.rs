@@ -75,7 +75,7 @@ pub(crate) enum Phase {
     /// With a handler, which must have ended at `overdue`, grace included.
     Running { since: Instant, overdue: Option<Instant> },
     /// Ended; the database has yet to record it.
-    Ending,
+    Unrecorded,
 }
 
 /// What a delivery found when it was added.
@@ -144,14 +144,14 @@ impl Flights {
             if older.enqueued_at == flight.enqueued_at {
                 return Begun::Held;
             }
-            flight.phase = Phase::Ending;
+            flight.phase = Phase::Unrecorded;
             if let Some(older) = self.queues[queue].insert(lease.id, flight) {
                 older.cancel.give(CancelCause::LeaseLost);
             }
             return Begun::ReusedLease;
         }
         match self.queues[queue].insert(lease.id, flight) {
-            Some(older) if matches!(older.phase, Phase::Ending) => {
+            Some(older) if matches!(older.phase, Phase::Unrecorded) => {
                 self.overtaken.insert((queue, older.lease), older);
                 Begun::New
             }
@@ -185,8 +185,8 @@ impl Flights {
     /// Marks a delivery as ended; false when its lease is lost or something else has ended it.
     pub(crate) fn end(&mut self, queue: usize, lease: Lease) -> bool {
         match self.held(queue, lease) {
-            Some(flight) if !matches!(flight.phase, Phase::Ending) => {
-                flight.phase = Phase::Ending;
+            Some(flight) if !matches!(flight.phase, Phase::Unrecorded) => {
+                flight.phase = Phase::Unrecorded;
                 true
             }
             _ => false,
@@ -204,7 +204,7 @@ impl Flights {
     /// Removes a delivery whose lease is lost. One that has ended stays: the answer to its outcome, which is on its
     /// way, says what has become of it.
     fn lose(&mut self, queue: usize, lease: Lease) -> Option<Flight> {
-        self.get(queue, lease).filter(|flight| !matches!(flight.phase, Phase::Ending))?;
+        self.get(queue, lease).filter(|flight| !matches!(flight.phase, Phase::Unrecorded))?;
         self.remove(queue, lease)
     }
 
@@ -212,6 +212,11 @@ impl Flights {
     pub(crate) fn get(&self, queue: usize, lease: Lease) -> Option<&Flight> {
         let latest = self.queues[queue].get(&lease.id).filter(|flight| flight.lease == lease);
         latest.or_else(|| self.overtaken.get(&(queue, lease)))
+    }
+
+    /// Whether the handler of a delivery has settled it itself.
+    pub(crate) fn is_settled(&self, queue: usize, lease: Lease) -> bool {
+        self.get(queue, lease).is_some_and(|flight| flight.cancel.is_settled())
     }
 
     fn held(&mut self, queue: usize, lease: Lease) -> Option<&mut Flight> {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::failure::Failure;
 use crate::message::Lease;
+use crate::worker::handler::outcome::Outcome;
 
 /// What the settler is to write down.
 #[derive(Debug)]
@@ -30,34 +30,13 @@ pub(crate) struct Ended {
     pub(crate) lease: Lease,
     pub(crate) attempt: i32,
     pub(crate) ran: Duration,
-    pub(crate) verdict: Verdict,
+    pub(crate) outcome: Outcome,
+    /// Whether its lease was lost before it ended. Then only the fact is recorded, and the message stays as it is.
+    pub(crate) is_late: bool,
 }
 
-/// What is to be recorded.
-#[derive(Debug, Clone)]
-pub(crate) enum Verdict {
-    Done,
-    Fail(Failure),
-    Defer(Duration, Option<String>),
-    Release(String),
-    /// The run ended after its lease was lost.
-    Late {
-        is_success: bool,
-    },
-}
-
-impl Verdict {
-    /// Names the outcome as the attempts do, and the class of the error if there was one.
-    pub(crate) fn outcome(&self) -> (&'static str, Option<&str>) {
-        match self {
-            Self::Done => ("done", None),
-            Self::Fail(failure) => {
-                (failure.ending(), Some(failure.0.error.class.as_deref().unwrap_or(failure.ending())))
-            }
-            Self::Defer(..) => ("deferred", None),
-            Self::Release(_) => ("released", None),
-            Self::Late { is_success: true } => ("late_success", None),
-            Self::Late { is_success: false } => ("late_failure", None),
-        }
+impl Ended {
+    pub(crate) fn new(queue: usize, lease: Lease, attempt: i32, ran: Duration, outcome: Outcome) -> Self {
+        Self { queue, lease, attempt, ran, outcome, is_late: false }
     }
 }

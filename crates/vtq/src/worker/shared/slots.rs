@@ -91,7 +91,7 @@ impl Slots {
     }
 
     /// Takes a slot for the first message that waits; `None` when there is no slot or no message.
-    pub(crate) fn begin(&self) -> Option<Delivery> {
+    pub(crate) fn take_slot(&self) -> Option<Delivery> {
         let mut state = lock(&self.state);
         if state.running >= self.concurrency {
             return None;
@@ -112,7 +112,7 @@ impl Slots {
     }
 
     /// Gives the slot of a run that ended to the next message, or back; says whether it may be worth to fetch more.
-    pub(crate) fn next(&self) -> (Option<Delivery>, bool) {
+    pub(crate) fn pass_slot_on(&self) -> (Option<Delivery>, bool) {
         let mut state = lock(&self.state);
         state.ended += 1;
         let next = state.waiting.pop_front();

@@ -192,7 +192,7 @@ impl Shared {
     }
 
     /// How this worker learns of work when it is idle, as `vtq._worker` has it.
-    pub(crate) fn wake_up(&self) -> Option<&'static str> {
+    pub(crate) fn listener_state(&self) -> Option<&'static str> {
         match self.settings.wake_up {
             WakeUp::Poll => Some("polling"),
             WakeUp::Listen | WakeUp::ListenAt(_) => {

@@ -15,12 +15,12 @@ pub(crate) struct Standstills {
 #[derive(Debug)]
 struct State {
     seen_at: Moment,
-    asleep_since: Option<Moment>,
+    stood_since: Option<Moment>,
 }
 
 impl Default for Standstills {
     fn default() -> Self {
-        Self { state: Mutex::new(State { seen_at: Moment::now(), asleep_since: None }) }
+        Self { state: Mutex::new(State { seen_at: Moment::now(), stood_since: None }) }
     }
 }
 
@@ -30,14 +30,14 @@ impl Standstills {
         let mut state = lock(&self.state);
         let before = std::mem::replace(&mut state.seen_at, Moment::now());
         if before.elapsed() >= limit {
-            state.asleep_since.get_or_insert(before);
+            state.stood_since.get_or_insert(before);
         }
     }
 
     /// Tells once since when the process stood still, if it did so for `limit`.
     pub(crate) fn take(&self, limit: Duration) -> Option<Moment> {
         self.check(limit);
-        lock(&self.state).asleep_since.take()
+        lock(&self.state).stood_since.take()
     }
 }
 

@@ -32,15 +32,6 @@ use WakeReason::{HasNews, Missed, Recorded, SlotFree};
 
 impl WakeReason {
     const ALL: [Self; 4] = [Missed, SlotFree, Recorded, HasNews];
-    /// What ends the sleep of a fetcher that found nothing for a while.
-    pub(crate) const TO_WAKE_UP: &[Self] = &[Missed, Recorded, HasNews];
-    /// What brings the next read forward.
-    pub(crate) const TO_READ: &[Self] = &Self::ALL;
-    /// The same where every capsule has room: a run that ends makes no difference then.
-    pub(crate) const TO_READ_WITH_ROOM: &[Self] = &[Missed, HasNews];
-    /// What can make room where there is none. Slots may be free, and still there is no room, since too many outcomes wait to
-    /// be recorded. Then perhaps nothing runs any more that could free a slot.
-    pub(crate) const TO_HAVE_ROOM: &[Self] = &[SlotFree, Recorded];
 }
 
 /// The reasons that were given and not acted on yet. Only one task at a time may wait for them.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::connect::NamingClient;
-use crate::error::{Error, Result};
-use crate::worker::connection::Session;
+use crate::error::Error;
+use crate::worker::connection::{Part, Session};
+use crate::worker::fetch::announce::Announcement;
 use crate::worker::fetch::pace::Polling;
 use crate::worker::fetch::reader::{Fetched, Reader};
 use crate::worker::run::feed;
@@ -14,6 +15,21 @@ use crate::worker::shared::wake::WakeReason;
 
 /// The most messages in one read: a bigger one would make the first of them wait.
 const MOST_AT_ONCE: usize = 1000;
+/// How long nothing must have come before the worker counts as idle.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// What the fetcher keeps from one round to the next.
+pub(super) struct Fetcher<'a> {
+    pub(super) shared: &'a Arc<Shared>,
+    pub(super) session: Session,
+    /// One for each queue.
+    pub(super) readers: Vec<Reader<'a>>,
+    pub(super) announcement: Announcement<'a>,
+    /// Since when rounds have had room and found nothing.
+    pub(super) idle_since: Option<Instant>,
+    /// The last error that waiting cannot mend. A worker that runs once ends with it; any other tries on.
+    pub(super) permanent_error: Option<Error>,
+}
 
 /// How a round went.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,27 +45,20 @@ pub(super) struct Round {
     pub(super) is_drained: bool,
 }
 
-/// A [`Reader`] for each queue, and their connection.
-pub(super) struct Readers<'a> {
-    shared: &'a Arc<Shared>,
-    pub(super) session: Session,
-    readers: Vec<Reader<'a>>,
-    /// The last error that waiting cannot mend.
-    permanent_error: Option<Error>,
-}
-
-impl<'a> Readers<'a> {
+impl<'a> Fetcher<'a> {
     pub(super) fn new(shared: &'a Arc<Shared>) -> Self {
         Self {
             shared,
-            session: Session::new(shared.clone(), "fetch"),
+            session: Session::new(shared.clone(), Part::Fetch),
             readers: (0..shared.queues.len()).map(|queue| Reader::new(shared, queue)).collect(),
+            announcement: Announcement::new(shared),
+            idle_since: None,
             permanent_error: None,
         }
     }
 
     /// Reads for every capsule that has room.
-    pub(super) async fn round(&mut self, polling: Polling) -> Round {
+    pub(super) async fn round(&mut self) -> Round {
         if self.shared.gate.has_suspect() {
             // A suspect runs alone now. Its end wakes the fetcher.
             return Round::default();
@@ -60,29 +69,36 @@ impl<'a> Readers<'a> {
         self.readers.iter_mut().for_each(Reader::take_news);
         let mut round = Round { is_drained: true, all_have_room: true, ..Round::default() };
         for capsule in 0..self.shared.capsules.len() {
-            self.fill(capsule, polling, &mut round).await;
+            self.fill(capsule, &mut round).await;
+        }
+        self.announcement.count_messages(round.found);
+        if round.found > 0 {
+            self.idle_since = None;
+        } else if round.any_has_room {
+            self.idle_since.get_or_insert_with(Instant::now);
         }
         round
     }
 
     /// Reads the queues of a capsule in their order, until it has no room left.
-    async fn fill(&mut self, capsule: usize, polling: Polling, round: &mut Round) {
+    async fn fill(&mut self, capsule: usize, round: &mut Round) {
         let shared = self.shared;
         let slots = &shared.capsules[capsule];
         let held = shared.flights().of(&slots.queues);
         let mut room = slots.room(held, shared.prefetch_factor(&slots.queues)).min(MOST_AT_ONCE);
         for &queue in &slots.queues {
-            if room == 0 || shared.stop.is_cancelled() {
+            let may_read = room > 0 && !shared.stop.is_cancelled();
+            let fetched = if may_read { self.read(queue, room).await } else { None };
+            let Some(Fetched { found, is_drained }) = fetched else {
                 round.is_drained = false;
-                break;
-            }
-            let Fetched { found, is_drained } = self.read(queue, room, polling).await.unwrap_or_default();
+                continue;
+            };
             round.found += found;
             round.is_drained &= is_drained;
             room -= found.min(room);
-            if found > 0 {
-                feed(shared, capsule);
-            }
+            // The messages start before the sweep, which may take long.
+            feed(shared, capsule);
+            self.sweep(queue, is_drained).await;
         }
         round.all_have_room &= room > 0;
         if room > 0 {
@@ -91,32 +107,37 @@ impl<'a> Readers<'a> {
         }
     }
 
-    /// Reads one queue and sweeps it, as far as either is due. `None`: it was not read.
-    async fn read(&mut self, queue: usize, room: usize, polling: Polling) -> Option<Fetched> {
+    /// Reads one queue, if that is due. `None`: it was not read.
+    async fn read(&mut self, queue: usize, room: usize) -> Option<Fetched> {
         if self.readers[queue].due() > Instant::now() {
             return None;
         }
-        let client = self.connect().await?;
-        let fetched = match self.readers[queue].read(&mut self.session, &client, room, polling).await {
-            Ok(fetched) => fetched?,
+        let (client, polling) = (self.connect().await?, self.polling());
+        match self.readers[queue].read(&mut self.session, &client, room, polling).await {
+            Ok(fetched) => fetched,
             Err(error) => {
                 self.back_off(queue, error).await;
-                return None;
+                None
             }
-        };
-        if self.readers[queue].is_sweep_due(fetched)
+        }
+    }
+
+    /// Sweeps one queue, if that is due.
+    async fn sweep(&mut self, queue: usize, is_drained: bool) {
+        if self.readers[queue].sweeper.is_due(is_drained)
             && let Some(client) = self.connect().await
-            && let Err(error) = self.readers[queue].sweep(&self.session, &client).await
+            // Leases that lapsed in an outage still belong to their workers: the next read renews them first.
+            && self.readers[queue].lapsed_since().is_none()
+            && let Err(error) = self.readers[queue].sweeper.run(self.shared, queue, &self.session, &client).await
         {
             self.back_off(queue, error).await;
         }
-        Some(fetched)
     }
 
     /// Returns the connection. If this process was cut off, or stood still, for so long that leases may have lapsed, each
     /// reader learns of it first.
     async fn connect(&mut self) -> Option<Arc<NamingClient>> {
-        let client = self.session.client(&self.shared.stop).await?;
+        let client = self.session.client().await?;
         let absences = [self.session.take_absence(), self.shared.standstills.take(self.shared.half_lease())];
         if let Some(since) = absences.into_iter().flatten().max_by_key(|since| since.elapsed()) {
             self.readers.iter_mut().for_each(|reader| reader.note_absence(since));
@@ -126,8 +147,11 @@ impl<'a> Readers<'a> {
 
     /// An error of the database holds up all queues, an error of one queue only that one.
     async fn back_off(&mut self, queue: usize, error: Error) {
-        if !self.wait_if_outage(&error).await && self.readers[queue].note_error(&error) {
-            self.keep_if_permanent(error);
+        if !self.wait_if_outage(&error).await
+            && self.readers[queue].note_error(&error)
+            && !error.is_retryable()
+        {
+            self.permanent_error = Some(error);
         }
     }
 
@@ -140,25 +164,12 @@ impl<'a> Readers<'a> {
         true
     }
 
-    pub(super) fn keep_if_permanent(&mut self, error: Error) {
-        if !error.is_retryable() {
-            self.permanent_error = Some(error);
-        }
+    pub(super) fn is_idle(&self) -> bool {
+        self.idle_since.is_some_and(|since| since.elapsed() >= LINGER)
     }
 
-    /// Fails if there was an error that waiting cannot mend. A worker that runs once ends with it; any other tries on.
-    pub(super) fn check(&mut self) -> Result<()> {
-        self.permanent_error.take().map_or(Ok(()), Err)
-    }
-
-    /// The queues that can be served.
-    pub(super) fn servable(&self) -> Vec<&'a str> {
-        self.readers.iter().filter_map(Reader::name_if_servable).collect()
-    }
-
-    /// How long until the first queue whose last read failed is tried again.
-    pub(super) fn retry_in(&self) -> Option<Duration> {
-        self.readers.iter().filter_map(Reader::retry_in).min()
+    pub(super) fn polling(&self) -> Polling {
+        Polling::new(self.announcement.stands(), self.is_idle(), self.shared.slowdown())
     }
 
     /// Has the next round read every queue.
@@ -169,15 +180,5 @@ impl<'a> Readers<'a> {
     /// Has the next round read every queue, and from its start.
     pub(super) fn rewind(&mut self) {
         self.readers.iter_mut().for_each(Reader::rewind);
-    }
-
-    /// Forgets how often messages came.
-    pub(super) fn reset_pace(&mut self) {
-        self.readers.iter_mut().for_each(Reader::reset_pace);
-    }
-
-    /// Has all queues polled at the slowest pace, each at another time.
-    pub(super) fn spread_polls(&mut self, polling: Polling) {
-        self.readers.iter_mut().for_each(|reader| reader.poll_slowly(polling));
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct SignOfLife {
     /// Whether it has said so more than once, and found no new workers the last time.
     is_known: bool,
     /// What it last said of its listener.
-    last_wake_up: Option<&'static str>,
+    last_listener: Option<&'static str>,
 }
 
 impl SignOfLife {
@@ -38,27 +38,19 @@ impl SignOfLife {
             _ if shared.flights().len() == 0 => SIGN_EVERY_WHEN_IDLE,
             _ => SIGN_EVERY,
         };
-        let wake_up = shared.wake_up();
-        if self.last_wake_up == wake_up && self.last_sign.is_some_and(|last| last.elapsed() < every) {
+        let listener = shared.listener_state();
+        if self.last_listener == listener && self.last_sign.is_some_and(|last| last.elapsed() < every) {
             return;
         }
-        let Some(client) = session.client(&shared.close).await else { return };
-        match session.bounded("give a sign of life", sign(shared, &*client)).await {
-            Ok(settings) => {
-                session.worked();
-                self.is_known = self.last_sign.replace(Instant::now()).is_some();
-                self.last_wake_up = wake_up;
-                for served in &shared.queues {
-                    if let Some((_, setting)) = settings.iter().find(|(name, _)| name == served.name.as_str())
-                    {
-                        let before = std::mem::replace(&mut *lock(&served.setting), setting.clone());
-                        self.is_known &= setting.workers <= before.workers;
-                        served.emit_pause(before.pause, &shared.events);
-                    }
-                }
-            }
-            Err(error) => {
-                session.failed(&error);
+        let signed = session.run("give a sign of life", |client| async move { sign(shared, &*client).await });
+        let Ok(settings) = signed.await else { return };
+        self.is_known = self.last_sign.replace(Instant::now()).is_some();
+        self.last_listener = listener;
+        for served in &shared.queues {
+            if let Some((_, setting)) = settings.iter().find(|(name, _)| name == served.name.as_str()) {
+                let before = std::mem::replace(&mut *lock(&served.setting), setting.clone());
+                self.is_known &= setting.workers <= before.workers;
+                served.emit_pause(before.pause, &shared.events);
             }
         }
     }
@@ -72,7 +64,7 @@ pub(crate) async fn sign<C: Caller>(shared: &Shared, client: &C) -> Result<Vec<(
     let queues = shared.queue_names();
     let last_claim = lock(&shared.last_claim).map(|at| Interval(at.elapsed()));
     let in_flight = shared.flights().len() as i32;
-    let wake_up = shared.wake_up();
+    let listener = shared.listener_state();
     let params: [Param<'_>; 8] = [
         (&&*shared.worker_id, Type::TEXT),
         (&host, Type::TEXT),
@@ -81,7 +73,7 @@ pub(crate) async fn sign<C: Caller>(shared: &Shared, client: &C) -> Result<Vec<(
         (&queues, Type::TEXT_ARRAY),
         (&last_claim, Type::INTERVAL),
         (&in_flight, Type::INT4),
-        (&wake_up, Type::TEXT),
+        (&listener, Type::TEXT),
     ];
     let rows = call::rows(client, what, sql::SIGN_OF_LIFE, &params).await?;
     if let Some(row) = rows.first() {
@@ -107,18 +99,14 @@ fn host(worker_id: &str) -> &str {
 
 /// Takes this process's rows out of the database. A failure leaves them to their expiry.
 pub(crate) async fn leave(shared: &Shared, session: &mut Session) {
-    let Some(client) = session.client(&shared.close).await else { return };
-    if let Err(error) = session.bounded("leave", sign_off(shared, &*client)).await {
+    let Some(client) = session.client().await else { return };
+    if let Err(error) = session.bounded("leave", sign_off(&*client, &shared.worker_id)).await {
         tracing::debug!(%error, "could not take the worker's row out");
     }
 }
 
 /// Takes back what [`sign`] has written.
-pub(crate) async fn sign_off(shared: &Shared, client: &impl Caller) -> Result<()> {
-    strike_off(client, &shared.worker_id).await
-}
-
-async fn strike_off(client: &impl Caller, worker_id: &str) -> Result<()> {
+pub(crate) async fn sign_off(client: &impl Caller, worker_id: &str) -> Result<()> {
     call::rows(client, "leave", sql::WORKER_STOPS, &[(&worker_id, Type::TEXT)]).await.map(drop)
 }
 
@@ -128,7 +116,7 @@ impl crate::connect::Vtq {
     pub async fn worker_left(&self, worker_id: &str) -> Result<()> {
         let ask = |shard: Self| async move {
             let client = shard.client().await?;
-            client.bounded("leave", strike_off(&*client, worker_id)).await
+            client.bounded("leave", sign_off(&*client, worker_id)).await
         };
         self.on_present(ask).await.map(drop)
     }

@@ -6,9 +6,9 @@ use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::handler::cancel::CancelCause;
-use crate::worker::run::execute::timed_out;
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::report::{Starting, Verdict};
+use crate::worker::shared::report::Starting;
 use crate::worker::shared::state::Shared;
 
 /// How long a run goes on before the database is told that it has started, should no heartbeat have said so. A run
@@ -50,37 +50,24 @@ impl Heartbeat {
 
 /// Lengthens leases; what is missing from the answer is lost. False when the database did not answer.
 async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[(Lease, bool)]) -> bool {
-    let length = shared.visibility_timeout(queue);
-    let Some(client) = session.client(&shared.close).await else { return false };
-    let asked_at = Moment::now();
-    let name = &shared.queues[queue].name;
-    let extended = async {
+    let (name, length) = (&shared.queues[queue].name, shared.visibility_timeout(queue));
+    let extended = session.run("extend leases", |client| async move {
+        let asked_at = Moment::now();
         let held = settle::heartbeat(&*client, name, leases, length, shared.holder()).await?;
         // A lease may be gone because the handler has settled its message itself. Such a run goes on.
         let is_gone =
             |(lease, has_started): &&(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
         let gone: Vec<Lease> = leases.iter().filter(is_gone).map(|(lease, _)| *lease).collect();
-        let settled = match gone.as_slice() {
-            [] => Vec::new(),
-            gone => settle::endings(&*client, name, gone).await?,
-        };
-        Ok((held, settled.into_iter().map(|(id, _)| id).collect::<Vec<_>>()))
-    };
-    match session.bounded("extend leases", extended).await {
-        Ok((held, settled)) => {
-            session.worked();
-            let lost = shared.flights().extended(queue, leases, &held, &settled, asked_at, length);
-            for flight in lost {
-                flight.cancel.give(CancelCause::LeaseLost);
-                shared.lease_lost(queue, flight.lease.id);
-            }
-            true
-        }
-        Err(error) => {
-            session.failed(&error);
-            false
-        }
+        let settled: Vec<_> =
+            settle::endings(&*client, name, &gone).await?.into_iter().map(|(id, _)| id).collect();
+        Ok(shared.flights().extended(queue, leases, &held, &settled, asked_at, length))
+    });
+    let Ok(lost) = extended.await else { return false };
+    for flight in lost {
+        flight.cancel.give(CancelCause::LeaseLost);
+        shared.lease_lost(queue, flight.lease.id);
     }
+    true
 }
 
 /// Tells the database of suspects that are about to start, and gives the signal that their start waits for. Those that
@@ -100,7 +87,7 @@ pub(crate) async fn record_starts(shared: &Shared, session: &mut Session, starti
 }
 
 async fn is_locked(shared: &Shared, session: &mut Session, one: &Starting) -> bool {
-    let Some(client) = session.client(&shared.close).await else { return true };
+    let Some(client) = session.client().await else { return true };
     let (name, ids) = (&shared.queues[one.queue].name, [one.lease.id]);
     let locked = session.bounded("look up locks", settle::locked(&*client, name, &ids)).await;
     locked.is_ok_and(|locked| !locked.is_empty())
@@ -110,6 +97,6 @@ async fn is_locked(shared: &Shared, session: &mut Session, one: &Starting) -> bo
 fn end_overdue(shared: &Shared) {
     let overdue = shared.flights().overdue(Instant::now());
     for (queue, lease, ran) in overdue {
-        shared.end(queue, lease, ran, Verdict::Fail(timed_out(shared, None)));
+        shared.end(queue, lease, ran, Outcome::Failed(shared.timed_out(None)));
     }
 }

@@ -33,18 +33,15 @@ pub(crate) async fn hand_in_last(shared: &Shared, session: &mut Session) {
 }
 
 async fn send(shared: &Shared, session: &mut Session, due: &HandIn) {
-    let Some(client) = session.client(&shared.close).await else { return };
-    let client = client.with(sql::SHORT_LOCK_WAIT);
-    match session.bounded("hand in figures", add(&shared.worker_id, &client, due)).await {
-        Ok(()) => {
-            session.worked();
-            lock(&shared.figures).arrived();
+    let sent = session.run("hand in figures", |client| async move {
+        add(&shared.worker_id, &client.with(sql::SHORT_LOCK_WAIT), due).await
+    });
+    match sent.await {
+        Ok(()) => lock(&shared.figures).arrived(),
+        Err(error) if !error.is_retryable() && lock(&shared.figures).refused() => {
+            shared.events.emit(WorkerEvent::FiguresRefused { error: chain(&error) });
         }
-        Err(error) => {
-            if session.failed(&error).is_none() && !error.is_retryable() && lock(&shared.figures).refused() {
-                shared.events.emit(WorkerEvent::FiguresRefused { error: chain(&error) });
-            }
-        }
+        Err(_) => {}
     }
 }
 

@@ -1,0 +1,151 @@
+//! An idle worker sleeps, and misses no message.
+//!
+//! It first announces the sleep: from that commit on, each send notifies. Then it reads once more, for what was sent
+//! before. What is due later brings no notification, so the answer to the announcement says when to wake for it.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tokio_postgres::types::Type;
+
+use crate::error::{Error, Result, chain};
+use crate::sql;
+use crate::sql::call::{self, Caller, Param};
+use crate::sql::wire::Interval;
+use crate::worker::event::WorkerEvent;
+use crate::worker::fetch::announce::Step;
+use crate::worker::fetch::fetcher::Fetcher;
+use crate::worker::fetch::reader::Reader;
+use crate::worker::shared::wake::WakeReason::{HasNews, Missed, Recorded};
+
+/// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.
+const HEARING_POLL: Duration = Duration::from_secs(40);
+/// The slowest poll without a listener that hears, unless another is set.
+const DEAF_POLL: Duration = Duration::from_secs(1);
+/// The poll while a transaction that has written to a queue is open: what that sent earlier brings no notification.
+const OPEN_SEND_POLL: Duration = Duration::from_millis(50);
+const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
+/// How long an announcement outlives the sleep it was made for.
+const ANNOUNCED_FOR: Duration = Duration::from_secs(60);
+
+/// What the database answers to an announcement.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Outlook {
+    /// How long until the next message is due.
+    pub(super) due_in: Option<Duration>,
+    /// Whether another transaction is writing to a queue: what it sends may be due when it commits.
+    is_written: bool,
+}
+
+/// Sleeps, and polls now and then, until a message has come or may have.
+pub(super) async fn until_there_is_work(fetcher: &mut Fetcher<'_>) {
+    let shared = fetcher.shared;
+    let reason = loop {
+        let slowest = shared.settings.slowest_poll.unwrap_or(if shared.is_hearing() {
+            HEARING_POLL
+        } else {
+            DEAF_POLL
+        });
+        let announced_ct = servable(fetcher).len();
+        let Some(Outlook { due_in, is_written }) = announce(fetcher, slowest).await else { return };
+
+        // This round also finds what the outcomes recorded so far have made due.
+        shared.wake.take(&[Recorded]);
+        fetcher.rewind();
+        if fetcher.round().await.found > 0 {
+            return;
+        }
+        if servable(fetcher).len() > announced_ct {
+            // A queue has recovered, and the announcement does not name it yet.
+            continue;
+        }
+
+        shared.events.emit(WorkerEvent::Asleep);
+        let poll = if is_written { OPEN_SEND_POLL } else { slowest };
+        let due = fetcher.readers.iter().filter_map(Reader::retry_in).chain(due_in).min();
+        let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
+        let reason = timeout(length, shared.wake.wait(&[Missed, Recorded, HasNews])).await.ok();
+        fetcher.rewind();
+        if reason.is_some() || due_in.is_some_and(|due| due <= length) {
+            break reason;
+        }
+    };
+    fetcher.idle_since = None;
+    let polling = fetcher.polling();
+    for reader in &mut fetcher.readers {
+        // The queue that has news is not to wait for reads of all the others.
+        if reason == Some(HasNews) { reader.poll_slowly(polling) } else { reader.reset_pace() }
+    }
+}
+
+/// Makes the announcement of a worker that is awake, or takes it back. Returns whether it did either.
+pub(super) async fn update_announcement(fetcher: &mut Fetcher<'_>, has_room: bool) -> bool {
+    match fetcher.announcement.review(has_room) {
+        Step::Keep => false,
+        Step::Make => announce(fetcher, HEARING_POLL).await.is_some(),
+        Step::Withdraw => {
+            withdraw(fetcher).await;
+            fetcher.readers.iter_mut().for_each(Reader::reset_pace);
+            true
+        }
+    }
+}
+
+/// Announces a sleep of this length at the most. `None` when that failed.
+pub(super) async fn announce(fetcher: &mut Fetcher<'_>, longest: Duration) -> Option<Outlook> {
+    let (client, queues) = (fetcher.session.client().await?, servable(fetcher));
+    let sleeps = worker_sleeps(&*client, &fetcher.shared.worker_id, &queues, longest + ANNOUNCED_FOR);
+    match fetcher.session.bounded("announce the sleep", sleeps).await {
+        Ok(outlook) => {
+            fetcher.announcement.made(&client);
+            Some(outlook)
+        }
+        Err(error) => {
+            if !fetcher.wait_if_outage(&error).await {
+                poll_instead(fetcher, error).await;
+            }
+            None
+        }
+    }
+}
+
+/// The queues to name in an announcement. One that cannot be served would make it fail for all of them.
+fn servable<'a>(fetcher: &Fetcher<'a>) -> Vec<&'a str> {
+    fetcher.readers.iter().filter_map(Reader::name_if_servable).collect()
+}
+
+/// Falls back on polls after an announcement that was refused: without one, senders do not notify.
+async fn poll_instead(fetcher: &mut Fetcher<'_>, error: Error) {
+    fetcher.rewind();
+    if fetcher.announcement.refused(chain(&error)) {
+        if !error.is_retryable() {
+            fetcher.permanent_error = Some(error);
+        }
+        tokio::time::sleep(DEAF_POLL).await;
+    }
+}
+
+async fn withdraw(fetcher: &mut Fetcher<'_>) {
+    let what = "take back the announcement";
+    let Some(client) = fetcher.session.client().await else { return };
+    let params: [Param<'_>; 1] = [(&&*fetcher.shared.worker_id, Type::TEXT)];
+    if let Err(error) =
+        fetcher.session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, &params)).await
+    {
+        fetcher.session.failed(&error);
+    }
+}
+
+async fn worker_sleeps(
+    client: &impl Caller,
+    worker_id: &str,
+    queues: &[&str],
+    longest: Duration,
+) -> Result<Outlook> {
+    let what = "announce the sleep";
+    let params: [Param<'_>; 3] =
+        [(&queues, Type::TEXT_ARRAY), (&worker_id, Type::TEXT), (&Interval(longest), Type::INTERVAL)];
+    let row = call::row(client, what, sql::WORKER_SLEEPS, &params).await?;
+    let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
+    Ok(Outlook { due_in, is_written: call::column(&row, 1, what)? })
+}

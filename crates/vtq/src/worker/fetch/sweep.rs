@@ -1,0 +1,57 @@
+//! Messages that can no longer run are swept into the dead letters, as often as that is cheap.
+
+use std::time::{Duration, Instant};
+
+use crate::connect::NamingClient;
+use crate::error::Result;
+use crate::queue::dead_letter;
+use crate::worker::connection::Session;
+use crate::worker::event::WorkerEvent;
+use crate::worker::shared::state::Shared;
+
+/// The most messages that one sweep moves.
+const MOST_SWEPT: u16 = 1000;
+/// All workers together may spend a hundredth of the time on the sweeps of all queues.
+const SHARE: u32 = 100;
+/// Sweeps that find nothing get less: a message that is sent meanwhile waits for their end.
+const SHARE_IN_VAIN: u32 = 400;
+const LEAST_BETWEEN: Duration = Duration::from_secs(1);
+const MOST_BETWEEN: Duration = Duration::from_secs(10);
+/// How much longer a queue waits that its reads drain. Such a read sweeps by itself, in SQL.
+const LONGER_IF_DRAINED: Duration = Duration::from_secs(120);
+
+/// When one queue is swept.
+#[derive(Debug, Default)]
+pub(super) struct Sweeper {
+    due: Option<Instant>,
+}
+
+impl Sweeper {
+    /// Whether to sweep after a read.
+    pub(super) fn is_due(&self, is_drained: bool) -> bool {
+        let longer = if is_drained { LONGER_IF_DRAINED } else { Duration::ZERO };
+        self.due.is_none_or(|due| due + longer <= Instant::now())
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        shared: &Shared,
+        queue: usize,
+        session: &Session,
+        client: &NamingClient,
+    ) -> Result<()> {
+        let (name, began) = (&shared.queues[queue].name, Instant::now());
+        let dead = session
+            .bounded("sweep", dead_letter::sweep(client, name, MOST_SWEPT))
+            .await
+            .map(|swept| swept.dead);
+        let share = if matches!(dead, Ok(0)) { SHARE_IN_VAIN } else { SHARE };
+        let pollers = shared.pollers_of(queue);
+        let wait = began.elapsed() * share * pollers * shared.queues.len() as u32;
+        self.due = Some(Instant::now() + wait.clamp(LEAST_BETWEEN * pollers, MOST_BETWEEN));
+        if let dead @ 1.. = dead? {
+            shared.events.emit(WorkerEvent::Swept { queue: name.clone(), dead });
+        }
+        Ok(())
+    }
+}
