@@ -1,14 +1,13 @@
 //! Diagnoses an installation: the findings of `vtq.doctor`, and the checks that only a client can make.
 
 use serde::Serialize;
-use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
 use crate::error::{Error, ErrorKind, Result};
 use crate::migrate::{SchemaState, VERSION, functions, schema_state};
 use crate::name::QueueName;
 use crate::queue::lint::Severity;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
 use crate::worker;
 
 /// The oldest PostgreSQL that vtq works with, and the newest that it is tested on.
@@ -108,8 +107,7 @@ async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diag
 async fn diagnoses<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {
     let what = "look for what is wrong";
     let names = (!queues.is_empty()).then(|| queues.iter().map(QueueName::as_str).collect::<Vec<_>>());
-    let params: [Param<'_>; 1] = [(&names, Type::TEXT_ARRAY)];
-    let rows = call::rows(client, what, crate::sql::DOCTOR, &params).await?;
+    let rows = call::rows(client, what, crate::sql::DOCTOR, &[&names]).await?;
     let diagnosis = |row| {
         Ok(Diagnosis {
             severity: Severity::of(&column::<String>(row, "severity", what)?),

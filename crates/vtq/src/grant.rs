@@ -1,11 +1,10 @@
 //! Grants and revokes the privileges that roles need on queues.
 
-use tokio_postgres::types::Type;
-
 use crate::connect::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 
 /// What a role is to do in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,9 +69,8 @@ impl Vtq {
         for part in queues.chunks(BATCH) {
             let names: Vec<&str> = part.iter().map(QueueName::as_str).collect();
             let word = purpose.word();
-            let params: [Param<'_>; 4] =
-                [(&names, Type::TEXT_ARRAY), (&role, Type::TEXT), (&word, Type::TEXT), (&is_dry, Type::BOOL)];
-            let granted = call::values::<_, String>(&*client, what, crate::sql::GRANT_MANY, &params);
+            let params: Params<'_> = &[&names, &role, &word, &is_dry];
+            let granted = call::values::<_, String>(&*client, what, crate::sql::GRANT_MANY, params);
             statements.extend(client.bounded(what, granted).await?);
         }
         Ok(statements)
@@ -89,8 +87,8 @@ impl Vtq {
         let client = self.client().await?;
         let what = "revoke rights in queues";
         let names: Vec<&str> = queues.iter().map(QueueName::as_str).collect();
-        let params: [Param<'_>; 3] = [(&names, Type::TEXT_ARRAY), (&role, Type::TEXT), (&is_dry, Type::BOOL)];
-        client.bounded(what, call::values(&*client, what, crate::sql::REVOKE, &params)).await
+        let params: Params<'_> = &[&names, &role, &is_dry];
+        client.bounded(what, call::values(&*client, what, crate::sql::REVOKE, params)).await
     }
 }
 
@@ -103,11 +101,5 @@ pub(crate) async fn grant<C: Caller>(
     is_dry: bool,
 ) -> Result<Vec<String>> {
     let what = format!("grant rights in queue `{queue}`");
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&role, Type::TEXT),
-        (&purpose.word(), Type::TEXT),
-        (&is_dry, Type::BOOL),
-    ];
-    call::values(client, &what, crate::sql::GRANT, &params).await
+    call::values(client, &what, crate::sql::GRANT, &[&queue.as_str(), &role, &purpose.word(), &is_dry]).await
 }

@@ -9,7 +9,6 @@ mod report;
 mod tables;
 
 use tokio_postgres::Transaction;
-use tokio_postgres::types::Type;
 
 use self::file::checksum;
 pub use self::history::SchemaState;
@@ -20,7 +19,8 @@ use self::tables::{Schema, create_schema, run_migrations};
 use crate::connect::{NamingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shards::merge::merged;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::{self, BASELINE_VERSION, MIGRATIONS, SCHEMA_FILE, install};
 
 /// What an error says could not be done.
@@ -121,7 +121,7 @@ impl Vtq {
 /// The steps of a migration, in one transaction.
 async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<MigrateReport> {
     let mut tx = client.start_transaction().await.map_err(failed)?;
-    call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
+    call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[&LOCK]).await?;
 
     // 1. What is there.
     let history = History::load(&tx).await?;
@@ -141,8 +141,8 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
 
     // 3. The functions, and with them what each queue has of its own.
     report.installed_functions = functions::install_if_changed(&tx, &history).await?;
-    let params: [Param<'_>; 1] = [(&report.installed_functions, Type::BOOL)];
-    report.remarks.extend(call::values::<_, String>(&tx, WHAT, install::REPAIR, &params).await?);
+    let params: Params<'_> = &[&report.installed_functions];
+    report.remarks.extend(call::values::<_, String>(&tx, WHAT, install::REPAIR, params).await?);
     tx.batch_execute(install::HAND_OVER).await.map_err(failed)?;
     if report.installed_functions {
         report.remarks.extend(grant_all_functions(&mut tx, &runners).await?);

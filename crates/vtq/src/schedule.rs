@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde_json::{Map, Value};
-use tokio_postgres::types::{FromSqlOwned, Type};
+use tokio_postgres::types::FromSqlOwned;
 
 pub use self::cron::Cron;
 pub(crate) use self::due::{Due, due, due_for};
@@ -26,7 +26,8 @@ use crate::queue::backoff::Backoff;
 use crate::queue::manage::Created;
 use crate::queue::send::Outgoing;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 
 /// A message that is sent at every tick of a cron expression.
@@ -184,9 +185,7 @@ impl Vtq {
         until: Option<DateTime<Utc>>,
     ) -> Result<bool> {
         let what = format!("pause schedule `{name}`");
-        let params: [Param<'_>; 3] =
-            [(&name, Type::TEXT), (&reason, Type::TEXT), (&until, Type::TIMESTAMPTZ)];
-        self.value_on_first(&what, sql::SCHEDULE_PAUSE, &params).await
+        self.value_on_first(&what, sql::SCHEDULE_PAUSE, &[&name, &reason, &until]).await
     }
 
     /// Ends a pause; false when there was none. What was missed meanwhile is skipped or made up for, as the schedule
@@ -196,7 +195,7 @@ impl Vtq {
     /// `sql/schedules/plan.sql`
     pub async fn schedule_resume(&self, name: &str) -> Result<bool> {
         let what = format!("resume schedule `{name}`");
-        self.value_on_first(&what, sql::SCHEDULE_RESUME, &[(&name, Type::TEXT)]).await
+        self.value_on_first(&what, sql::SCHEDULE_RESUME, &[&name]).await
     }
 
     /// Sends a schedule's message now, besides its plan, whether it is paused or not.
@@ -205,7 +204,7 @@ impl Vtq {
     /// `sql/schedules/plan.sql`
     pub async fn schedule_run(&self, name: &str) -> Result<MessageId> {
         let what = format!("run schedule `{name}`");
-        self.value_on_first(&what, sql::SCHEDULE_RUN, &[(&name, Type::TEXT)]).await
+        self.value_on_first(&what, sql::SCHEDULE_RUN, &[&name]).await
     }
 
     /// Removes a schedule; false when it was not there. Messages that it has sent stay.
@@ -214,7 +213,7 @@ impl Vtq {
     /// `sql/schedules/plan.sql`
     pub async fn schedule_remove(&self, name: &str) -> Result<bool> {
         let what = format!("remove schedule `{name}`");
-        self.value_on_first(&what, sql::SCHEDULE_REMOVE, &[(&name, Type::TEXT)]).await
+        self.value_on_first(&what, sql::SCHEDULE_REMOVE, &[&name]).await
     }
 
     /// Runs a statement that returns one value on the first shard, which holds the schedules.
@@ -222,7 +221,7 @@ impl Vtq {
         &self,
         what: &str,
         statement: &str,
-        params: &[Param<'_>],
+        params: Params<'_>,
     ) -> Result<T> {
         let client = self.first().await?.client().await?;
         client.bounded(what, call::value(&*client, what, statement, params)).await
@@ -238,23 +237,23 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
     };
     let (headers, policy) = (object("headers", &schedule.headers)?, object("policy", &schedule.policy)?);
     let (missed, cap) = schedule.missed.to_sql();
-    let params: [Param<'_>; 14] = [
-        (&schedule.name, Type::TEXT),
-        (&schedule.cron, Type::TEXT),
-        (&schedule.queue, Type::TEXT),
-        (&Json(&schedule.message.body), Type::JSONB),
-        (&schedule.timezone, Type::TEXT),
-        (&missed, Type::TEXT),
-        (&cap, Type::INT4),
-        (&Interval(schedule.grace), Type::INTERVAL),
-        (&headers.as_deref().map(Json), Type::JSONB),
-        (&schedule.delay.map(Interval), Type::INTERVAL),
-        (&schedule.priority.map(i32::from), Type::INT4),
-        (&schedule.max_attempts.map(i32::from), Type::INT4),
-        (&policy.as_deref().map(Json), Type::JSONB),
-        (&schedule.expires_in.map(Interval), Type::INTERVAL),
+    let params: Params<'_> = &[
+        &schedule.name,
+        &schedule.cron,
+        &schedule.queue,
+        &Json(&schedule.message.body),
+        &schedule.timezone,
+        &missed,
+        &cap,
+        &Interval(schedule.grace),
+        &headers.as_deref().map(Json),
+        &schedule.delay.map(Interval),
+        &schedule.priority.map(i32::from),
+        &schedule.max_attempts.map(i32::from),
+        &policy.as_deref().map(Json),
+        &schedule.expires_in.map(Interval),
     ];
-    let is_new: bool = call::value(client, &what, sql::SCHEDULE_ADD, &params).await?;
+    let is_new: bool = call::value(client, &what, sql::SCHEDULE_ADD, params).await?;
     for new in due(client, &schedule.name).await?.iter().filter(|due| due.next_at.is_none()) {
         new.fire(client).await?;
     }

@@ -5,6 +5,7 @@ pub(crate) mod wire;
 
 pub(crate) mod import;
 pub(crate) mod install;
+pub(crate) mod param;
 pub(crate) mod shards;
 
 /// A file of `sql/`: its path there without the ending, and its text.

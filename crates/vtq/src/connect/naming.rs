@@ -20,7 +20,8 @@ use super::cancel::{cancel_and_wait, in_background};
 use super::session::{BEGIN, Setup, in_transaction};
 use super::settings::Settings;
 use crate::error::{Error, Result};
-use crate::sql::call::{Caller, Param};
+use crate::sql::call::Caller;
+use crate::sql::param::{Params, with_types};
 
 /// Past so many statements with names a connection forgets them: the plan of each takes memory of the server's, and somebody
 /// may have thousands of queues.
@@ -203,7 +204,7 @@ impl NamingClient {
         &self,
         begin: impl FnOnce(bool) -> Option<String>,
         text: &str,
-        params: &[Param<'_>],
+        params: Params<'_>,
     ) -> Result<Vec<Row>, tokio_postgres::Error> {
         let comes_again = self.names.comes_again(text);
         let cache = &self.statement_cache;
@@ -213,7 +214,7 @@ impl NamingClient {
         if !is_own || !comes_again {
             return self.run_once(begin.as_deref(), None, text, params).await;
         }
-        let types: Vec<Type> = params.iter().map(|(_, of)| of.clone()).collect();
+        let types: Vec<Type> = params.iter().map(|param| param.sql_type()).collect();
         if cache.size() > MOST {
             cache.clear();
         }
@@ -235,11 +236,11 @@ impl NamingClient {
         begin: Option<&str>,
         named: Option<Statement>,
         text: &str,
-        params: &[Param<'_>],
+        params: Params<'_>,
     ) -> Result<Vec<Row>, tokio_postgres::Error> {
         let statement = async {
-            let Some(named) = named else { return self.query_typed(text, params).await };
-            let params = params.iter().map(|(value, _)| Unlogged(*value));
+            let Some(named) = named else { return self.query_typed(text, &with_types(params)).await };
+            let params = params.iter().map(|&param| Unlogged(param));
             self.query_raw(&named, params).await?.try_collect().await
         };
         match begin {
@@ -252,7 +253,7 @@ impl NamingClient {
 // The futures are on the heap, as the driver has them for its own trait: they would make that of every verb larger.
 
 impl Caller for NamingClient {
-    async fn call(&self, text: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error> {
+    async fn call(&self, text: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error> {
         let begin = |is_own: bool| (!is_own).then(|| self.setup().begin.clone());
         Box::pin(self.run(begin, text, params)).await
     }
@@ -265,7 +266,7 @@ pub(crate) struct With<'a> {
 }
 
 impl Caller for With<'_> {
-    async fn call(&self, text: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error> {
+    async fn call(&self, text: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error> {
         let begin = |is_own: bool| {
             let begin = if is_own { BEGIN } else { &self.client.setup().begin };
             Some([begin, self.settings].concat())
@@ -279,7 +280,7 @@ impl Caller for With<'_> {
 pub(crate) struct InTransaction<'a>(&'a NamingClient);
 
 impl Caller for InTransaction<'_> {
-    async fn call(&self, text: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error> {
+    async fn call(&self, text: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error> {
         Box::pin(self.0.run_once(None, None, text, params)).await
     }
 }

@@ -2,12 +2,12 @@
 
 use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::Type;
 
 use super::file::{checksum, hex_digest, run_file};
 use super::history::{FUNCTIONS_VERSION, History, record};
 use crate::error::{Error, Result};
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::{self, File, install};
 
 /// Installs all functions, unless those in the database are this library's. Returns whether it did.
@@ -44,7 +44,7 @@ pub(super) async fn install<C: GenericClient + Caller>(client: &C, file: &File) 
         }
         let name = function.split('(').next().unwrap_or_default();
         let what = format!("replace function {name}");
-        let row = call::row(client, &what, install::DROP_AND_GRANT, &[(&name, Type::TEXT)]).await?;
+        let row = call::row(client, &what, install::DROP_AND_GRANT, &[&name]).await?;
         let (drop, grant): (String, String) = (call::column(&row, 0, &what)?, call::column(&row, 1, &what)?);
         let anew = format!("{drop}; {create}\n; {grant}");
         client.batch_execute(&anew).await.map_err(|error| Error::db(&what, &error))?;
@@ -74,14 +74,8 @@ pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
     let paths: Vec<Option<&str>> = definitions.iter().map(|definition| definition.search_path).collect();
     let setting_cts: Vec<i32> = definitions.iter().map(|definition| definition.setting_ct).collect();
     let definers: Vec<bool> = definitions.iter().map(|definition| definition.is_definer).collect();
-    let params: [Param<'_>; 5] = [
-        (&names, Type::TEXT_ARRAY),
-        (&digests, Type::TEXT_ARRAY),
-        (&paths, Type::TEXT_ARRAY),
-        (&setting_cts, Type::INT4_ARRAY),
-        (&definers, Type::BOOL_ARRAY),
-    ];
-    call::values(client, "look up the functions", install::CHANGED_FUNCTIONS, &params).await
+    let params: Params<'_> = &[&names, &digests, &paths, &setting_cts, &definers];
+    call::values(client, "look up the functions", install::CHANGED_FUNCTIONS, params).await
 }
 
 /// The properties of a function that are compared with `pg_proc`, parsed from its CREATE statement.

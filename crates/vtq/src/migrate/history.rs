@@ -1,10 +1,9 @@
 //! The table `vtq._migration`, which records what was installed, with which checksum and by which release.
 
-use tokio_postgres::types::Type;
-
 use super::file::checksum;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::{self, MIGRATIONS, install};
 
 /// The version of this library, recorded with everything that it installs.
@@ -36,9 +35,8 @@ pub(super) fn record_sql(version: i32, name: &str, checksum: &str) -> String {
 }
 
 pub(super) async fn record<C: Caller>(client: &C, version: i32, name: &str, checksum: &str) -> Result<()> {
-    let params: [Param<'_>; 4] =
-        [(&version, Type::INT4), (&name, Type::TEXT), (&checksum, Type::TEXT), (&VERSION, Type::TEXT)];
-    call::rows(client, "record a migration", install::RECORD_MIGRATION, &params).await.map(drop)
+    let params: Params<'_> = &[&version, &name, &checksum, &VERSION];
+    call::rows(client, "record a migration", install::RECORD_MIGRATION, params).await.map(drop)
 }
 
 pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {

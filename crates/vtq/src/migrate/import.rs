@@ -7,14 +7,13 @@
 use std::time::Duration;
 
 use tokio_postgres::GenericClient;
-use tokio_postgres::types::Type;
 
 use super::file::run_file;
 use super::history::LOCK;
 use super::pgmq;
 use crate::connect::{NamingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
 use crate::sql::{self, import, install};
 
 const WHAT: &str = "import from PGMQ";
@@ -139,8 +138,7 @@ impl Vtq {
             return Ok(Vec::new());
         }
         let names: Vec<String> = call::values(&client, WHAT, import::QUEUES, &[]).await?;
-        let params: [Param<'_>; 1] = [(&names, Type::TEXT_ARRAY)];
-        let counts: Option<String> = call::value(&client, WHAT, import::COUNTS, &params).await?;
+        let counts: Option<String> = call::value(&client, WHAT, import::COUNTS, &[&names]).await?;
         let Some(counts) = counts else { return Ok(Vec::new()) };
         let mut queues = Vec::new();
         for row in call::rows(&client, WHAT, &counts, &[]).await? {
@@ -190,11 +188,10 @@ async fn prepare(client: &mut NamingClient, progress: &mut impl FnMut(u64)) -> R
             run(&tx, SETTINGS).await?;
             install_tools(&tx).await?;
             if !is_prepared {
-                call::rows(&tx, WHAT, import::PREPARE_QUEUE, &[(name, Type::TEXT)]).await?;
+                call::rows(&tx, WHAT, import::PREPARE_QUEUE, &[name]).await?;
                 is_prepared = true;
             }
-            let params: [Param<'_>; 2] = [(name, Type::TEXT), (&BATCH, Type::INT4)];
-            let copied: i64 = call::value(&tx, WHAT, import::COPY_BATCH, &params).await?;
+            let copied: i64 = call::value(&tx, WHAT, import::COPY_BATCH, &[name, &BATCH]).await?;
             tx.commit().await.map_err(db)?;
             progress(copied.unsigned_abs());
             if copied < i64::from(BATCH) {
@@ -234,7 +231,7 @@ async fn switch(
 ) -> Result<ImportReport> {
     let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
     let tx = client.start_transaction().await.map_err(db)?;
-    call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[(&LOCK, Type::INT8)]).await?;
+    call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[&LOCK]).await?;
     if direction.is_done(PgmqSchema::load(&tx).await?)? {
         return Ok(ImportReport::default());
     }
@@ -293,7 +290,7 @@ async fn move_all<C: GenericClient>(
 ) -> Result<Vec<ImportedQueue>> {
     let mut queues = Vec::new();
     for name in names {
-        let messages: i64 = call::value(tx, WHAT, one, &[(&name, Type::TEXT)]).await?;
+        let messages: i64 = call::value(tx, WHAT, one, &[&name]).await?;
         progress(messages.unsigned_abs());
         queues.push(ImportedQueue { name, messages: messages.unsigned_abs() });
     }

@@ -1,7 +1,6 @@
 //! Creates the schema and its tables: the baseline for a new database, and then each migration that has not run.
 
 use tokio_postgres::GenericClient;
-use tokio_postgres::types::Type;
 
 use super::file::{checksum, run_file};
 use super::history::{History, record};
@@ -70,7 +69,7 @@ async fn apply<C: GenericClient + Caller>(
     let mut run = Vec::new();
     for file in migration.files {
         let has_run = match file.table() {
-            Some(table) => call::value(client, what, install::HAS_TABLE, &[(&table, Type::TEXT)]).await?,
+            Some(table) => call::value(client, what, install::HAS_TABLE, &[&table]).await?,
             None => is_on_record || (schema == Schema::Ours && is_there(client, migration).await?),
         };
         if !has_run {

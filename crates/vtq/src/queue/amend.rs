@@ -5,14 +5,14 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::message::{MessageId, payload};
 use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::queue::undo::Undo;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json, RawJson};
 
 /// What changes about dead letters that go back. Default: nothing, they go back into their queue as they are, at once.
@@ -116,18 +116,18 @@ pub(crate) async fn redrive_with<C: Caller>(
         None => {}
     }
     let act = options.undo.unwrap_or(Undo::Alone).act();
-    let params: [Param<'_>; 8] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&patch.as_deref().map(Json), Type::JSONB),
-        (&message.as_deref().map(Json), Type::JSONB),
-        (&options.to.as_ref().map(QueueName::as_str), Type::TEXT),
-        (&options.delay.map(Interval), Type::INTERVAL),
-        (&i32::from(qty), Type::INT4),
-        (&act, Type::INT8),
+    let params: Params<'_> = &[
+        &queue.as_str(),
+        &filter.encode()?,
+        &patch.as_deref().map(Json),
+        &message.as_deref().map(Json),
+        &options.to.as_ref().map(QueueName::as_str),
+        &options.delay.map(Interval),
+        &i32::from(qty),
+        &act,
     ];
     let what = format!("redrive in queue `{queue}`");
-    let row = call::row(client, &what, crate::sql::REDRIVE_WITH, &params).await?;
+    let row = call::row(client, &what, crate::sql::REDRIVE_WITH, params).await?;
     Ok(Redriven { ids: column(&row, "msg_ids", &what)?, taken: call::count(&row, "taken", &what)? })
 }
 
@@ -139,14 +139,9 @@ pub(crate) async fn kept<C: Caller>(
     qty: u16,
     after: Option<MessageId>,
 ) -> Result<Vec<KeptMessage>> {
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&act, Type::INT8),
-        (&i32::from(qty), Type::INT4),
-        (&after, Type::INT8),
-    ];
+    let params: Params<'_> = &[&queue.as_str(), &act, &i32::from(qty), &after];
     let what = format!("show what was removed from queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::KEPT, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::KEPT, params).await?;
     let message = |row| {
         Ok(KeptMessage {
             id: column(row, "msg_id", &what)?,

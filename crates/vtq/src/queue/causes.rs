@@ -3,14 +3,14 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::queue::inspect::DeadLetter;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 
 /// What dead letters of a queue died of, and how many of them.
 ///
@@ -47,9 +47,8 @@ pub(crate) async fn dlq_causes<C: Caller>(
     qty: u16,
 ) -> Result<Vec<Cause>> {
     let what = format!("look for causes in the dead letters of queue `{queue}`");
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB), (&i32::from(qty), Type::INT4)];
-    let rows = call::rows(client, &what, crate::sql::DLQ_CAUSES, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?, &i32::from(qty)];
+    let rows = call::rows(client, &what, crate::sql::DLQ_CAUSES, params).await?;
     let cause = |row: &Row| {
         Ok(Cause {
             cause: column(row, "cause", &what)?,
@@ -75,15 +74,9 @@ pub(crate) async fn dlq_find<C: Caller>(
     before: Option<(DateTime<Utc>, MessageId)>,
 ) -> Result<Vec<DeadLetter>> {
     let (at, id) = before.unzip();
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&at, Type::TIMESTAMPTZ),
-        (&id, Type::INT8),
-    ];
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?, &i32::from(qty), &at, &id];
     let what = format!("list dead letters of queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::DLQ_FIND, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::DLQ_FIND, params).await?;
     rows.iter().map(letter_of).collect()
 }
 
@@ -109,7 +102,7 @@ pub(crate) async fn dlq_count<C: Caller>(
     queue: &QueueName,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?];
     let what = format!("count dead letters of queue `{queue}`");
-    call::value(client, &what, crate::sql::DLQ_COUNT, &params).await.map(i64::unsigned_abs)
+    call::value(client, &what, crate::sql::DLQ_COUNT, params).await.map(i64::unsigned_abs)
 }

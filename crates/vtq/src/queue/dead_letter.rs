@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio_postgres::types::Type;
-
 use crate::error::Result;
 use crate::failure::{Reason, Record};
 use crate::message::payload;
@@ -12,7 +10,8 @@ use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::queue::settle::{Holder, Settled};
 use crate::queue::undo::{MovedReport, Undo};
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 
 /// Which dead letters to purge.
@@ -43,16 +42,10 @@ pub(crate) async fn dead_letter<C: Caller>(
     holder: Holder,
 ) -> Result<Settled> {
     let error = payload::encode("error", error)?;
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&lease.id, Type::INT8),
-        (&lease.read_ct, Type::INT4),
-        (&reason.as_str(), Type::TEXT),
-        (&Json(&error), Type::JSONB),
-        (&holder, Type::INT4),
-    ];
+    let params: Params<'_> =
+        &[&queue.as_str(), &lease.id, &lease.read_ct, &reason.as_str(), &Json(&error), &holder];
     let answer: String =
-        call::value(client, &format!("dead-letter in queue `{queue}`"), crate::sql::DEAD_LETTER, &params)
+        call::value(client, &format!("dead-letter in queue `{queue}`"), crate::sql::DEAD_LETTER, params)
             .await?;
     Ok(if answer == "dead" { Settled::Done } else { Settled::LeaseLost })
 }
@@ -64,9 +57,8 @@ pub(crate) async fn redrive<C: Caller>(
     id: MessageId,
     delay: Option<Duration>,
 ) -> Result<bool> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&id, Type::INT8), (&delay.map(Interval), Type::INTERVAL)];
-    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &id, &delay.map(Interval)];
+    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE, params).await
 }
 
 /// Sends one batch of dead letters back into their queue.
@@ -76,16 +68,15 @@ pub(crate) async fn redrive_all<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&filter.encode()?, Type::JSONB)];
-    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_ALL, &params)
+    let params: Params<'_> = &[&queue.as_str(), &i32::from(qty), &filter.encode()?];
+    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_ALL, params)
         .await
         .map(i64::unsigned_abs)
 }
 
 pub(crate) async fn try_on_dead<C: Caller>(client: &C, queue: &QueueName) -> Result<String> {
     let what = format!("try the notices of queue `{queue}`");
-    call::value(client, &what, crate::sql::TRY_ON_DEAD, &[(&queue.as_str(), Type::TEXT)]).await
+    call::value(client, &what, crate::sql::TRY_ON_DEAD, &[&queue.as_str()]).await
 }
 
 pub(crate) async fn redrive_batch<C: Caller>(
@@ -94,9 +85,8 @@ pub(crate) async fn redrive_batch<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<Vec<MessageId>> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4), (&filter.encode()?, Type::JSONB)];
-    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_BATCH, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &i32::from(qty), &filter.encode()?];
+    call::value(client, &format!("redrive in queue `{queue}`"), crate::sql::REDRIVE_BATCH, params).await
 }
 
 /// Moves one batch of dead letters into another queue.
@@ -107,14 +97,9 @@ pub(crate) async fn redrive_to<C: Caller>(
     qty: u16,
     filter: &RedriveFilter,
 ) -> Result<MovedReport> {
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&to.as_str(), Type::TEXT),
-        (&i32::from(qty), Type::INT4),
-        (&filter.encode()?, Type::JSONB),
-    ];
+    let params: Params<'_> = &[&queue.as_str(), &to.as_str(), &i32::from(qty), &filter.encode()?];
     let what = format!("move dead letters of queue `{queue}`");
-    let row = call::row(client, &what, crate::sql::REDRIVE_TO, &params).await?;
+    let row = call::row(client, &what, crate::sql::REDRIVE_TO, params).await?;
     Ok(MovedReport { moved: call::count(&row, 0, &what)?, taken: call::count(&row, 1, &what)? })
 }
 
@@ -124,9 +109,9 @@ pub(crate) async fn redrive_taken<C: Caller>(
     queue: &QueueName,
     filter: &RedriveFilter,
 ) -> Result<u64> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?];
     let what = format!("count in queue `{queue}`");
-    call::value(client, &what, crate::sql::REDRIVE_TAKEN, &params).await.map(i64::unsigned_abs)
+    call::value(client, &what, crate::sql::REDRIVE_TAKEN, params).await.map(i64::unsigned_abs)
 }
 
 /// Removes one dead letter, or one batch of them.
@@ -140,14 +125,9 @@ pub(crate) async fn dlq_purge<C: Caller>(
         Purge::One(id) => (Some(id), None),
         Purge::OlderThan(age) => (None, Some(Interval(age))),
     };
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&id, Type::INT8),
-        (&older_than, Type::INTERVAL),
-        (&i32::from(qty), Type::INT4),
-    ];
+    let params: Params<'_> = &[&queue.as_str(), &id, &older_than, &i32::from(qty)];
     let what = format!("purge dead letters of queue `{queue}`");
-    call::value(client, &what, crate::sql::DLQ_PURGE, &params).await.map(i64::unsigned_abs)
+    call::value(client, &what, crate::sql::DLQ_PURGE, params).await.map(i64::unsigned_abs)
 }
 
 /// Removes one batch of the dead letters that fit.
@@ -158,20 +138,14 @@ pub(crate) async fn dlq_purge_all<C: Caller>(
     qty: u16,
     undo: Undo,
 ) -> Result<u64> {
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&undo.act(), Type::INT8),
-    ];
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?, &i32::from(qty), &undo.act()];
     let what = format!("purge dead letters of queue `{queue}`");
-    call::value(client, &what, crate::sql::DLQ_PURGE_ALL, &params).await.map(i64::unsigned_abs)
+    call::value(client, &what, crate::sql::DLQ_PURGE_ALL, params).await.map(i64::unsigned_abs)
 }
 
 /// Moves messages that can no longer run to the dead letters.
 pub(crate) async fn sweep<C: Caller>(client: &C, queue: &QueueName, qty: u16) -> Result<Swept> {
     let what = format!("sweep queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&i32::from(qty), Type::INT4)];
-    let row = call::row(client, &what, crate::sql::SWEEP, &params).await?;
+    let row = call::row(client, &what, crate::sql::SWEEP, &[&queue.as_str(), &i32::from(qty)]).await?;
     Ok(Swept { dead: call::count(&row, 0, &what)?, abandoned: call::count(&row, 1, &what)? })
 }

@@ -2,14 +2,14 @@
 
 use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
-use tokio_postgres::types::Type;
 
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::queue::send::Outgoing;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::{Json, RawJson};
 
 /// A dead letter as [`Queue::dlq_export`](crate::Queue::dlq_export) writes it.
@@ -43,15 +43,15 @@ pub(crate) async fn dlq_export<C: Caller>(
     qty: u16,
     after: Option<(DateTime<Utc>, MessageId)>,
 ) -> Result<Vec<ExportedLetter>> {
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&after.map(|after| after.0), Type::TIMESTAMPTZ),
-        (&after.map(|after| after.1), Type::INT8),
+    let params: Params<'_> = &[
+        &queue.as_str(),
+        &filter.encode()?,
+        &i32::from(qty),
+        &after.map(|after| after.0),
+        &after.map(|after| after.1),
     ];
     let what = format!("export dead letters of queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::DLQ_EXPORT, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::DLQ_EXPORT, params).await?;
     let letter = |row| {
         Ok(ExportedLetter {
             id: column(row, "msg_id", &what)?,
@@ -69,9 +69,9 @@ pub(crate) async fn dlq_import<C: Caller>(
     letters: &[Outgoing],
 ) -> Result<ImportedLetters> {
     let letters: Vec<Json<&str>> = letters.iter().map(|letter| Json(letter.body.as_str())).collect();
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&letters, Type::JSONB_ARRAY)];
+    let params: Params<'_> = &[&queue.as_str(), &letters];
     let what = format!("import dead letters into queue `{queue}`");
-    let row = call::row(client, &what, crate::sql::DLQ_IMPORT, &params).await.map_err(with_letter_index)?;
+    let row = call::row(client, &what, crate::sql::DLQ_IMPORT, params).await.map_err(with_letter_index)?;
     Ok(ImportedLetters {
         imported: call::count(&row, "imported", &what)?,
         present: call::count(&row, "present", &what)?,

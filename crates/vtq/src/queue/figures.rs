@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
 use crate::shards::merge::merged;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::Interval;
 
 /// What workers got done in a queue within one step of time.
@@ -52,9 +52,8 @@ pub(crate) async fn figures<C: Caller>(
     step: Duration,
 ) -> Result<Vec<Figures>> {
     let what = format!("look what was done in queue `{queue}`");
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&Interval(last), Type::INTERVAL), (&Interval(step), Type::INTERVAL)];
-    let rows = call::rows(client, &what, crate::sql::FIGURES, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &Interval(last), &Interval(step)];
+    let rows = call::rows(client, &what, crate::sql::FIGURES, params).await?;
     let count = |row: &Row, index| call::count(row, index, &what);
     let percentiles = |row: &Row, first: usize| {
         let length = |index| Ok(column::<Option<Interval>>(row, index, &what)?.map(|length| length.0));

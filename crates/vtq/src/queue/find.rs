@@ -4,13 +4,13 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::MessageFilter;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::RawJson;
 
 /// Whether a list brings the messages and their headers along, which may be large, and secret.
@@ -79,15 +79,10 @@ pub(crate) async fn find<C: Caller>(
     before: Option<MessageId>,
     payload: Payload,
 ) -> Result<Vec<FoundMessage>> {
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&before, Type::INT8),
-        (&(payload == Payload::With), Type::BOOL),
-    ];
+    let params: Params<'_> =
+        &[&queue.as_str(), &filter.encode()?, &i32::from(qty), &before, &(payload == Payload::With)];
     let what = format!("list messages of queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::FIND, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::FIND, params).await?;
     rows.iter().map(|row| message_of(row, &what)).collect()
 }
 
@@ -114,7 +109,7 @@ fn message_of(row: &Row, what: &str) -> Result<FoundMessage> {
 
 /// Counts the matching messages.
 pub(crate) async fn count<C: Caller>(client: &C, queue: &QueueName, filter: &MessageFilter) -> Result<u64> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?];
     let what = format!("count messages of queue `{queue}`");
-    call::value(client, &what, crate::sql::COUNT, &params).await.map(i64::unsigned_abs)
+    call::value(client, &what, crate::sql::COUNT, params).await.map(i64::unsigned_abs)
 }

@@ -7,14 +7,15 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
-use tokio_postgres::types::{Json, Type};
+use tokio_postgres::types::Json;
 
 use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::shards::merge::merged;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, RawJson};
 
 /// How long a worker may be silent. An idle one gives a sign of life every minute, and asks for messages every 40 s if
@@ -274,14 +275,12 @@ async fn workers<C: Caller>(client: &C) -> Result<Vec<WorkerInfo>> {
 /// Metrics of one queue.
 pub(crate) async fn metrics<C: Caller>(client: &C, queue: &QueueName, is_exact: bool) -> Result<Metrics> {
     let what = format!("measure queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&is_exact, Type::BOOL)];
-    metrics_of(&call::row(client, &what, crate::sql::METRICS, &params).await?)
+    metrics_of(&call::row(client, &what, crate::sql::METRICS, &[&queue.as_str(), &is_exact]).await?)
 }
 
 /// Metrics of all queues, in order of name.
 pub(crate) async fn metrics_all<C: Caller>(client: &C, is_exact: bool) -> Result<Vec<Metrics>> {
-    let params: [Param<'_>; 1] = [(&is_exact, Type::BOOL)];
-    let rows = call::rows(client, "measure the queues", crate::sql::METRICS_ALL, &params).await?;
+    let rows = call::rows(client, "measure the queues", crate::sql::METRICS_ALL, &[&is_exact]).await?;
     rows.iter().map(metrics_of).collect()
 }
 
@@ -319,8 +318,7 @@ pub(crate) async fn dlq_show<C: Caller>(
     id: MessageId,
 ) -> Result<Option<DeadLetterDetail>> {
     let what = format!("show a dead letter of queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
-    let rows = call::rows(client, &what, crate::sql::DLQ_SHOW, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::DLQ_SHOW, &[&queue.as_str(), &id]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
     Ok(Some(DeadLetterDetail {
         id,
@@ -339,8 +337,8 @@ pub(crate) async fn attempts<C: Caller>(
     id: MessageId,
 ) -> Result<Vec<Attempt>> {
     let what = format!("list attempts in queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
-    let attempts: Vec<Json<Attempt>> = call::values(client, &what, crate::sql::ATTEMPTS, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &id];
+    let attempts: Vec<Json<Attempt>> = call::values(client, &what, crate::sql::ATTEMPTS, params).await?;
     Ok(attempts.into_iter().map(|Json(attempt)| attempt).collect())
 }
 
@@ -350,9 +348,9 @@ pub(crate) async fn explain<C: Caller>(
     queue: &QueueName,
     id: MessageId,
 ) -> Result<Box<RawValue>> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
+    let params: Params<'_> = &[&queue.as_str(), &id];
     let json: RawJson =
-        call::value(client, &format!("explain a message of queue `{queue}`"), crate::sql::EXPLAIN, &params)
+        call::value(client, &format!("explain a message of queue `{queue}`"), crate::sql::EXPLAIN, params)
             .await?;
     Ok(json.0)
 }

@@ -2,12 +2,11 @@
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
 
 /// A key that is in use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -37,10 +36,8 @@ pub(crate) async fn keys<C: Caller>(
     key: Option<&str>,
     qty: u16,
 ) -> Result<Vec<KeyInUse>> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&key, Type::TEXT), (&i32::from(qty), Type::INT4)];
     let what = format!("look for keys in queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::KEYS, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::KEYS, &[&queue.as_str(), &key, &i32::from(qty)]).await?;
     let key = |row| {
         Ok(KeyInUse {
             kind: column(row, "kind", &what)?,

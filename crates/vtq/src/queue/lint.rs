@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
 use crate::error::Result;
 use crate::message::payload;
 use crate::name::QueueName;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 
 /// One thing to know about the settings of a queue.
@@ -155,10 +155,8 @@ pub(crate) async fn lint<C: Caller>(
     deadline: Option<Duration>,
 ) -> Result<Vec<Finding>> {
     let (drain, deadline) = (drain.map(Interval), deadline.map(Interval));
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&drain, Type::INTERVAL), (&deadline, Type::INTERVAL)];
     let what = format!("lint queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::LINT, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::LINT, &[&queue.as_str(), &drain, &deadline]).await?;
     let finding = |row| {
         Ok(Finding {
             severity: Severity::of(&column::<String>(row, "severity", &what)?),
@@ -174,9 +172,8 @@ pub(crate) async fn time_to_dead_letter<C: Caller>(
     client: &C,
     queue: &QueueName,
 ) -> Result<TimeToDeadLetter> {
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
     let what = format!("work out how long messages of queue `{queue}` take to the dead letters");
-    let row = call::row(client, &what, crate::sql::TIME_TO_DLQ, &params).await?;
+    let row = call::row(client, &what, crate::sql::TIME_TO_DLQ, &[&queue.as_str()]).await?;
     let length = |name: &str| column::<Interval>(&row, name, &what).map(|Interval(length)| length);
     Ok(TimeToDeadLetter {
         waits_least: length("waits_least")?,
@@ -196,14 +193,9 @@ async fn simulate_backoff<C: Caller>(
     let (failures, runs) = (i32::from(simulation.failures), i64::from(simulation.runs));
     let runs = i32::try_from(runs).unwrap_or(i32::MAX);
     let messages = simulation.messages.map(i64::from);
-    let params: [Param<'_>; 4] = [
-        (&Json(&policy), Type::JSONB),
-        (&failures, Type::INT4),
-        (&runs, Type::INT4),
-        (&messages, Type::INT8),
-    ];
+    let params: Params<'_> = &[&Json(&policy), &failures, &runs, &messages];
     let what = "simulate a backoff";
-    let rows = call::rows(client, what, crate::sql::SIMULATE_BACKOFF, &params).await?;
+    let rows = call::rows(client, what, crate::sql::SIMULATE_BACKOFF, params).await?;
     let failure = |row| {
         let length = |name: &str| column::<Interval>(row, name, what).map(|Interval(length)| length);
         let count = |name: &str| column::<i64>(row, name, what).map(|count| count.max(0).unsigned_abs());

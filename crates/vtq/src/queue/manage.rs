@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde_json::{Map, Value, json};
-use tokio_postgres::types::Type;
 
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::message::payload;
 use crate::name::QueueName;
 use crate::queue::backoff::Backoff;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::{Json, RawJson};
 
 /// The options of a queue. What is not set is the default's.
@@ -185,9 +185,9 @@ pub(crate) async fn create<C: Caller>(
     options: &QueueOptions,
 ) -> Result<Created> {
     let options = payload::encode("options", &options.0)?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&options), Type::JSONB)];
+    let params: Params<'_> = &[&queue.as_str(), &Json(&options)];
     let is_new: bool =
-        call::value(client, &format!("create queue `{queue}`"), crate::sql::CREATE_QUEUE, &params).await?;
+        call::value(client, &format!("create queue `{queue}`"), crate::sql::CREATE_QUEUE, params).await?;
     Ok(if is_new { Created::New } else { Created::Existing })
 }
 
@@ -198,22 +198,19 @@ pub(crate) async fn set<C: Caller>(
     options: &QueueOptions,
 ) -> Result<Map<String, Value>> {
     let options = payload::encode("options", &options.0)?;
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&Json(&options), Type::JSONB)];
-    object(call::value(client, &format!("change queue `{queue}`"), crate::sql::SET_QUEUE, &params).await?)
+    let params: Params<'_> = &[&queue.as_str(), &Json(&options)];
+    object(call::value(client, &format!("change queue `{queue}`"), crate::sql::SET_QUEUE, params).await?)
 }
 
 /// Answers all options.
 pub(crate) async fn options<C: Caller>(client: &C, queue: &QueueName) -> Result<Map<String, Value>> {
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
-    object(
-        call::value(client, &format!("look up queue `{queue}`"), crate::sql::QUEUE_OPTIONS, &params).await?,
-    )
+    let params: Params<'_> = &[&queue.as_str()];
+    object(call::value(client, &format!("look up queue `{queue}`"), crate::sql::QUEUE_OPTIONS, params).await?)
 }
 
 /// Removes a queue with all that is in it.
 pub(crate) async fn drop_queue<C: Caller>(client: &C, queue: &QueueName) -> Result<bool> {
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
-    call::value(client, &format!("drop queue `{queue}`"), crate::sql::DROP_QUEUE, &params).await
+    call::value(client, &format!("drop queue `{queue}`"), crate::sql::DROP_QUEUE, &[&queue.as_str()]).await
 }
 
 /// Stops reads.
@@ -223,33 +220,31 @@ pub(crate) async fn pause<C: Caller>(
     reason: Option<&str>,
     until: Option<DateTime<Utc>>,
 ) -> Result<bool> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&reason, Type::TEXT), (&until, Type::TIMESTAMPTZ)];
-    call::value(client, &format!("pause queue `{queue}`"), crate::sql::PAUSE, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &reason, &until];
+    call::value(client, &format!("pause queue `{queue}`"), crate::sql::PAUSE, params).await
 }
 
 /// Lets reads go on.
 pub(crate) async fn resume<C: Caller>(client: &C, queue: &QueueName) -> Result<bool> {
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
-    call::value(client, &format!("resume queue `{queue}`"), crate::sql::RESUME, &params).await
+    call::value(client, &format!("resume queue `{queue}`"), crate::sql::RESUME, &[&queue.as_str()]).await
 }
 
 /// Removes a live message.
 pub(crate) async fn cancel<C: Caller>(client: &C, queue: &QueueName, id: MessageId) -> Result<bool> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
-    call::value(client, &format!("cancel in queue `{queue}`"), crate::sql::CANCEL, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &id];
+    call::value(client, &format!("cancel in queue `{queue}`"), crate::sql::CANCEL, params).await
 }
 
 /// Makes a message that waits due now.
 pub(crate) async fn run_now<C: Caller>(client: &C, queue: &QueueName, id: MessageId) -> Result<bool> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
-    call::value(client, &format!("hurry a message of queue `{queue}`"), crate::sql::RUN_NOW, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &id];
+    call::value(client, &format!("hurry a message of queue `{queue}`"), crate::sql::RUN_NOW, params).await
 }
 
 /// Retention, partitions, compaction.
 pub(crate) async fn maintain<C: Caller>(client: &C, queue: &QueueName) -> Result<Map<String, Value>> {
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
-    object(call::value(client, &format!("maintain queue `{queue}`"), crate::sql::MAINTAIN, &params).await?)
+    let params: Params<'_> = &[&queue.as_str()];
+    object(call::value(client, &format!("maintain queue `{queue}`"), crate::sql::MAINTAIN, params).await?)
 }
 
 pub(super) fn object(json: RawJson) -> Result<Map<String, Value>> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
 use crate::error::Result;
@@ -13,7 +12,8 @@ use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
 use crate::shards::merge::merged;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, RawJson};
 
 /// What failed in a queue within one minute.
@@ -189,7 +189,7 @@ async fn throughput<C: Caller>(client: &C) -> Result<Vec<Throughput>> {
 
 async fn failures<C: Caller>(client: &C, since: Option<DateTime<Utc>>) -> Result<Vec<Failures>> {
     let what = "count failures";
-    let rows = call::rows(client, what, crate::sql::FAILURES, &[(&since, Type::TIMESTAMPTZ)]).await?;
+    let rows = call::rows(client, what, crate::sql::FAILURES, &[&since]).await?;
     let failures = |row: &Row| {
         Ok(Failures {
             queue: column(row, "queue_name", what)?,
@@ -208,9 +208,7 @@ pub(crate) async fn errors<C: Caller>(
     until: Option<DateTime<Utc>>,
 ) -> Result<Vec<FailedWith>> {
     let what = format!("look what failed in queue `{queue}`");
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&since, Type::TIMESTAMPTZ), (&until, Type::TIMESTAMPTZ)];
-    let rows = call::rows(client, &what, crate::sql::ERRORS, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::ERRORS, &[&queue.as_str(), &since, &until]).await?;
     let failed = |row: &Row| {
         Ok(FailedWith {
             error_class: column(row, "error_class", &what)?,
@@ -228,8 +226,7 @@ pub(crate) async fn outcomes<C: Caller>(
     ids: &[MessageId],
 ) -> Result<Vec<MessageOutcome>> {
     let what = format!("look what became of messages of queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&ids, Type::INT8_ARRAY)];
-    let rows = call::rows(client, &what, crate::sql::OUTCOMES, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::OUTCOMES, &[&queue.as_str(), &ids]).await?;
     let outcome = |row: &Row| {
         Ok(MessageOutcome {
             id: column(row, "msg_id", &what)?,
@@ -249,8 +246,7 @@ pub(crate) async fn show<C: Caller>(
     id: MessageId,
 ) -> Result<Option<(Option<Box<RawValue>>, Box<RawValue>)>> {
     let what = format!("show a message of queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&id, Type::INT8)];
-    let rows = call::rows(client, &what, crate::sql::SHOW, &params).await?;
+    let rows = call::rows(client, &what, crate::sql::SHOW, &[&queue.as_str(), &id]).await?;
     let shown = |row: &Row| {
         Ok((
             column::<Option<RawJson>>(row, "headers", &what)?.map(|json| json.0),
@@ -266,8 +262,8 @@ pub(crate) async fn dlq_minutes<C: Caller>(
     filter: &RedriveFilter,
 ) -> Result<Vec<Deaths>> {
     let what = format!("count deaths in queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
-    let rows = call::rows(client, &what, crate::sql::DLQ_MINUTES, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?];
+    let rows = call::rows(client, &what, crate::sql::DLQ_MINUTES, params).await?;
     let deaths = |row: &Row| {
         Ok(Deaths {
             cause: column(row, "cause", &what)?,
@@ -284,8 +280,8 @@ pub(crate) async fn dlq_common<C: Caller>(
     filter: &RedriveFilter,
 ) -> Result<Vec<Common>> {
     let what = format!("compare dead letters of queue `{queue}`");
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&filter.encode()?, Type::JSONB)];
-    let rows = call::rows(client, &what, crate::sql::DLQ_COMMON, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?];
+    let rows = call::rows(client, &what, crate::sql::DLQ_COMMON, params).await?;
     let count = |row: &Row, name: &str| call::count(row, name, &what);
     let common = |row: &Row| {
         Ok(Common {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use tokio_postgres::types::Type;
 
 use crate::error::{Error, Result};
 use crate::message::{Message, MessageId};
 use crate::name::QueueName;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::Interval;
 
 /// How to read.
@@ -76,13 +76,10 @@ pub(crate) async fn read<C: Caller>(
     queue: &QueueName,
     options: &ReadOptions,
 ) -> Result<Vec<Message>> {
-    let params: [Param<'_>; 3] = [
-        (&queue.as_str(), Type::TEXT),
-        (&options.visibility_timeout.map(Interval), Type::INTERVAL),
-        (&qty(options.qty)?, Type::INT4),
-    ];
+    let params: Params<'_> =
+        &[&queue.as_str(), &options.visibility_timeout.map(Interval), &qty(options.qty)?];
     let what = format!("read from queue `{queue}`");
-    let rows = call::own_rows(client, &what, &sql::own::read(queue), sql::READ, &params).await?;
+    let rows = call::own_rows(client, &what, &sql::own::read(queue), sql::READ, params).await?;
     rows.iter().map(Message::from_row).collect()
 }
 
@@ -110,19 +107,12 @@ pub(crate) async fn claim<C: Caller>(
     let visibility_timeout = options.visibility_timeout.map(Interval);
     let ready_at = positions.map(|positions| &positions.ready_at);
     let msg_id = positions.map(|positions| &positions.msg_id);
-    let params: [Param<'_>; 7] = [
-        (&queue.as_str(), Type::TEXT),
-        (&visibility_timeout, Type::INTERVAL),
-        (&qty, Type::INT4),
-        (&ready_at, Type::TIMESTAMPTZ_ARRAY),
-        (&msg_id, Type::INT8_ARRAY),
-        (&holder, Type::INT4),
-        (&lock_timeout, Type::TEXT),
-    ];
+    let params: Params<'_> =
+        &[&queue.as_str(), &visibility_timeout, &qty, &ready_at, &msg_id, &holder, &lock_timeout];
     let what = format!("read from queue `{queue}`");
-    let rows = match call::rows(client, &what, &sql::own::claim(queue, verb), &params).await {
+    let rows = match call::rows(client, &what, &sql::own::claim(queue, verb), params).await {
         Err(error) if !is_quick && (error.is_missing_function() || error.is_missing_column()) => {
-            call::rows(client, &what, sql::CLAIM, &params).await?
+            call::rows(client, &what, sql::CLAIM, params).await?
         }
         rows => rows?,
     };
@@ -139,8 +129,8 @@ pub(crate) async fn claim<C: Caller>(
 /// Tells after which places the messages begin that have never run; nothing where none is due.
 pub(crate) async fn untried<C: Caller>(client: &C, queue: &QueueName) -> Result<Option<Positions>> {
     let what = format!("look for what has never run in queue `{queue}`");
-    let params: [Param<'_>; 1] = [(&queue.as_str(), Type::TEXT)];
-    let places: Option<Vec<DateTime<Utc>>> = call::value(client, &what, sql::UNTRIED, &params).await?;
+    let params: Params<'_> = &[&queue.as_str()];
+    let places: Option<Vec<DateTime<Utc>>> = call::value(client, &what, sql::UNTRIED, params).await?;
     Ok(places.map(|places| places.into_iter().map(|ready_at| (Some(ready_at), None)).collect()))
 }
 
@@ -155,8 +145,8 @@ fn line_up(claimed: &mut [Claimed]) {
 
 /// Shows what a read would hand out.
 pub(crate) async fn peek<C: Caller>(client: &C, queue: &QueueName, quantity: usize) -> Result<Vec<Message>> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&qty(quantity)?, Type::INT4)];
-    let rows = call::rows(client, &format!("peek into queue `{queue}`"), sql::PEEK, &params).await?;
+    let params: Params<'_> = &[&queue.as_str(), &qty(quantity)?];
+    let rows = call::rows(client, &format!("peek into queue `{queue}`"), sql::PEEK, params).await?;
     rows.iter().map(Message::from_row).collect()
 }
 

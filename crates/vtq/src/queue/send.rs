@@ -10,7 +10,6 @@ use std::borrow::Cow;
 
 use chrono::{DateTime, Utc};
 use tokio_postgres::Row;
-use tokio_postgres::types::{ToSql, Type};
 
 pub(crate) use self::copy::copy;
 use self::key::Keys;
@@ -21,7 +20,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::{Param, Params, Typed};
 use crate::sql::wire::{Interval, Json};
 use crate::trace::Sender;
 
@@ -85,35 +85,35 @@ impl<'a> Shared<'a> {
         queue: &QueueName,
         what: &str,
         call: Call,
-        parts: &Parts<impl ToSql + Sync, impl ToSql + Sync, impl ToSql + Sync>,
+        parts: &Parts<impl Param, impl Param, impl Param + Typed>,
     ) -> Result<Vec<Row>> {
         let policy = self.policy.as_deref().map(Json);
-        let params: [Param<'_>; 17] = [
-            (&queue.as_str(), Type::TEXT),
-            (&parts.messages, parts.json_type.clone()),
-            (&parts.headers, parts.json_type.clone()),
-            (&self.delay, Type::INTERVAL),
-            (&self.visible_at, Type::TIMESTAMPTZ),
-            (&self.priority, Type::INT4),
-            (&self.max_attempts, Type::INT4),
-            (&policy, Type::JSONB),
-            (&self.expires_at, Type::TIMESTAMPTZ),
-            (&self.retry_until, Type::TIMESTAMPTZ),
-            (&parts.unique_keys, parts.key_type.clone()),
-            (&self.unique_until, Type::TEXT),
-            (&self.unique_for, Type::INTERVAL),
-            (&self.on_conflict, Type::TEXT),
-            (&self.max_wait, Type::INTERVAL),
-            (&parts.group_keys, parts.key_type.clone()),
-            (&parts.exclusive_keys, parts.key_type.clone()),
+        let params: Params<'_> = &[
+            &queue.as_str(),
+            &parts.messages,
+            &parts.headers,
+            &self.delay,
+            &self.visible_at,
+            &self.priority,
+            &self.max_attempts,
+            &policy,
+            &self.expires_at,
+            &self.retry_until,
+            &parts.unique_keys,
+            &self.unique_until,
+            &self.unique_for,
+            &self.on_conflict,
+            &self.max_wait,
+            &parts.group_keys,
+            &parts.exclusive_keys,
         ];
         let has_keys =
             parts.unique_keys.is_some() || parts.group_keys.is_some() || parts.exclusive_keys.is_some();
         match call.own {
             Some(own) if !self.has_rules() && !has_keys => {
-                call::own_rows(client, what, &own(queue), call.verb, &params).await
+                call::own_rows(client, what, &own(queue), call.verb, params).await
             }
-            _ => call::rows(client, what, call.verb, &params).await,
+            _ => call::rows(client, what, call.verb, params).await,
         }
     }
 
@@ -146,8 +146,6 @@ struct Parts<M, H, K> {
     unique_keys: Option<K>,
     group_keys: Option<K>,
     exclusive_keys: Option<K>,
-    json_type: Type,
-    key_type: Type,
 }
 
 type One<'a> = Parts<Json<&'a str>, Option<Json<Cow<'a, str>>>, &'a str>;
@@ -161,8 +159,6 @@ impl<'a> One<'a> {
             unique_keys: shared.key_of(message, |keys| &keys.unique),
             group_keys: shared.key_of(message, |keys| &keys.group),
             exclusive_keys: shared.key_of(message, |keys| &keys.exclusive),
-            json_type: Type::JSONB,
-            key_type: Type::TEXT,
         }
     }
 }
@@ -182,8 +178,6 @@ impl<'a> Many<'a> {
             unique_keys: keys(|keys| &keys.unique),
             group_keys: keys(|keys| &keys.group),
             exclusive_keys: keys(|keys| &keys.exclusive),
-            json_type: Type::JSONB_ARRAY,
-            key_type: Type::TEXT_ARRAY,
         }
     }
 }

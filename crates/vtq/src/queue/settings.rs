@@ -2,7 +2,6 @@
 
 use serde_json::{Map, Value};
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use super::Queue;
 use crate::connect::Vtq;
@@ -11,7 +10,8 @@ use crate::message::payload;
 use crate::name::QueueName;
 use crate::queue::manage::{QueueOptions, object};
 use crate::shards::merge::merged;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::Json;
 
 /// An option as it is in force.
@@ -77,13 +77,13 @@ impl Queue {
 
 async fn set_defaults<C: Caller>(client: &C, options: &QueueOptions) -> Result<Map<String, Value>> {
     let options = payload::encode("options", &options.0)?;
-    let params: [Param<'_>; 1] = [(&Json(&options), Type::JSONB)];
-    object(call::value(client, "change the options of all queues", crate::sql::SET_DEFAULTS, &params).await?)
+    let params: Params<'_> = &[&Json(&options)];
+    object(call::value(client, "change the options of all queues", crate::sql::SET_DEFAULTS, params).await?)
 }
 
 async fn settings<C: Caller>(client: &C, queue: &QueueName) -> Result<Vec<Setting>> {
     let what = format!("look up queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::SETTINGS, &[(&queue.as_str(), Type::TEXT)]).await?;
+    let rows = call::rows(client, &what, crate::sql::SETTINGS, &[&queue.as_str()]).await?;
     rows.iter().map(|row| setting(row, &what)).collect()
 }
 
@@ -102,6 +102,6 @@ fn setting(row: &Row, what: &str) -> Result<Setting> {
 }
 
 async fn rename<C: Caller>(client: &C, queue: &QueueName, name: &QueueName) -> Result<()> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&name.as_str(), Type::TEXT)];
-    call::rows(client, &format!("rename queue `{queue}`"), crate::sql::RENAME_QUEUE, &params).await.map(drop)
+    let params: Params<'_> = &[&queue.as_str(), &name.as_str()];
+    call::rows(client, &format!("rename queue `{queue}`"), crate::sql::RENAME_QUEUE, params).await.map(drop)
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::failure::{Failure, Reason, Wish};
@@ -12,7 +11,8 @@ use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::{Param, Params};
 use crate::sql::wire::{Interval, Json};
 
 /// Whether a lease was still held.
@@ -59,9 +59,8 @@ impl<'a> LeaseParams<'a> {
     }
 
     /// Returns these parameters, followed by `rest`.
-    fn and(&'a self, rest: &[Param<'a>]) -> Vec<Param<'a>> {
-        let first: [Param<'a>; 3] =
-            [(&self.queue, Type::TEXT), (&self.ids, Type::INT8_ARRAY), (&self.read_cts, Type::INT4_ARRAY)];
+    fn and(&'a self, rest: &[&'a dyn Param]) -> Vec<&'a dyn Param> {
+        let first: [&dyn Param; 3] = [&self.queue, &self.ids, &self.read_cts];
         [&first, rest].concat()
     }
 }
@@ -74,7 +73,7 @@ pub(crate) async fn ack<C: Caller>(
     holder: Holder,
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
-    let params = leases.and(&[(&holder, Type::INT4)]);
+    let params = leases.and(&[&holder]);
     let what = format!("ack in queue `{queue}`");
     let rows = call::own_rows(client, &what, &sql::own::ack(queue), sql::ACK, &params).await?;
     call::column(call::only(&rows, &what)?, 0, &what)
@@ -89,7 +88,7 @@ pub(crate) async fn extend<C: Caller>(
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
     let timeout = visibility_timeout.map(Interval);
-    let params = leases.and(&[(&timeout, Type::INTERVAL)]);
+    let params = leases.and(&[&timeout]);
     let what = format!("extend leases in queue `{queue}`");
     call::own_values(client, &what, &sql::own::extend(queue), sql::EXTEND, &params).await
 }
@@ -105,8 +104,7 @@ pub(crate) async fn heartbeat<C: Caller>(
     let (leases, started): (Vec<Lease>, Vec<bool>) = leases.iter().copied().unzip();
     let leases = LeaseParams::new(queue, &leases);
     let timeout = Interval(visibility_timeout);
-    let params =
-        leases.and(&[(&timeout, Type::INTERVAL), (&started, Type::BOOL_ARRAY), (&holder, Type::INT4)]);
+    let params = leases.and(&[&timeout, &started, &holder]);
     let what = format!("extend leases in queue `{queue}`");
     call::own_values(client, &what, &sql::own::heartbeat(queue), sql::HEARTBEAT, &params).await
 }
@@ -133,8 +131,8 @@ pub(crate) async fn locked<C: Caller>(
     queue: &QueueName,
     ids: &[MessageId],
 ) -> Result<Vec<MessageId>> {
-    let params: [Param<'_>; 2] = [(&queue.as_str(), Type::TEXT), (&ids, Type::INT8_ARRAY)];
-    call::values(client, &format!("look up locks in queue `{queue}`"), sql::LOCKED, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &ids];
+    call::values(client, &format!("look up locks in queue `{queue}`"), sql::LOCKED, params).await
 }
 
 /// Records the outcomes of runs that ended after their leases were lost.
@@ -145,7 +143,7 @@ pub(crate) async fn late<C: Caller>(client: &C, queue: &QueueName, runs: &[(Leas
         .iter()
         .map(|is_success| if *is_success { "late_success" } else { "late_failure" })
         .collect();
-    let params = leases.and(&[(&outcomes, Type::TEXT_ARRAY)]);
+    let params = leases.and(&[&outcomes]);
     call::value(client, &format!("record late runs in queue `{queue}`"), sql::LATE, &params).await
 }
 
@@ -156,9 +154,8 @@ pub(crate) async fn renew_lapsed<C: Caller>(
     away: Duration,
     holder: i32,
 ) -> Result<i64> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&Interval(away), Type::INTERVAL), (&holder, Type::INT4)];
-    call::value(client, &format!("renew leases of queue `{queue}`"), sql::RENEW_LAPSED, &params).await
+    let params: Params<'_> = &[&queue.as_str(), &Interval(away), &holder];
+    call::value(client, &format!("renew leases of queue `{queue}`"), sql::RENEW_LAPSED, params).await
 }
 
 /// What a failure costs its message.
@@ -184,15 +181,9 @@ pub(crate) async fn fail<C: Caller>(
         Cost::FirstAttemptOnly => sql::FAIL_RESTING,
     };
     let error = payload::encode("error", &failure.0.error)?;
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&lease.id, Type::INT8),
-        (&lease.read_ct, Type::INT4),
-        (&Json(&error), Type::JSONB),
-        (&failure.wait().map(Interval), Type::INTERVAL),
-        (&holder, Type::INT4),
-    ];
-    fate(&call::row(client, &what, statement, &params).await?, &what)
+    let params: Params<'_> =
+        &[&queue.as_str(), &lease.id, &lease.read_ct, &Json(&error), &failure.wait().map(Interval), &holder];
+    fate(&call::row(client, &what, statement, params).await?, &what)
 }
 
 /// Settles many as failed, all or none, and answers in their order. With a reason they are dead.
@@ -209,8 +200,8 @@ pub(crate) async fn fail_batch<C: Caller>(
     let (error, wait) = (Json(&error), failure.wait().map(Interval));
     let word = reason.map(Reason::as_str);
     let (statement, params) = match reason {
-        Some(_) => (sql::DEAD_LETTER_BATCH, leases.and(&[(&word, Type::TEXT), (&error, Type::JSONB)])),
-        None => (sql::FAIL_BATCH, leases.and(&[(&error, Type::JSONB), (&wait, Type::INTERVAL)])),
+        Some(_) => (sql::DEAD_LETTER_BATCH, leases.and(&[&word, &error])),
+        None => (sql::FAIL_BATCH, leases.and(&[&error, &wait])),
     };
     call::rows(client, &what, statement, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
@@ -227,7 +218,7 @@ pub(crate) async fn defer_batch<C: Caller>(
     let leases = LeaseParams::new(queue, leases);
     let reason = reason.map(crate::failure::clean);
     let delay = Interval(delay);
-    let params = leases.and(&[(&delay, Type::INTERVAL), (&reason, Type::TEXT)]);
+    let params = leases.and(&[&delay, &reason]);
     call::rows(client, &what, sql::DEFER_BATCH, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
@@ -245,16 +236,10 @@ pub(crate) async fn fail_without_dlq<C: Caller>(
         Wish::Die(reason) => Some(reason),
     };
     let error = payload::encode("error", &failure.0.error)?;
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&lease.id, Type::INT8),
-        (&lease.read_ct, Type::INT4),
-        (&reason.map(Reason::as_str), Type::TEXT),
-        (&Json(&error), Type::JSONB),
-        (&holder, Type::INT4),
-    ];
+    let params: Params<'_> =
+        &[&queue.as_str(), &lease.id, &lease.read_ct, &reason.map(Reason::as_str), &Json(&error), &holder];
     let what = format!("record a failure in queue `{queue}`");
-    let is_held = call::value(client, &what, sql::FAIL_WITHOUT_DLQ, &params).await?;
+    let is_held = call::value(client, &what, sql::FAIL_WITHOUT_DLQ, params).await?;
     Ok(if is_held { Settled::Done } else { Settled::LeaseLost })
 }
 
@@ -269,15 +254,9 @@ pub(crate) async fn defer<C: Caller>(
 ) -> Result<Fate> {
     let what = format!("defer in queue `{queue}`");
     let reason = reason.map(crate::failure::clean);
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&lease.id, Type::INT8),
-        (&lease.read_ct, Type::INT4),
-        (&Interval(delay), Type::INTERVAL),
-        (&reason, Type::TEXT),
-        (&holder, Type::INT4),
-    ];
-    fate(&call::row(client, &what, sql::DEFER, &params).await?, &what)
+    let params: Params<'_> =
+        &[&queue.as_str(), &lease.id, &lease.read_ct, &Interval(delay), &reason, &holder];
+    fate(&call::row(client, &what, sql::DEFER, params).await?, &what)
 }
 
 /// Gives deliveries back at once.
@@ -290,7 +269,7 @@ pub(crate) async fn release<C: Caller>(
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
     let reason = reason.map(crate::failure::clean);
-    let params = leases.and(&[(&reason, Type::TEXT), (&holder, Type::INT4)]);
+    let params = leases.and(&[&reason, &holder]);
     call::values(client, &format!("release in queue `{queue}`"), sql::RELEASE, &params).await
 }
 

@@ -1,14 +1,14 @@
 //! Cancels, moves or makes due the live messages that match a filter, in batches.
 
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::filter::MessageFilter;
 use crate::queue::undo::Undo;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 
 /// What became of one batch of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,14 +36,8 @@ pub(crate) async fn cancel_all<C: Caller>(
     undo: Undo,
 ) -> Result<BatchReport> {
     let what = format!("cancel messages of queue `{queue}`");
-    let params: [Param<'_>; 5] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&after, Type::INT8),
-        (&undo.act(), Type::INT8),
-    ];
-    report(&call::row(client, &what, crate::sql::CANCEL_ALL, &params).await?, &what)
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?, &i32::from(qty), &after, &undo.act()];
+    report(&call::row(client, &what, crate::sql::CANCEL_ALL, params).await?, &what)
 }
 
 /// Makes the next messages due now that fit and are not.
@@ -55,13 +49,8 @@ pub(crate) async fn run_now_all<C: Caller>(
     after: Option<MessageId>,
 ) -> Result<BatchReport> {
     let what = format!("make messages of queue `{queue}` due");
-    let params: [Param<'_>; 4] = [
-        (&queue.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&after, Type::INT8),
-    ];
-    report(&call::row(client, &what, crate::sql::RUN_NOW_ALL, &params).await?, &what)
+    let params: Params<'_> = &[&queue.as_str(), &filter.encode()?, &i32::from(qty), &after];
+    report(&call::row(client, &what, crate::sql::RUN_NOW_ALL, params).await?, &what)
 }
 
 /// Moves the next live messages that fit into another queue.
@@ -75,15 +64,9 @@ pub(crate) async fn move_all<C: Caller>(
     undo: Undo,
 ) -> Result<BatchReport> {
     let what = format!("move messages of queue `{queue}`");
-    let params: [Param<'_>; 6] = [
-        (&queue.as_str(), Type::TEXT),
-        (&to.as_str(), Type::TEXT),
-        (&filter.encode()?, Type::JSONB),
-        (&i32::from(qty), Type::INT4),
-        (&after, Type::INT8),
-        (&undo.act(), Type::INT8),
-    ];
-    let row = call::row(client, &what, crate::sql::MOVE_ALL, &params).await?;
+    let params: Params<'_> =
+        &[&queue.as_str(), &to.as_str(), &filter.encode()?, &i32::from(qty), &after, &undo.act()];
+    let row = call::row(client, &what, crate::sql::MOVE_ALL, params).await?;
     let count = |name: &str| call::count(&row, name, &what);
     Ok(BatchReport { in_flight: count("in_flight")?, taken: count("taken")?, ..report(&row, &what)? })
 }

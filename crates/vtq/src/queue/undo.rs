@@ -3,11 +3,10 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::Value;
-use tokio_postgres::types::Type;
 
 use crate::error::Result;
 use crate::name::QueueName;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
 
 /// Whether what is removed can be taken back for a day, with [`Queue::undo`](crate::Queue::undo).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +73,7 @@ pub struct MovedReport {
 /// The acts of a queue that can be taken back, the last one first.
 pub(crate) async fn acts<C: Caller>(client: &C, queue: &QueueName) -> Result<Vec<Act>> {
     let what = format!("list what was removed from queue `{queue}`");
-    let rows = call::rows(client, &what, crate::sql::ACTS, &[(&queue.as_str(), Type::TEXT)]).await?;
+    let rows = call::rows(client, &what, crate::sql::ACTS, &[&queue.as_str()]).await?;
     let act = |row| {
         Ok(Act {
             id: column(row, "act", &what)?,
@@ -96,10 +95,8 @@ pub(crate) async fn undo<C: Caller>(
     act: i64,
     qty: u16,
 ) -> Result<MovedReport> {
-    let params: [Param<'_>; 3] =
-        [(&queue.as_str(), Type::TEXT), (&act, Type::INT8), (&i32::from(qty), Type::INT4)];
     let what = format!("return messages to queue `{queue}`");
-    let row = call::row(client, &what, crate::sql::UNDO, &params).await?;
+    let row = call::row(client, &what, crate::sql::UNDO, &[&queue.as_str(), &act, &i32::from(qty)]).await?;
     Ok(MovedReport {
         moved: call::count(&row, "restored", &what)?,
         taken: call::count(&row, "taken", &what)?,

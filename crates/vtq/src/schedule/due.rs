@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use super::cron::Cron;
 use super::missed::Missed;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
+use crate::sql::param::Params;
 use crate::sql::wire::Interval;
 
 /// The most ticks that one step examines, so that a long backlog does not block the worker.
@@ -111,15 +111,9 @@ impl Due {
             None => Cron::new(&self.cron, &self.timezone)?,
         };
         let step = self.step(&cron);
-        let params: [Param<'_>; 6] = [
-            (&self.name, Type::TEXT),
-            (&self.revision, Type::INT8),
-            (&self.next_at, Type::TIMESTAMPTZ),
-            (&step.ticks, Type::TIMESTAMPTZ_ARRAY),
-            (&step.next_at, Type::TIMESTAMPTZ),
-            (&step.skipped, Type::INT8),
-        ];
-        let rows = call::rows(client, &what, sql::FIRE, &params).await?;
+        let params: Params<'_> =
+            &[&self.name, &self.revision, &self.next_at, &step.ticks, &step.next_at, &step.skipped];
+        let rows = call::rows(client, &what, sql::FIRE, params).await?;
         let fired = |row: &Row| {
             Ok(Fired { tick_at: column(row, "tick_at", &what)?, id: column(row, "msg_id", &what)? })
         };
@@ -128,27 +122,20 @@ impl Due {
 
     /// Writes down why it cannot be fired.
     pub(crate) async fn failed<C: Caller>(&self, client: &C, error: &str, retry_in: Duration) -> Result<()> {
-        let params: [Param<'_>; 4] = [
-            (&self.name, Type::TEXT),
-            (&self.revision, Type::INT8),
-            (&error, Type::TEXT),
-            (&Interval(retry_in), Type::INTERVAL),
-        ];
-        call::rows(client, "write down why a schedule fails", sql::SCHEDULE_FAILED, &params).await.map(|_| ())
+        let params: Params<'_> = &[&self.name, &self.revision, &error, &Interval(retry_in)];
+        call::rows(client, "write down why a schedule fails", sql::SCHEDULE_FAILED, params).await.map(|_| ())
     }
 }
 
 /// Looks up a schedule by its name, due or not.
 pub(crate) async fn due<C: Caller>(client: &C, name: &str) -> Result<Vec<Due>> {
-    let params: [Param<'_>; 2] = [(&1, Type::INT4), (&name, Type::TEXT)];
-    let rows = call::rows(client, "look for schedules", sql::DUE_SCHEDULES, &params).await?;
+    let rows = call::rows(client, "look for schedules", sql::DUE_SCHEDULES, &[&1, &name]).await?;
     rows.iter().map(Due::read).collect()
 }
 
 /// Looks for the schedules that a worker of these queues may fire: those that are due, and the ones after them.
 pub(crate) async fn due_for<C: Caller>(client: &C, queues: &[&str], qty: i32) -> Result<Vec<Due>> {
-    let params: [Param<'_>; 2] = [(&queues, Type::TEXT_ARRAY), (&qty, Type::INT4)];
-    let rows = call::rows(client, "look for schedules", sql::DUE_FOR, &params).await?;
+    let rows = call::rows(client, "look for schedules", sql::DUE_FOR, &[&queues, &qty]).await?;
     rows.iter().map(Due::read).collect()
 }
 

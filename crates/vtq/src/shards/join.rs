@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
 
 use crate::connect::Vtq;
 use crate::error::{Error, Result};
-use crate::sql::call::{self, Param, column};
+use crate::sql::call::{self, column};
+use crate::sql::param::Params;
 use crate::sql::shards as sql;
 
 const WHAT: &str = "join the shards";
@@ -37,12 +37,11 @@ impl Vtq {
             }
             seen.push(which);
             self.verify(place).await?;
-            self.step(place, sql::CHECK_JOINING, &[(&(place as i32), Type::INT4)]).await?;
+            self.step(place, sql::CHECK_JOINING, &[&(place as i32)]).await?;
         }
         let model: String = column(&self.step(0, sql::QUEUES_TO_COPY, &[]).await?[0], 0, WHAT)?;
-        let params: [Param<'_>; 1] = [(&model, Type::TEXT)];
         for place in list.joined().max(1)..list.databases.len() {
-            while !column::<bool>(&self.step(place, sql::COPY_QUEUES, &params).await?[0], 0, WHAT)? {}
+            while !column::<bool>(&self.step(place, sql::COPY_QUEUES, &[&model]).await?[0], 0, WHAT)? {}
         }
         Ok(())
     }
@@ -62,17 +61,16 @@ impl Vtq {
         self.prepare_shards().await?;
         let mut ids = Vec::new();
         for place in 0..self.shards().len() {
-            self.step(place, sql::BECOME_SHARD, &[(&(place as i32), Type::INT4)]).await?;
+            self.step(place, sql::BECOME_SHARD, &[&(place as i32)]).await?;
             ids.extend(self.verify(place).await?.map(|identity| identity.id));
         }
 
         // The first shard goes first, so that of two concurrent joins with different lists, one fails before it changes
         // another shard.
-        let params: [Param<'_>; 1] = [(&ids, Type::TEXT_ARRAY)];
-        let mut pinned = vec![self.step(0, sql::PIN_KEYS, &params).await?];
-        pinned.extend(
-            try_join_all((1..ids.len()).map(|place| self.step(place, sql::PIN_KEYS, &params))).await?,
-        );
+        let params: Params<'_> = &[&ids];
+        let mut pinned = vec![self.step(0, sql::PIN_KEYS, params).await?];
+        pinned
+            .extend(try_join_all((1..ids.len()).map(|place| self.step(place, sql::PIN_KEYS, params))).await?);
 
         let mut by_home: Vec<(Vec<Vec<u8>>, Vec<i32>)> = vec![Default::default(); ids.len()];
         for (place, rows) in (0..).zip(&pinned) {
@@ -83,16 +81,15 @@ impl Vtq {
             }
         }
         for (place, (hashes, shards)) in by_home.iter().enumerate() {
-            let params: [Param<'_>; 3] =
-                [(&ids, Type::TEXT_ARRAY), (hashes, Type::BYTEA_ARRAY), (shards, Type::INT4_ARRAY)];
-            self.step(place, sql::OPEN_SHARD, &params).await?;
+            let params: Params<'_> = &[&ids, hashes, shards];
+            self.step(place, sql::OPEN_SHARD, params).await?;
         }
         self.verify(0).await?;
         Ok(pinned.iter().map(|rows| rows.len() as u64).sum())
     }
 
     /// Runs a statement on one database, and retries after lock timeouts until the statement limit has passed.
-    async fn step(&self, place: usize, statement: &str, params: &[Param<'_>]) -> Result<Vec<Row>> {
+    async fn step(&self, place: usize, statement: &str, params: Params<'_>) -> Result<Vec<Row>> {
         let (shard, began_at) = (&self.shards()[place], Instant::now());
         loop {
             let tried = async {

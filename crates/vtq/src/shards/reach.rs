@@ -6,14 +6,13 @@ use futures_util::future::{join_all, select_ok, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use tokio::time::{sleep, timeout};
-use tokio_postgres::types::Type;
 
 use super::key;
 use crate::connect::Vtq;
 use crate::connect::list::Identity;
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::MessageId;
-use crate::sql::call::{self, Caller, Param, column};
+use crate::sql::call::{self, Caller, column};
 use crate::sql::shards::{IS_SHARD, SHARD, SHARDS_OF};
 
 /// How long a shard may take to answer before another one is used in its place.
@@ -194,12 +193,11 @@ impl Vtq {
         search: &mut Search,
     ) -> Result<Vec<usize>> {
         let what = "look for the shard of a key";
-        let params: [Param<'_>; 1] = [(&keys, Type::TEXT_ARRAY)];
         loop {
             search.step(self.statement_limit()).await?;
             let client = self.reach(place).await?.client().await?;
             let homes: Vec<Option<i32>> =
-                client.bounded(what, call::values(&*client, what, SHARDS_OF, &params)).await?;
+                client.bounded(what, call::values(&*client, what, SHARDS_OF, &[&keys])).await?;
             let homes: Option<Vec<_>> = homes.into_iter().map(|home| Some(home? as usize)).collect();
             // If a shard is missing from our list, a later `reach` reports the error.
             if let Some(homes) = homes.filter(|homes| homes.iter().all(|home| *home < self.shards().len())) {

@@ -3,22 +3,20 @@
 use std::fmt::Display;
 
 use tokio_postgres::row::RowIndex;
-use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
+use tokio_postgres::types::FromSqlOwned;
 use tokio_postgres::{GenericClient, Row};
 
 use crate::error::{Error, ErrorKind, Result};
-
-/// A parameter with its type, as `query_typed` takes it.
-pub(crate) type Param<'a> = (&'a (dyn ToSql + Sync), Type);
+use crate::sql::param::{Params, with_types};
 
 /// Something that runs statements: a connection, a transaction, or a client that caches prepared statements.
 pub(crate) trait Caller {
-    async fn call(&self, statement: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error>;
+    async fn call(&self, statement: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error>;
 }
 
 impl<C: GenericClient> Caller for C {
-    async fn call(&self, statement: &str, params: &[Param<'_>]) -> Result<Vec<Row>, tokio_postgres::Error> {
-        self.query_typed(statement, params).await
+    async fn call(&self, statement: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error> {
+        self.query_typed(statement, &with_types(params)).await
     }
 }
 
@@ -27,7 +25,7 @@ pub(crate) async fn rows<C: Caller>(
     client: &C,
     what: &str,
     statement: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<Vec<Row>> {
     client.call(statement, params).await.map_err(|error| Error::db(what, &error))
 }
@@ -39,7 +37,7 @@ pub(crate) async fn own_rows<C: Caller>(
     what: &str,
     own: &str,
     verb: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<Vec<Row>> {
     match rows(client, what, own, params).await {
         Err(error) if error.is_missing_function() => match rows(client, what, verb, params).await {
@@ -56,7 +54,7 @@ pub(crate) async fn own_values<C: Caller, T: FromSqlOwned>(
     what: &str,
     own: &str,
     verb: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<Vec<T>> {
     own_rows(client, what, own, verb, params).await?.iter().map(|row| column(row, 0, what)).collect()
 }
@@ -75,7 +73,7 @@ pub(crate) async fn row<C: Caller>(
     client: &C,
     what: &str,
     statement: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<Row> {
     rows(client, what, statement, params).await?.pop().ok_or_else(|| no_answer(what))
 }
@@ -85,7 +83,7 @@ pub(crate) async fn value<C: Caller, T: FromSqlOwned>(
     client: &C,
     what: &str,
     statement: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<T> {
     column(&row(client, what, statement, params).await?, 0, what)
 }
@@ -95,7 +93,7 @@ pub(crate) async fn values<C: Caller, T: FromSqlOwned>(
     client: &C,
     what: &str,
     statement: &str,
-    params: &[Param<'_>],
+    params: Params<'_>,
 ) -> Result<Vec<T>> {
     rows(client, what, statement, params).await?.iter().map(|row| column(row, 0, what)).collect()
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::sync::futures::Notified;
 use tokio_postgres::error::DbError;
-use tokio_postgres::types::Type;
 
 use crate::connect::{NamingClient, Primary, Watch};
 use crate::error::{Error, ErrorKind, Result};
+use crate::sql::param::Params;
 use crate::sql::{self, call};
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
@@ -164,8 +164,8 @@ impl Open {
     /// claim that is given up that way uses up a delivery of messages that never ran.
     async fn confirm(&self, shared: &Shared) -> Result<()> {
         let what = "wait for the synchronous standby";
-        let params: [call::Param<'_>; 1] = [(&&*shared.worker_id, Type::TEXT)];
-        let written = call::rows(&*self.client, what, sql::WAIT_FOR_STANDBY, &params);
+        let params: Params<'_> = &[&&*shared.worker_id];
+        let written = call::rows(&*self.client, what, sql::WAIT_FOR_STANDBY, params);
         match self.client.bounded(shared.vtq.statement_limit(), what, written).await {
             Err(error) if error.is_retryable() => Err(error),
             // What waiting cannot mend is told by the statements that follow.

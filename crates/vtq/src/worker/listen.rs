@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio_postgres::Notification;
-use tokio_postgres::types::Type;
 
 use crate::connect::{NamingClient, Vtq, is_direct};
 use crate::error::{Error, Result, chain};
@@ -162,7 +161,7 @@ async fn prove(vtq: &Vtq, own: &str, heard: &mut mpsc::Receiver<Notification>) -
 }
 
 async fn notify(notifier: &NamingClient, own: &str) -> Result<()> {
-    call::rows(notifier, "notify the listener", sql::NOTIFY, &[(&own, Type::TEXT)]).await.map(drop)
+    call::rows(notifier, "notify the listener", sql::NOTIFY, &[&own]).await.map(drop)
 }
 
 async fn hear(own: &str, heard: &mut mpsc::Receiver<Notification>) -> Result<()> {

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tokio_postgres::types::Type;
 
 use crate::error::{Error, Result, chain};
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::Interval;
 use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::announce::Step;
@@ -128,9 +128,9 @@ async fn poll_instead(fetcher: &mut Fetcher<'_>, error: Error) {
 async fn withdraw(fetcher: &mut Fetcher<'_>) {
     let what = "take back the announcement";
     let Some(client) = fetcher.session.client().await else { return };
-    let params: [Param<'_>; 1] = [(&&*fetcher.shared.worker_id, Type::TEXT)];
+    let params: Params<'_> = &[&&*fetcher.shared.worker_id];
     if let Err(error) =
-        fetcher.session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, &params)).await
+        fetcher.session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, params)).await
     {
         fetcher.session.failed(&error);
     }
@@ -143,9 +143,7 @@ async fn worker_sleeps(
     longest: Duration,
 ) -> Result<Outlook> {
     let what = "announce the sleep";
-    let params: [Param<'_>; 3] =
-        [(&queues, Type::TEXT_ARRAY), (&worker_id, Type::TEXT), (&Interval(longest), Type::INTERVAL)];
-    let row = call::row(client, what, sql::WORKER_SLEEPS, &params).await?;
+    let row = call::row(client, what, sql::WORKER_SLEEPS, &[&queues, &worker_id, &Interval(longest)]).await?;
     let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
     Ok(Outlook { due_in, is_written: call::column(&row, 1, what)? })
 }

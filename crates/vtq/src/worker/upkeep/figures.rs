@@ -1,10 +1,9 @@
 //! The worker's figures go into the database: every quarter of a minute, and at the worker's end.
 
-use tokio_postgres::types::Type;
-
 use crate::error::{Error, Result, chain};
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
@@ -48,11 +47,6 @@ async fn send(shared: &Shared, session: &mut Session, due: &HandIn) {
 async fn add<C: Caller>(worker_id: &str, client: &C, due: &HandIn) -> Result<()> {
     let what = "hand in figures";
     let figures = serde_json::to_string(&due.figures).map_err(|error| Error::payload(error.to_string()))?;
-    let params: [Param<'_>; 4] = [
-        (&worker_id, Type::TEXT),
-        (&due.sequence, Type::INT4),
-        (&Interval(due.began.elapsed()), Type::INTERVAL),
-        (&Json(&figures), Type::JSONB),
-    ];
-    call::rows(client, what, sql::HAND_IN, &params).await.map(drop)
+    let params: Params<'_> = &[&worker_id, &due.sequence, &Interval(due.began.elapsed()), &Json(&figures)];
+    call::rows(client, what, sql::HAND_IN, params).await.map(drop)
 }

@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use tokio_postgres::types::Type;
-
 use crate::error::Result;
 use crate::sql;
-use crate::sql::call::{self, Caller, Param};
+use crate::sql::call::{self, Caller};
+use crate::sql::param::Params;
 use crate::sql::wire::Interval;
 use crate::worker::connection::Session;
 use crate::worker::mutex::lock;
@@ -65,17 +64,17 @@ pub(crate) async fn sign<C: Caller>(shared: &Shared, client: &C) -> Result<Vec<(
     let last_claim = lock(&shared.last_claim).map(|at| Interval(at.elapsed()));
     let in_flight = shared.flights().len() as i32;
     let listener = shared.listener_state();
-    let params: [Param<'_>; 8] = [
-        (&&*shared.worker_id, Type::TEXT),
-        (&host, Type::TEXT),
-        (&pid, Type::INT4),
-        (&env!("CARGO_PKG_VERSION"), Type::TEXT),
-        (&queues, Type::TEXT_ARRAY),
-        (&last_claim, Type::INTERVAL),
-        (&in_flight, Type::INT4),
-        (&listener, Type::TEXT),
+    let params: Params<'_> = &[
+        &&*shared.worker_id,
+        &host,
+        &pid,
+        &env!("CARGO_PKG_VERSION"),
+        &queues,
+        &last_claim,
+        &in_flight,
+        &listener,
     ];
-    let rows = call::rows(client, what, sql::SIGN_OF_LIFE, &params).await?;
+    let rows = call::rows(client, what, sql::SIGN_OF_LIFE, params).await?;
     if let Some(row) = rows.first() {
         shared.set_holder(call::column(row, 3, what)?);
     }
@@ -107,7 +106,7 @@ pub(crate) async fn leave(shared: &Shared, session: &mut Session) {
 
 /// Takes back what [`sign`] has written.
 pub(crate) async fn sign_off(client: &impl Caller, worker_id: &str) -> Result<()> {
-    call::rows(client, "leave", sql::WORKER_STOPS, &[(&worker_id, Type::TEXT)]).await.map(drop)
+    call::rows(client, "leave", sql::WORKER_STOPS, &[&worker_id]).await.map(drop)
 }
 
 impl crate::connect::Vtq {
