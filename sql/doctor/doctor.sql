@@ -182,8 +182,8 @@ $$;
 --   queues   names of queues
 --   returns  as vtq.doctor
 --   index    _<queue>_arrivals
--- Workers choose their isolation level themselves, so this concerns readers with SQL only. See vtq._create_admit for
--- what they cannot do.
+-- Workers choose their isolation level themselves, so this concerns readers with SQL only. What they cannot do is to
+-- admit messages to lanes: see vtq._sees_all.
 CREATE OR REPLACE FUNCTION vtq._doctor_isolation(queues text[])
 RETURNS TABLE (severity text, object text, says text, remedy text)
 LANGUAGE plpgsql

@@ -26,7 +26,7 @@ AS $$
 $$;
 
 -- vtq._lane_parts: the named pieces of the functions that a queue has for its lanes.
---   returns  parts for vtq._build_own: conditions for the stages of a message m
+--   returns  parts for vtq._build_own: conditions for the stages of a message m; how many heads the lane l.lane may have
 CREATE OR REPLACE FUNCTION vtq._lane_parts()
 RETURNS jsonb
 LANGUAGE sql
@@ -37,7 +37,8 @@ AS $$
         'is_arriving', 'm.arrives_at IS NOT NULL',
         'is_admitted', 'm.arrives_at IS NULL',
         'is_waiting', $sql$(m.arrives_at IS NULL AND m.ready_at = 'infinity')$sql$,
-        'is_head', $sql$(m.arrives_at IS NULL AND m.ready_at < 'infinity')$sql$
+        'is_head', $sql$(m.arrives_at IS NULL AND m.ready_at < 'infinity')$sql$,
+        'most_heads', $sql$CASE WHEN starts_with(l.lane, 'g:') THEN 1 ELSE setting.exclusive_limit END$sql$
     )
 $$;
 
@@ -48,7 +49,7 @@ $$;
 -- arrives when it is due, and the next read admits it to its lane. Only heads go into the line, so a million waiting
 -- messages cost the reads nothing. The order in a lane is that of the commits as the admission sees them: by msg_id, and
 -- behind what was admitted before.
--- It never waits. If another session has locked a lane, or a row that is needed, that lane is left to the next read.
+-- An admission never waits. If another session has locked a lane, or a row that is needed, that lane is left to the next read.
 CREATE OR REPLACE FUNCTION vtq._create_admit(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -104,7 +105,9 @@ BEGIN
             END IF;
 
             -- 2. Lock the messages that have arrived in them.
-            SELECT array_agg(a.msg_id) AS msg_ids, array_agg(a.lane) AS lanes, array_agg(a.lane_place) AS places
+            SELECT array_agg(a.msg_id) AS msg_ids, array_agg(a.lane) AS lanes, array_agg(a.lane_place) AS places,
+                array_agg(DISTINCT a.lane) AS each_lane,
+                array_agg(a.lane) FILTER (WHERE a.lane_place IS NOT NULL) AS lanes_of_redriven
             INTO arrivals
             FROM (
                 SELECT m.msg_id, m.lane, m.lane_place FROM {queue} AS m
@@ -118,18 +121,18 @@ BEGIN
                             LIMIT 200 / cardinality(lanes)
                         ) AS due
                     ))
-                    -- The coalesce keeps the planner from the index of arrivals, which would lead past all of them.
+                    -- The coalesce keeps the planner from the index of arrivals, which would lead past every message in it.
                     AND coalesce(m.arrives_at <= at, false)
                 FOR UPDATE SKIP LOCKED
             ) AS a;
             IF arrivals.msg_ids IS NULL THEN
                 RETURN;
             END IF;
-            lanes := ARRAY(SELECT DISTINCT unnest(arrivals.lanes));
+            lanes := arrivals.each_lane;
 
-            -- 3. A transaction that ends a head now cannot see the arrivals, and would find nothing to promote. So the
-            -- guards of each lane are locked, which makes it wait for this admission: of a group the last message, of an
-            -- exclusive key all heads.
+            -- 3. A transaction that ends a head now cannot see the arrivals, and would find nothing to promote. It has to
+            -- wait for this admission, so rows that it needs are locked, the lane's guards: the last message of a group, all
+            -- heads of an exclusive key.
             SELECT q.exclusive_limit, q.key_rate_limit IS NULL AND q.group_on_dead = 'continue' AS is_plain INTO setting
             FROM vtq._queue AS q WHERE q.queue = {name};
             SELECT array_agg(l.lane) FILTER (WHERE locked.msg_id IS NULL) AS busy_lanes,
@@ -151,35 +154,37 @@ BEGIN
             LEFT JOIN LATERAL (
                 SELECT m.msg_id, {is_head} AS is_head FROM {queue} AS m WHERE m.msg_id = guard.msg_id FOR UPDATE SKIP LOCKED
             ) AS locked ON true;
-            lanes := ARRAY(SELECT l FROM unnest(lanes) AS l WHERE (l = ANY (guards.busy_lanes)) IS NOT TRUE ORDER BY l);
 
             -- 4. Give the arrivals their places.
-            WITH last AS MATERIALIZED (
-                SELECT l.lane, (
-                    SELECT {place} FROM {queue} AS m WHERE m.lane = l.lane AND {is_admitted}
-                    ORDER BY {place} DESC, m.msg_id DESC LIMIT 1
-                ) AS place
+            WITH ends AS MATERIALIZED (
+                SELECT l.lane, {most_heads} AS most_heads,
+                    (
+                        SELECT {place} FROM {queue} AS m WHERE m.lane = l.lane AND {is_admitted}
+                        ORDER BY {place} DESC, m.msg_id DESC LIMIT 1
+                    ) AS last_place,
+                    CASE WHEN l.lane = ANY (arrivals.lanes_of_redriven) THEN (
+                        SELECT {place} FROM {queue} AS m WHERE m.lane = l.lane AND {is_head} ORDER BY {place}, m.msg_id LIMIT 1
+                    ) END AS head_place
                 FROM unnest(lanes) AS l (lane)
+                WHERE (l.lane = ANY (guards.busy_lanes)) IS NOT TRUE
             ),
             planned AS (
-                SELECT a.msg_id,
+                SELECT a.msg_id, a.lane,
                     CASE
                         -- A redriven message for which its group has waited has a place already. If another message of
                         -- the group runs all the same, this one is next: when that one ends, the search begins at its place.
-                        WHEN a.place IS NOT NULL THEN greatest(a.place, (
-                            SELECT {place} FROM {queue} AS m WHERE m.lane = a.lane AND {is_head}
-                            ORDER BY {place}, m.msg_id LIMIT 1
-                        ))
-                        WHEN a.msg_id < last.place THEN last.place + 1
+                        WHEN a.place IS NOT NULL THEN greatest(a.place, e.head_place)
+                        WHEN a.msg_id < e.last_place THEN e.last_place + 1
                     END AS place,
-                    -- Where nothing can hold it back, the first of an empty lane is a head at once: that saves it a write.
-                    setting.is_plain AND last.place IS NULL
-                        AND row_number() OVER (PARTITION BY a.lane ORDER BY coalesce(a.place, a.msg_id), a.msg_id) = 1 AS is_head
+                    -- Where nothing can hold them back, the first ones of an empty lane are heads at once: that saves a write.
+                    setting.is_plain AND e.last_place IS NULL AS is_filled,
+                    row_number() OVER (PARTITION BY a.lane ORDER BY coalesce(a.place, a.msg_id), a.msg_id) <= e.most_heads AS is_first
                 FROM unnest(arrivals.msg_ids, arrivals.lanes, arrivals.places) AS a (msg_id, lane, place)
-                JOIN last ON last.lane = a.lane
+                JOIN ends AS e ON e.lane = a.lane
             )
             SELECT array_agg(p.msg_id ORDER BY p.msg_id) AS msg_ids, array_agg(p.place ORDER BY p.msg_id) AS places,
-                array_agg(CASE WHEN p.is_head THEN at ELSE 'infinity' END ORDER BY p.msg_id) AS due
+                array_agg(CASE WHEN p.is_filled AND p.is_first THEN at ELSE 'infinity' END ORDER BY p.msg_id) AS due,
+                array_agg(DISTINCT p.lane) FILTER (WHERE NOT p.is_filled) AS unfilled
             INTO placed
             FROM planned AS p;
             -- A join might be planned for an empty table. width_bucket finds a message in the sorted array instead.
@@ -189,7 +194,9 @@ BEGIN
                 ready_at = placed.due[width_bucket(m.msg_id, placed.msg_ids)],
                 vt = placed.due[width_bucket(m.msg_id, placed.msg_ids)]
             WHERE m.msg_id = ANY (placed.msg_ids);
-            PERFORM {queue.fill}(lanes);
+            IF placed.unfilled IS NOT NULL THEN
+                PERFORM {queue.fill}(placed.unfilled);
+            END IF;
 
             -- 5. A transaction under REPEATABLE READ that ends a head may have begun before others came to wait behind it.
             -- It would not see them, and nothing would let them run. So when the first message comes to wait, the heads are

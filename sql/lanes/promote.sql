@@ -213,7 +213,7 @@ BEGIN
             -- The number is limited because each lock is held until the commit, and the server has room for some
             -- thousands.
             lanes := ARRAY(
-                SELECT s.lane FROM unnest(standing[:40]) AS s (lane)
+                SELECT s.lane FROM (SELECT DISTINCT unnest(standing[:40])) AS s (lane)
                 WHERE pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || s.lane, 0))
                 -- All sessions take the rate tokens of several keys in this order.
                 ORDER BY s.lane
@@ -235,8 +235,8 @@ $$;
 -- vtq._create_fill: builds a queue's own fill, which lets the first messages of lanes run where fewer do than may.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.fill"(lanes), which returns how many messages it let run; vtq.<queue>
--- The caller has the lanes locked, as an admission has. So no other session can fill them at the same time. A message that
--- ends meanwhile still hands its own slot to the next one.
+-- The caller names each lane once, and has it locked as an admission has. So no other session can fill it at the same time.
+-- A message that ends meanwhile still hands its own slot to the next one.
 -- Messages that run are the first of their lane, so counting them ends soon. The whole lane is looked at only if none
 -- of its messages runs.
 CREATE OR REPLACE FUNCTION vtq._create_fill(queue text)
@@ -261,10 +261,18 @@ BEGIN
         BEGIN
             SELECT q.exclusive_limit, q.group_on_dead = 'pause' AS is_pausing INTO setting
             FROM vtq._queue AS q WHERE q.queue = {name};
+            IF setting.is_pausing THEN
+                -- A group waits for its dead letter. It is left out first, since it has no head at which a count would end.
+                lanes := ARRAY(
+                    SELECT l.lane FROM unnest(lanes) AS l (lane)
+                    WHERE NOT starts_with(l.lane, 'g:')
+                        OR (SELECT d.msg_id FROM {queue_dlq} AS d WHERE d.group_key = substr(l.lane, 3) LIMIT 1) IS NULL
+                );
+            END IF;
             FOR vacant IN
                 SELECT l.lane, most.heads - now.heads AS room
                 FROM unnest(lanes) AS l (lane)
-                CROSS JOIN LATERAL (VALUES (CASE WHEN starts_with(l.lane, 'g:') THEN 1 ELSE setting.exclusive_limit END)) AS most (heads)
+                CROSS JOIN LATERAL (VALUES ({most_heads})) AS most (heads)
                 CROSS JOIN LATERAL (
                     SELECT count(*) FROM (
                         SELECT FROM {queue} AS m WHERE m.lane = l.lane AND {is_head} ORDER BY {place}, m.msg_id LIMIT most.heads
@@ -272,10 +280,11 @@ BEGIN
                 ) AS now (heads)
                 WHERE now.heads < most.heads
             LOOP
-                IF setting.is_pausing AND starts_with(vacant.lane, 'g:') THEN
-                    -- The group waits for its dead letter. Once that is redriven, it waits for its admission.
-                    CONTINUE WHEN EXISTS (SELECT FROM {queue_dlq} AS d WHERE d.group_key = substr(vacant.lane, 3))
-                        OR EXISTS (SELECT FROM {queue} AS m WHERE m.lane = vacant.lane AND {is_arriving} AND m.lane_place IS NOT NULL);
+                -- If a group has waited for a redriven message, that one comes first, once it is admitted.
+                IF setting.is_pausing THEN
+                    CONTINUE WHEN EXISTS (
+                        SELECT FROM {queue} AS m WHERE m.lane = vacant.lane AND {is_arriving} AND m.lane_place IS NOT NULL
+                    );
                 END IF;
                 FOR i IN 1..vacant.room LOOP
                     SELECT m.msg_id INTO next

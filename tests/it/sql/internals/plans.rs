@@ -222,6 +222,25 @@ async fn admission_does_not_walk_all_arrivals() {
 }
 
 #[tokio::test]
+async fn admission_to_a_paused_group_does_not_walk_what_waits_in_it() {
+    let s = Session::with_queue(r#"{"unlogged": true, "group_on_dead": "pause"}"#).await;
+    s.run("ALTER TABLE vtq.q SET (autovacuum_enabled = false)").await;
+    let send = "SELECT vtq.send('q', '1', group_key => 'a')";
+    s.run(&format!("{send}; SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')")).await;
+    s.run(&format!(
+        "INSERT INTO vtq.q (message, group_key, lane, ready_at, vt)
+            SELECT to_jsonb(repeat('x', 900)), 'a', 'g:a', 'infinity', 'infinity' FROM generate_series(1, 20000);
+        {send}; SELECT * FROM vtq.read('q'); {send}"
+    ))
+    .await;
+
+    let buffers = buffers(&s, "SELECT * FROM vtq.read('q')").await;
+
+    assert_eq!(s.count("vtq.q WHERE ready_at = 'infinity' AND arrives_at IS NULL").await, 20_002);
+    assert!(buffers < 1000, "{buffers} buffers to admit one behind twenty thousand");
+}
+
+#[tokio::test]
 async fn claims_and_heartbeats_are_hot() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', array_agg(to_jsonb(repeat('x', 200)))) FROM generate_series(1, 1000)")
