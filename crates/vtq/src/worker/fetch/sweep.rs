@@ -17,7 +17,7 @@ const SHARE: u32 = 100;
 const SHARE_IN_VAIN: u32 = 400;
 const LEAST_BETWEEN: Duration = Duration::from_secs(1);
 const MOST_BETWEEN: Duration = Duration::from_secs(10);
-/// How much longer a queue waits that its reads drain. Such a read sweeps by itself, in SQL.
+/// How much longer to wait where reads drain the queue. Such a read sweeps by itself, in SQL.
 const LONGER_IF_DRAINED: Duration = Duration::from_secs(120);
 
 /// When one queue is swept.

@@ -6,7 +6,7 @@ use crate::error::{Error, ErrorKind};
 use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::event::Ending;
-use crate::worker::settle::finish::{Recorded, forget};
+use crate::worker::settle::finish::{Recorded, account_for};
 use crate::worker::settle::record::Recorder;
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
@@ -21,7 +21,7 @@ const BETWEEN_LOCK_CHECKS: Duration = Duration::from_millis(500);
 pub(super) struct Backlog {
     queue: usize,
     waiting: Vec<Ended>,
-    /// Whether those were sent before, and the answer did not come.
+    /// Whether the waiting outcomes were sent before, and the answer did not come.
     is_repeat: bool,
     trouble: Trouble,
     /// Outcomes of messages that another transaction has locked. They are set aside, so that they hold up no other.
@@ -114,7 +114,7 @@ impl Backlog {
         } else if self.trouble.note(shared, self.queue, error) && error.kind() == ErrorKind::QueueNotFound {
             // Waiting cannot mend that the queue is gone, so its outcomes are given up.
             for ended in self.waiting.drain(..) {
-                forget(shared, &[Recorded::new(&ended, Ending::LeaseLost)]);
+                account_for(shared, &[Recorded::new(&ended, Ending::LeaseLost)]);
             }
         }
     }

@@ -41,17 +41,17 @@ impl<'a> Recorded<'a> {
     }
 }
 
-/// Reports the failures among these deliveries, and forgets them all.
+/// Reports the failures among these deliveries, and accounts for them all.
 pub(super) fn finish(shared: &Shared, batch: &[Recorded<'_>]) {
     for one in batch.iter().filter(|one| !one.ended.is_late) {
         breaker::on_recorded(shared, one.ended, one.visible_at);
         shared.emit_failure(one.ended, one.ending, one.visible_at);
     }
-    forget(shared, batch);
+    account_for(shared, batch);
 }
 
-/// Takes deliveries out of the flights, and counts them.
-pub(super) fn forget(shared: &Shared, batch: &[Recorded<'_>]) {
+/// Takes deliveries out of the flights, counts them, and reports how they ended.
+pub(super) fn account_for(shared: &Shared, batch: &[Recorded<'_>]) {
     let removed: Vec<Option<Flight>> = {
         let mut flights = shared.flights();
         batch.iter().map(|one| flights.remove(one.ended.queue, one.ended.lease)).collect()

@@ -16,7 +16,7 @@ use crate::sql::call::Caller;
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::settle::breaker;
-use crate::worker::settle::finish::{Recorded, finish, forget};
+use crate::worker::settle::finish::{Recorded, account_for, finish};
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
@@ -88,8 +88,9 @@ impl<'a> Recorder<'a> {
             settle::late(self.client, self.name, &late).await?;
         }
         for batch in singles.chunks(PIPELINE) {
-            if batch.len() == 1 || !self.write_together(batch).await? {
-                self.write_each(batch).await?;
+            match self.write_together(batch).await? {
+                Some(recorded) => self.conclude(recorded).await?,
+                None => self.write_each(batch).await?,
             }
         }
         Ok(())
@@ -139,11 +140,17 @@ impl<'a> Recorder<'a> {
     }
 
     /// Writes them in one transaction: each commit waits for the disk, and when something fails that all handlers need,
-    /// there are thousands of failures at once. Returns `false`, having written nothing, if one of them is refused.
+    /// there are thousands of failures at once. `None`: nothing is written, for one of them was refused, or there is only one.
     ///
     /// All statements are sent before the first answer comes. On a slow network the heartbeats wait for no more than one
     /// round trip, and a worker that is cut off leaves no transaction open, whose rows others would pass over.
-    async fn write_together(&self, batch: &[(&Ended, Single<'_>)]) -> Result<bool> {
+    async fn write_together<'e>(
+        &self,
+        batch: &[(&'e Ended, Single<'_>)],
+    ) -> Result<Option<Vec<Recorded<'e>>>> {
+        if batch.len() == 1 {
+            return Ok(None);
+        }
         let db = |error: tokio_postgres::Error| Error::db("record outcomes together", &error);
         let (begin, transaction) = self.client.transaction().await.map_err(db)?;
         let (begun, answers, committed) = join3(
@@ -154,11 +161,10 @@ impl<'a> Recorder<'a> {
         )
         .await;
         begun.and(committed).map_err(db)?;
-        match answers.into_iter().collect() {
-            Ok(recorded) => self.conclude(recorded).await.map(|()| true),
+        match answers.into_iter().collect::<Result<_>>() {
             // These are not tried one by one: each message that is locked would hold up the others for as long again.
             Err(error) if error.is_lock_timeout() => Err(error),
-            Err(_) => Ok(false),
+            answers => Ok(answers.ok()),
         }
     }
 
@@ -216,7 +222,7 @@ impl<'a> Recorder<'a> {
                 settle::fail_without_dlq(self.client, self.name, lease, failure, self.holder).await
         {
             let ending = if settled == Settled::Done { Ending::Retried } else { Ending::LeaseLost };
-            return forget(shared, &[Recorded::new(ended, ending)]);
+            return account_for(shared, &[Recorded::new(ended, ending)]);
         }
         // The lease will lapse, and that is what will be on record instead of the failure.
         shared.flights().remove(ended.queue, lease);

@@ -12,7 +12,7 @@ use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
 use crate::worker::upkeep::sign_of_life::SignOfLife;
 
-/// When each of them was last written.
+/// What is due when.
 #[derive(Debug)]
 pub(super) struct Upkeep {
     /// Ticks whenever something may be due.
