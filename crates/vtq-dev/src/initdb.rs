@@ -6,6 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::{Digest, Sha256};
+
 use crate::account::Account;
 use crate::{Error, conf};
 
@@ -25,7 +29,7 @@ impl Run<'_> {
     pub(crate) fn run(&self, password: &str) -> Result<(), Error> {
         let failed = |error: io::Error| Error::caused("cannot make a data directory", error);
         let password_file = self.folder.join("password");
-        write_private(&password_file, password).map_err(failed)?;
+        write_private(&password_file, &secret(password)).map_err(failed)?;
         self.account.give(&password_file).map_err(failed)?;
 
         let output = self
@@ -53,6 +57,22 @@ impl Run<'_> {
         let mut file = OpenOptions::new().append(true).open(main)?;
         writeln!(file, "include '{}'", conf::FILE)
     }
+}
+
+/// The password as PostgreSQL stores it (RFC 5802), hashed once instead of 4096 times. The server repeats the hashing for
+/// each connection, where it costs more than all the rest; and 128 random bits need no hashing to be hard to guess.
+fn secret(password: &str) -> String {
+    const SALT: &[u8] = b"vtq-dev";
+    let hmac = |key: &[u8], text: &[u8]| {
+        let keyed = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+        keyed.chain_update(text).finalize().into_bytes()
+    };
+    let salted = hmac(password.as_bytes(), &[SALT, &1_u32.to_be_bytes()].concat());
+    let (stored_key, server_key) =
+        (Sha256::digest(hmac(&salted, b"Client Key")), hmac(&salted, b"Server Key"));
+    let [salt, stored_key, server_key] =
+        [SALT, &stored_key, &server_key].map(|bytes| BASE64_STANDARD.encode(bytes));
+    format!("SCRAM-SHA-256$1:{salt}${stored_key}:{server_key}")
 }
 
 fn write_private(path: &Path, text: &str) -> io::Result<()> {
