@@ -75,6 +75,20 @@ impl Output {
         print_raw(&format!("{}\n", table.render(self.is_coloured)))
     }
 
+    /// Prints a list: as JSON where that was asked for, else as a table, unless it is empty.
+    pub(crate) fn list(
+        self,
+        documents: impl IntoIterator<Item: Serialize>,
+        table: impl FnOnce() -> Table,
+    ) -> anyhow::Result<()> {
+        let documents: Vec<_> = documents.into_iter().collect();
+        match (self.is_json, documents.is_empty()) {
+            (true, _) => self.json(&documents),
+            (false, false) => self.table(table()),
+            (false, true) => Ok(()),
+        }
+    }
+
     /// Prints a JSON document on one line, also on a terminal: one of many.
     pub(crate) fn json_line(self, document: &impl Serialize) -> anyhow::Result<()> {
         self.line(&serde_json::to_string(document)?)

@@ -20,11 +20,7 @@ pub(super) struct Document<'a> {
 pub(super) async fn run(global: &Global, output: Output, args: &AttemptsArgs) -> anyhow::Result<Exit> {
     let (name, id) = locate::resolve(global, &args.words, locate::ANYWHERE).await?;
     let attempts = global.connect().await?.queue(&name)?.attempts(id).await?;
-    if output.is_json() {
-        output.json(&documents(&attempts))?;
-    } else if !attempts.is_empty() {
-        output.table(table(&attempts))?;
-    }
+    output.list(documents(&attempts), || table(&attempts))?;
     if attempts.is_empty() {
         output.remark(&format!("no unsuccessful delivery of {name}/{id} is on record"));
         return Ok(Exit::Nothing);

@@ -13,11 +13,7 @@ const MOST: u64 = 10_000;
 pub(super) async fn run(global: &Global, output: Output, args: &KeysArgs) -> anyhow::Result<Exit> {
     let queue = global.connect().await?.queue(&args.queue)?;
     let keys = queue.keys(args.key.as_deref(), args.limit).await?;
-    if output.is_json() {
-        output.json(&keys)?;
-    } else if !keys.is_empty() {
-        output.table(table(args.queue.as_str(), &keys))?;
-    }
+    output.list(&keys, || table(args.queue.as_str(), &keys))?;
     if !keys.is_empty() {
         return Ok(Exit::Done);
     }

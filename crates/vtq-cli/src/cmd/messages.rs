@@ -20,12 +20,9 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     }
     let payload = if args.payload { Payload::With } else { Payload::Without };
     let found = queue.find(&filter, args.limit, args.before, payload).await?;
-    if output.is_json() {
-        let documents = found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item });
-        output.json(&documents.collect::<Vec<_>>())?;
-    } else if !found.is_empty() {
-        output.table(table(&args.queue, &found, args.payload))?;
-    }
+    output.list(found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item }), || {
+        table(&args.queue, &found, args.payload)
+    })?;
     let Some(last) = found.last() else {
         output.remark(match args.select.state.is_empty() {
             true => "there are no live messages that fit; --state done looks among the archived ones",

@@ -27,11 +27,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     found.sort_by_key(|(_, cause)| Reverse((cause.letters, cause.last_dead_at)));
     found.truncate(args.limit.into());
 
-    if output.is_json() {
-        output.json(&found.iter().map(|(queue, item)| WithQueue { queue, item }).collect::<Vec<_>>())?;
-    } else if !found.is_empty() {
-        output.table(table(&found, now))?;
-    }
+    output.list(found.iter().map(|(queue, item)| WithQueue { queue, item }), || table(&found, now))?;
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }

@@ -57,11 +57,7 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
     let has_more = listed.len() >= usize::from(args.limit);
     listed.truncate(args.limit.into());
 
-    if output.is_json() {
-        output.json(&listed.iter().map(document).collect::<Vec<_>>())?;
-    } else if !listed.is_empty() {
-        output.table(table(&listed))?;
-    }
+    output.list(listed.iter().map(document), || table(&listed))?;
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
