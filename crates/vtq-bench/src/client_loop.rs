@@ -57,12 +57,6 @@ pub(crate) struct Sender<V> {
     verbs: std::marker::PhantomData<fn() -> V>,
 }
 
-impl<V> std::fmt::Debug for Sender<V> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sender")
-    }
-}
-
 impl<V: Verbs> Sender<V> {
     pub(crate) async fn connect(url: &str) -> Result<Self> {
         let client = connect(url).await?;

@@ -57,12 +57,6 @@ pub(crate) struct Handler {
     hook: Option<Arc<Hook>>,
 }
 
-impl std::fmt::Debug for Handler {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handler").field("takes", &self.takes).finish_non_exhaustive()
-    }
-}
-
 impl Handler {
     pub(crate) fn new(tally: Arc<Tally>, takes: Duration) -> Self {
         Self { tally, takes, hook: None }

@@ -19,7 +19,7 @@ pub(crate) enum OnAck {
 }
 
 /// Everything that a consumer needs to run.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Consume {
     pub(crate) url: String,
     pub(crate) config: ConsumerConfig,

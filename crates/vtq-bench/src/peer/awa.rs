@@ -28,12 +28,6 @@ pub(crate) struct Sender {
     storage: QueueStorage,
 }
 
-impl std::fmt::Debug for Sender {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sender")
-    }
-}
-
 impl Sender {
     pub(super) async fn connect(url: &str) -> Result<Self> {
         let pool = pool(url, 1).await?;

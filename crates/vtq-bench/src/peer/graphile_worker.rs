@@ -38,12 +38,6 @@ pub(crate) struct Sender {
     utils: WorkerUtils,
 }
 
-impl std::fmt::Debug for Sender {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sender")
-    }
-}
-
 impl Sender {
     pub(super) async fn connect(url: &str) -> Result<Self> {
         let worker = WorkerOptions::default().pg_pool(pool(url).await?).define_job::<Job>().init().await?;

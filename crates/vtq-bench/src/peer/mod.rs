@@ -183,7 +183,6 @@ impl Peer {
 }
 
 /// A connected producer of any peer.
-#[derive(Debug)]
 pub(crate) enum Producer {
     Vtq(Sender<vtq::Sql>),
     VtqLibrary(::vtq::Queue),

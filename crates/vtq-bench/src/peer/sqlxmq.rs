@@ -28,12 +28,6 @@ pub(crate) struct Sender {
     send: Statement,
 }
 
-impl std::fmt::Debug for Sender {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sender")
-    }
-}
-
 impl Sender {
     pub(super) async fn connect(url: &str) -> Result<Self> {
         let client = connect(url).await?;
