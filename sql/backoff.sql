@@ -186,10 +186,7 @@ DECLARE
     summed_to CONSTANT integer := 200;
     setting vtq._queue;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = time_to_dlq.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     SELECT coalesce(sum(b.least * w.times), '0'), coalesce(sum(b.middle * w.times), '0'), coalesce(sum(b.most * w.times), '0')
     INTO waits_least, waits_expected, waits_most
     FROM (

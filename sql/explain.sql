@@ -28,10 +28,7 @@ DECLARE
     answer jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
     history jsonb;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = explain.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     EXECUTE format($sql$
         SELECT r.*, d.deadline, %2$s AS state
         FROM vtq.%1$I AS r

@@ -160,10 +160,7 @@ DECLARE
     keys CONSTANT text[] := '{state,msg_id,is_due,min_attempts,sent_before,sent_after,unique_key,group_key,exclusive_key,
         error_class,error_code,headers,message}';
 BEGIN
-    SELECT q.max_attempts INTO max_attempts FROM vtq._queue AS q WHERE q.queue = _filter.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    max_attempts := (vtq._setting(queue)).max_attempts;
     IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
         RAISE EXCEPTION 'filter % is not allowed: give an object such as {"state": "retrying"}',
             coalesce(left(filter::text, 80), 'null') USING ERRCODE = '22023';

@@ -218,9 +218,7 @@ AS $$
 DECLARE
     missing text;
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _check_worker.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     missing := vtq._missing_grants(queue, role, 'work'::text);
     IF missing IS NOT NULL THEN
         RAISE EXCEPTION 'role "%" lacks rights of a worker in queue "%": %', role, queue, missing

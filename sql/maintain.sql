@@ -20,10 +20,7 @@ DECLARE
     report jsonb;
     is_owner boolean;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = maintain.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     is_owner := coalesce((
         SELECT pg_has_role(c.relowner, 'USAGE') FROM pg_catalog.pg_class AS c WHERE c.oid = to_regclass(format('vtq.%I', queue))
     ), true);

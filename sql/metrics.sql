@@ -44,10 +44,7 @@ DECLARE
     counted record;
     letters record;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = metrics.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     counted := vtq._count_states(queue, setting, exact);
     letters := vtq._count_dead(queue, exact);
     queue_name := queue;

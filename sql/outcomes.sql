@@ -246,10 +246,7 @@ AS $$
 DECLARE
     setting vtq._queue;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = outcomes.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT w.msg_id, o.outcome, CASE WHEN o.outcome = 'done' THEN s.archived_at - s.last_read_at END,
             e.error_class, e.error_message

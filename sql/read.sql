@@ -185,35 +185,14 @@ BEGIN
 
             -- 3. Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
             -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
-            IF after_ready_at IS NOT NULL THEN
+            IF after_ready_at IS NOT NULL OR wanted = 0 AND (reader IS NOT NULL OR random() >= 0.05) THEN
                 RETURN;
-            ELSIF wanted > 0 THEN
-                -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded.
-                IF EXISTS (
-                    SELECT FROM {queue} AS m
-                    WHERE m.priority = ANY (setting.priorities) AND m.ready_at <= started AND m.vt <= started AND NOT {is_ready}
-                ) THEN
-                    PERFORM vtq.sweep({name}, 100);
-                ELSIF {queue.free}(100) > 0 THEN
-                    -- A lane stood still, and its messages are read now. The empty read positions keep this second read
-                    -- from looking for more such lanes: each one that is freed keeps a lock until the commit.
-                    RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
-                END IF;
-            ELSIF reader IS NULL AND random() < 0.05 THEN
-                -- Those of them that hold up a lane. Reads pass them over, so they lie at the start of the line.
-                IF EXISTS (
-                    SELECT FROM unnest(setting.priorities) AS l (level)
-                    CROSS JOIN LATERAL (
-                        SELECT f.* FROM {queue} AS f
-                        WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
-                        ORDER BY f.ready_at, f.msg_id
-                        LIMIT 100
-                    ) AS m
-                    WHERE m.lane IS NOT NULL AND NOT {is_ready}
-                ) THEN
-                    PERFORM vtq.sweep({name}, 100);
-                END IF;
-                PERFORM {queue.free}(100);
+            ELSIF EXISTS ({stranded}) THEN
+                PERFORM vtq.sweep({name}, 100);
+            ELSIF {queue.free}(100) > 0 AND wanted > 0 THEN
+                -- A lane stood still, and its messages are read now. The empty read positions keep this second read from
+                -- looking for more such lanes: each one that is freed keeps a lock until the commit.
+                RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
             END IF;
         END;
         $body$
@@ -267,6 +246,19 @@ AS $$
                 AND {is_ready}
             ORDER BY m.ready_at, m.msg_id
             LIMIT wanted
+        $sql$,
+
+        -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded. After a full read, only
+        -- those that hold up a lane. Reads pass them over, so they lie at the start of the line.
+        'stranded', $sql$
+            SELECT FROM unnest(setting.priorities) AS l (level)
+            CROSS JOIN LATERAL (
+                SELECT f.* FROM {queue} AS f
+                WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
+                ORDER BY f.ready_at, f.msg_id
+                LIMIT CASE WHEN wanted = 0 THEN 100 END
+            ) AS m
+            WHERE (wanted > 0 OR m.lane IS NOT NULL) AND NOT {is_ready}
         $sql$,
 
         -- Whether messages wait to be admitted to their lanes.
@@ -330,10 +322,7 @@ AS $$
 DECLARE
     setting vtq._queue;
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = peek.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     PERFORM vtq._check_qty(qty);
     RETURN QUERY EXECUTE format($sql$
         SELECT m.msg_id, m.read_ct, m.read_ct - m.refunded_ct, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,

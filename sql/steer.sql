@@ -14,9 +14,7 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = cancel.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     -- The message is locked first, so that its lane does not change while it is removed.
     EXECUTE format('SELECT FROM vtq.%I AS m WHERE m.msg_id = $1 FOR UPDATE', queue) USING msg_id;
     RETURN vtq._cancel(queue, ARRAY[msg_id]) > 0;
@@ -78,9 +76,7 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = run_now.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     RETURN vtq._run_now(queue, ARRAY[msg_id]) > 0;
 END;
 $$;

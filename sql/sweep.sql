@@ -31,10 +31,7 @@ DECLARE
 BEGIN
     dead := 0;
     abandoned := 0;
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = sweep.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     PERFORM vtq._check_qty(qty);
 
     FOREACH level IN ARRAY setting.priorities LOOP

@@ -373,9 +373,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _check_removed.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     IF to_regclass(format('vtq.%I', '_' || queue || '_removed')) IS NULL THEN
         RAISE EXCEPTION 'queue "%" has no table %, so what is removed could not be taken back', queue,
             format('vtq.%I', '_' || queue || '_removed')

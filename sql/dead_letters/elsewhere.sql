@@ -43,11 +43,8 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _check_to_queue.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    ELSIF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue) THEN
-        PERFORM vtq._no_queue(to_queue);
-    ELSIF to_queue = queue THEN
+    PERFORM vtq._setting(queue), vtq._setting(to_queue);
+    IF to_queue = queue THEN
         RAISE EXCEPTION 'to_queue "%" is the queue that they come from: vtq.redrive_all sends them back', to_queue
             USING ERRCODE = '22023';
     END IF;

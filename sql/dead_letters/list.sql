@@ -76,9 +76,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _check_dlq.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     IF to_regclass(format('vtq.%I', queue || '_dlq')) IS NULL THEN
         RAISE EXCEPTION 'queue "%" has no table %', queue, format('vtq.%I', queue || '_dlq')
             USING ERRCODE = 'VT004', HINT = format('Build it again: SELECT vtq.create_queue(%L);', queue);

@@ -134,9 +134,7 @@ BEGIN
     IF to_queue IS NULL THEN
         RETURN;
     END IF;
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue) THEN
-        PERFORM vtq._no_queue(to_queue);
-    END IF;
+    PERFORM vtq._setting(to_queue);
     IF to_queue = queue OR from_queue IS NOT NULL OR EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue AND q.options -> 'on_dead' <> 'null') THEN
         RAISE EXCEPTION 'option on_dead of queue "%" is "%": a queue that is told of dead letters must tell nobody itself%', queue, to_queue,
             CASE WHEN from_queue IS NULL THEN '' ELSE format(', and queue "%s" tells "%s"', from_queue, queue) END USING ERRCODE = '22023';

@@ -38,10 +38,7 @@ DECLARE
     started timestamptz := clock_timestamp();
     lanes text[];
 BEGIN
-    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = keys.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    setting := vtq._setting(queue);
     IF qty IS NULL OR qty NOT BETWEEN 1 AND 1000 THEN
         RAISE EXCEPTION 'qty % is not allowed: it must be from 1 to 1000', coalesce(qty::text, 'null') USING ERRCODE = '22023';
     END IF;

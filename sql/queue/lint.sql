@@ -20,10 +20,7 @@ DECLARE
     due interval := vtq._check_length('deadline', deadline, '1 ms', '36500 days');
     t record;
 BEGIN
-    SELECT r.* INTO q FROM vtq._queue AS r WHERE r.queue = lint.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    q := vtq._setting(queue);
     t := vtq.time_to_dlq(queue);
     RETURN QUERY
     SELECT l.severity, l.setting, l.says

@@ -13,10 +13,7 @@ AS $$
 DECLARE
     options jsonb;
 BEGIN
-    SELECT q.options INTO options FROM vtq._queue AS q WHERE q.queue = queue_options.queue;
-    IF NOT FOUND THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    options := (vtq._setting(queue)).options;
     options := vtq._check_options(options);
     -- A stored text such as "1M", which vtq._length refuses, is shown as what it means: one minute.
     RETURN options || coalesce((

@@ -131,6 +131,25 @@ AS $$
     SELECT vtq._own_function($1, v.verb) FROM unnest(vtq._own_verbs()) AS v (verb)
 $$;
 
+-- vtq._setting: a queue's row of the catalogue.
+--   raises   as vtq._no_queue, where there is none
+CREATE OR REPLACE FUNCTION vtq._setting(queue text)
+RETURNS vtq._queue
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    setting vtq._queue;
+BEGIN
+    SELECT q.* INTO setting FROM vtq._queue AS q WHERE q.queue = _setting.queue;
+    IF NOT FOUND THEN
+        PERFORM vtq._no_queue(queue);
+    END IF;
+    RETURN setting;
+END;
+$$;
+
 -- vtq._no_queue: refuses a queue that does not exist, a name that no queue can have, or a queue without its functions.
 --   queue    queue name as given
 --   raises   22023 for a name against the rule, VT001 for a queue that is not there, VT004 for one that is

@@ -23,9 +23,7 @@ DECLARE
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || n.name, 0))
     FROM (SELECT u.name FROM unnest(ARRAY[queue, new_name]) AS u (name) ORDER BY u.name) AS n;
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = rename_queue.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     PERFORM vtq._check_queue(new_name);
     IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = new_name) THEN
         RAISE EXCEPTION 'queue "%" cannot be renamed: there is a queue "%"', queue, new_name USING ERRCODE = 'VT005';

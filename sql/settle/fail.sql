@@ -206,9 +206,7 @@ AS $$
 DECLARE
     ended record;
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = release.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     PERFORM vtq._check_leases(msg_ids, read_cts);
     EXECUTE format($sql$
         WITH released AS (

@@ -27,9 +27,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = attempts.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT a.read_ct, a.attempt, a.outcome, a.started_at, a.ended_at, a.vt, a.reason, a.error_class,
             a.error_code, a.error_message, a.error_detail, a.worker
@@ -328,9 +326,7 @@ DECLARE
     day date;
     partition text;
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _archive_ahead.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     -- One session at a time: two of them at midnight would otherwise collide on the name. The second one finds all
     -- done.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.archive.' || queue, 0));

@@ -20,9 +20,7 @@ AS $$
 DECLARE
     written_ct bigint;
 BEGIN
-    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _record_late.queue) THEN
-        PERFORM vtq._no_queue(queue);
-    END IF;
+    PERFORM vtq._setting(queue);
     PERFORM vtq._check_leases(msg_ids, read_cts);
     EXECUTE format($sql$
         UPDATE vtq.%1$I AS a

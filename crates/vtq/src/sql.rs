@@ -399,7 +399,7 @@ SELECT name, state, cron, timezone, queue, next_at, last_tick_at, last_sent_at, 
 missed, missed_cap, grace, CASE WHEN isfinite(paused_until) THEN paused_until END AS paused_until, pause_reason, error, error_at, \
 headers, message FROM vtq.schedule_list()";
 pub(crate) const DUE_SCHEDULES: &str = "\
-SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_schedules($1, $2)";
+SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_in(NULL, $1, $2)";
 /// The same for a worker, which names the queues that it serves.
 pub(crate) const DUE_FOR: &str = "\
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_for($1, $2)";

@@ -161,7 +161,7 @@ async fn a_plan_that_has_come_to_its_end_is_left_alone() {
     fixture.vtq.schedule_add(&past).await.unwrap();
 
     assert_eq!(fixture.vtq.schedules().await.unwrap()[0].state, ScheduleState::Ended);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq._due_schedules(9)").await, 0);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq._due_in(NULL, 9, NULL)").await, 0);
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ const ALL_VERBS: &str = "
     SELECT vtq.redrive('q', 5), vtq.redrive_all('q'), vtq.dlq_purge('q', older_than => '0');
     SELECT vtq.sweep('q'), vtq.maintain('q');
     SELECT vtq.schedule_add('s', '0 * * * *', 'q', '10'), vtq.schedule_run('s');
-    SELECT vtq.schedule_pause('s'), vtq.schedule_resume('s'), vtq.schedule_list(), vtq._due_schedules(1);
+    SELECT vtq.schedule_pause('s'), vtq.schedule_resume('s'), vtq.schedule_list(), vtq._due_in(NULL, 1, NULL);
     SELECT vtq._fire('s', (SELECT s.revision FROM vtq._schedule AS s), NULL, '{\"2020-01-01\"}', '2100-01-01', 0);
     SELECT vtq._schedule_failed('s', 1, 'why', '1 s'), vtq.schedule_remove('s');
     SELECT vtq.metrics('q'), vtq.metrics_all(true), vtq.backoff(NULL, 1), vtq.grant('q', current_user, 'work');

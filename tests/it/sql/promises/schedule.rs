@@ -21,7 +21,7 @@ async fn plan(s: &Session, at: &str) {
 async fn fire_call(s: &Session) -> String {
     s.value(
         "SELECT format('SELECT msg_id FROM vtq._fire(%L, %L, %L, ARRAY[%L]::timestamptz[], %L, 0)',
-            name, revision, next_at, next_at, next_at + interval '1 h') FROM vtq._due_schedules(1)",
+            name, revision, next_at, next_at, next_at + interval '1 h') FROM vtq._due_in(NULL, 1, NULL)",
     )
     .await
 }
@@ -39,7 +39,7 @@ async fn a_new_schedule_waits_for_a_worker_to_work_out_its_ticks() {
     let listed = listed(&s).await;
     assert_eq!((&listed["state"], &listed["next_at"]), (&json!("new"), &Value::Null));
     assert_eq!((&listed["timezone"], &listed["missed"]), (&json!("Europe/Berlin"), &json!("skip")));
-    let due = s.row("SELECT name, due_in <= '0' AS is_due, next_at FROM vtq._due_schedules(1)").await;
+    let due = s.row("SELECT name, due_in <= '0' AS is_due, next_at FROM vtq._due_in(NULL, 1, NULL)").await;
     assert_eq!(due, json!({"name": "s", "is_due": true, "next_at": null}));
     let plan = "SELECT count(*) FROM vtq._fire('s', (SELECT revision FROM vtq._schedule), NULL, '{}', '2100-01-01', 0)";
     assert_eq!(s.value::<i64>(plan).await, 0);
@@ -190,10 +190,10 @@ async fn a_pause_puts_the_schedule_out_of_the_way_and_keeps_its_place() {
 
     let paused = listed(&s).await;
     assert_eq!((&paused["state"], &paused["pause_reason"]), (&json!("paused"), &json!("still")));
-    assert_eq!(s.count("vtq._due_schedules(9)").await, 0);
+    assert_eq!(s.count("vtq._due_in(NULL, 9, NULL)").await, 0);
     assert!(s.value::<bool>("SELECT vtq.schedule_resume('s')").await);
     assert!(!s.value::<bool>("SELECT vtq.schedule_resume('s')").await);
-    assert!(s.value::<bool>("SELECT due_in < '0' FROM vtq._due_schedules(9)").await);
+    assert!(s.value::<bool>("SELECT due_in < '0' FROM vtq._due_in(NULL, 9, NULL)").await);
 }
 
 #[tokio::test]
@@ -202,7 +202,9 @@ async fn a_pause_with_an_end_is_due_when_it_ends() {
 
     s.run("SELECT vtq.schedule_pause('s', until => now() + interval '1 h')").await;
 
-    assert!(s.value::<bool>("SELECT due_in BETWEEN '59 min' AND '1 h' FROM vtq._due_schedules(9)").await);
+    assert!(
+        s.value::<bool>("SELECT due_in BETWEEN '59 min' AND '1 h' FROM vtq._due_in(NULL, 9, NULL)").await
+    );
     assert_eq!(
         s.refusal("SELECT vtq.schedule_pause('s', until => '2001-01-01 00:00:00+00')").await[..31],
         *"22023 until 2001-01-01 00:00:00"
@@ -257,7 +259,7 @@ async fn a_queue_that_is_gone_is_refused_with_its_name_and_nothing_moves() {
 
     let failing = listed(&s).await;
     assert_eq!((&failing["state"], &failing["error"]), (&json!("failing"), &json!("queue is gone")));
-    assert!(s.value::<bool>("SELECT due_in > '0' FROM vtq._due_schedules(9)").await);
+    assert!(s.value::<bool>("SELECT due_in > '0' FROM vtq._due_in(NULL, 9, NULL)").await);
     s.run("SELECT vtq.create_queue('q')").await;
     assert_eq!(s.values::<i64>(&call).await, [1]);
     assert_eq!(s.value::<String>("SELECT state FROM vtq.schedule_list()").await, "active");
@@ -358,5 +360,5 @@ async fn looking_reads_no_more_than_is_due() {
     assert_eq!(vtq_tests::seq_scans(&plan), Vec::<String>::new(), "{plan:#}");
     assert!(plan.to_string().contains("_schedule_due"), "{plan:#}");
     assert!(!plan.to_string().contains("Sort Key"), "{plan:#}");
-    assert_eq!(s.value::<String>("SELECT name FROM vtq._due_schedules(1)").await, "1");
+    assert_eq!(s.value::<String>("SELECT name FROM vtq._due_in(NULL, 1, NULL)").await, "1");
 }
