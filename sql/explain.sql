@@ -161,6 +161,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     key text := substr(lane, 3);
@@ -301,6 +302,7 @@ STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
+SET jit = off
 AS $$
 DECLARE
     ahead bigint;

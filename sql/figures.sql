@@ -172,6 +172,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     -- Workers hand in at each quarter of a minute, and a few seconds pass until all have.
@@ -253,6 +254,7 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
@@ -316,6 +318,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
     SELECT t.* FROM vtq._queue AS q
     CROSS JOIN LATERAL (SELECT f.* FROM vtq._figure AS f WHERE f.queue = q.queue AND f.minutes = 0 LIMIT 1) AS t

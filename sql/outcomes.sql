@@ -299,6 +299,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 BEGIN
     PERFORM vtq._these_queues(ARRAY[queue]);

@@ -259,6 +259,7 @@ STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
+SET jit = off
 AS $$
 DECLARE
     busy integer;

@@ -12,6 +12,7 @@ RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 BEGIN
     PERFORM vtq._setting(queue);
@@ -260,6 +261,7 @@ RETURNS bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     ended record := vtq._end_lanes(queue, msg_ids);
@@ -298,6 +300,7 @@ RETURNS bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     changed_ct bigint;

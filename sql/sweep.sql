@@ -176,6 +176,7 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     started timestamptz := clock_timestamp();

@@ -425,7 +425,10 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF (
-            EXISTS (SELECT FROM vtq._sleeper AS s WHERE s.queue = TG_TABLE_NAME AND s.until > statement_timestamp())
+            -- A name has the collation "C", with which the index would be of no use.
+            EXISTS (
+                SELECT FROM vtq._sleeper AS s WHERE s.queue = TG_TABLE_NAME::text COLLATE "default" AND s.until > statement_timestamp()
+            )
             OR current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
         )
         AND (current_setting('vtq.notify', true) = 'off') IS NOT TRUE

@@ -11,6 +11,7 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     to_queue text := vtq._told(on_dead);

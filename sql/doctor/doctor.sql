@@ -190,6 +190,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     queue text;

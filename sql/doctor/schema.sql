@@ -11,6 +11,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 SET enable_nestloop = off
+SET jit = off
 AS $$
     WITH ours AS MATERIALIZED (
         SELECT c.oid, format('vtq.%I', c.relname) AS name, c.relname, q.queue, substr(c.relname, length(q.queue) + 1) AS part,

@@ -10,6 +10,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
@@ -189,6 +190,7 @@ STABLE
 SET search_path = pg_catalog
 SET enable_hashjoin = off
 SET enable_mergejoin = off
+SET jit = off
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();

@@ -96,6 +96,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 BEGIN
     EXECUTE format($sql$
@@ -367,6 +368,7 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
+SET jit = off
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
@@ -403,6 +405,7 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 BEGIN
     IF coalesce(cardinality(groups), 0) = 0

@@ -23,6 +23,7 @@ RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     attempt integer;
@@ -105,6 +106,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     tried_at timestamptz;

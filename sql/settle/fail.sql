@@ -279,6 +279,7 @@ RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     lease record;

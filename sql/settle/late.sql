@@ -16,6 +16,7 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
+SET jit = off
 AS $$
 DECLARE
     written_ct bigint;
@@ -55,6 +56,7 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
+SET jit = off
 AS $$
 BEGIN
     PERFORM vtq._check_leases(msg_ids, read_cts);
@@ -90,6 +92,7 @@ RETURNS SETOF bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     free_ids bigint[];

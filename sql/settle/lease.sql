@@ -52,6 +52,7 @@ RETURNS TABLE (
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     setting record;
@@ -123,6 +124,7 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     recorded record;
@@ -190,6 +192,7 @@ RETURNS text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
 DECLARE
     updated record;

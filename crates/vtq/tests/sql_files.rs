@@ -142,6 +142,20 @@ fn every_function_may_be_installed_again() {
 }
 
 #[test]
+fn every_function_that_turns_a_kind_of_plan_off_turns_jit_off() {
+    for file in files() {
+        for function in file.text.split("\nCREATE OR REPLACE FUNCTION ").skip(1) {
+            let head = function.split("$$").next().unwrap();
+            assert!(
+                !head.contains("\nSET enable_") || head.contains("\nSET jit = off\n"),
+                "{}: {head}",
+                file.name
+            );
+        }
+    }
+}
+
+#[test]
 fn every_own_sqlstate_is_explained() {
     let readme = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("sql/README.md")).unwrap();
 

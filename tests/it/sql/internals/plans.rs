@@ -241,6 +241,21 @@ async fn admission_to_a_paused_group_does_not_walk_what_waits_in_it() {
 }
 
 #[tokio::test]
+async fn a_send_does_not_walk_the_sleepers_of_other_queues() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "INSERT INTO vtq._sleeper SELECT 'other' || i % 200, 'w' || i, 'infinity' FROM generate_series(1, 50000) AS i;
+        ANALYZE vtq._sleeper",
+    )
+    .await;
+    s.send().await;
+
+    let buffers = buffers(&s, "SELECT vtq.send('q', '1')").await;
+
+    assert!(buffers < 200, "{buffers} buffers for a send");
+}
+
+#[tokio::test]
 async fn claims_and_heartbeats_are_hot() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', array_agg(to_jsonb(repeat('x', 200)))) FROM generate_series(1, 1000)")
