@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::worker::connection::{Part, Session};
 use crate::worker::fetch::announce::Announcement;
 use crate::worker::fetch::pace::Polling;
+use crate::worker::fetch::plan::Plan;
 use crate::worker::fetch::reader::{Fetched, Reader};
 use crate::worker::run::feed;
 use crate::worker::shared::state::Shared;
@@ -66,7 +67,7 @@ impl<'a> Fetcher<'a> {
         if self.shared.wake.take(&[WakeReason::Missed, WakeReason::HasNews]) == Some(WakeReason::Missed) {
             self.rewind();
         }
-        self.readers.iter_mut().for_each(Reader::take_news);
+        self.plans().for_each(Plan::take_news);
         let mut round = Round { is_drained: true, all_have_room: true, ..Round::default() };
         for capsule in 0..self.shared.capsules.len() {
             self.fill(capsule, &mut round).await;
@@ -172,13 +173,12 @@ impl<'a> Fetcher<'a> {
         Polling::new(self.announcement.stands(), self.is_idle(), self.shared.slowdown())
     }
 
-    /// Has the next round read every queue.
-    pub(super) fn make_due(&mut self) {
-        self.readers.iter_mut().for_each(Reader::make_due);
+    pub(super) fn plans(&mut self) -> impl Iterator<Item = &mut Plan<'a>> {
+        self.readers.iter_mut().map(|reader| &mut reader.plan)
     }
 
     /// Has the next round read every queue, and from its start.
     pub(super) fn rewind(&mut self) {
-        self.readers.iter_mut().for_each(Reader::rewind);
+        self.plans().for_each(Plan::rewind);
     }
 }

@@ -1,4 +1,4 @@
-//! The reads of one queue: what has to be done before one, the claim, and what follows from its answer.
+//! The reads of one queue: the claim, and what has to be done before it.
 
 use std::time::{Duration, Instant};
 
@@ -7,15 +7,15 @@ use crate::error::{Error, Result};
 use crate::queue::read::{self, Claimed, Positions, ReadOptions};
 use crate::queue::settle;
 use crate::worker::connection::Session;
-use crate::worker::fetch::pace::{Pace, Polling};
-use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom, ReadResult};
+use crate::worker::fetch::pace::Polling;
+use crate::worker::fetch::plan::Plan;
+use crate::worker::fetch::position::ReadFrom;
 use crate::worker::fetch::sweep::Sweeper;
 use crate::worker::fetch::take_in::take_in;
 use crate::worker::mutex::lock;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::wake::News;
 use crate::worker::trouble::Trouble;
 
 /// How long a queue that lacks its quick claim is read without, before that is tried again.
@@ -44,10 +44,7 @@ pub(super) struct Reader<'a> {
     shared: &'a Shared,
     queue: usize,
     served: &'a ServedQueue,
-    cursor: Cursor,
-    lookback: Lookback,
-    pace: Pace,
-    poll_due: Instant,
+    pub(super) plan: Plan<'a>,
     pub(super) sweeper: Sweeper,
     trouble: Trouble,
     /// When an outage or a standstill began in which leases may have lapsed. They are renewed before the next claim.
@@ -65,10 +62,7 @@ impl<'a> Reader<'a> {
             shared,
             queue,
             served: &shared.queues[queue],
-            cursor: Cursor::default(),
-            lookback: Lookback::default(),
-            pace: Pace::new(shared.slowdown()),
-            poll_due: Instant::now(),
+            plan: Plan::new(shared, queue),
             sweeper: Sweeper::default(),
             trouble: Trouble::default(),
             away_since: None,
@@ -77,10 +71,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// When the queue is to be read: at its next poll, unless an error or the circuit breaker holds it back for longer.
+    /// When the queue is to be read: as planned, unless an error or the circuit breaker holds it back for longer.
     pub(super) fn due(&self) -> Instant {
         let held_until = [self.trouble.retry_at, lock(&self.served.breaker).next_try()];
-        held_until.into_iter().flatten().fold(self.poll_due, Instant::max)
+        held_until.into_iter().flatten().fold(self.plan.due(), Instant::max)
     }
 
     /// Claims up to `room` messages and takes them in. `None`: a suspect was in the way or a quick claim failed, and the
@@ -104,7 +98,14 @@ impl<'a> Reader<'a> {
         let Some(claimed) = self.claim(session, client, &request).await? else { return Ok(None) };
         session.worked();
 
-        self.plan_next(&request, &claimed, asked_at.elapsed(), polling);
+        if let Some(from) = request.from {
+            self.plan.after_read(from, request.qty, &claimed, asked_at.elapsed(), polling);
+        } else {
+            self.plan.after_probe(&claimed);
+            let (first, pollers) =
+                (claimed.first().map(|one| &one.message), self.shared.pollers_of(self.queue));
+            lock(&self.served.breaker).tried(first, pollers, Instant::now());
+        }
         self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
         self.trouble.end(self.shared, self.queue);
         let found = claimed.len();
@@ -138,9 +139,7 @@ impl<'a> Reader<'a> {
 
     /// Decides where to read and how much. A queue that rests is probed, if possible with a message that has never run.
     async fn request(&mut self, session: &Session, client: &NamingClient, room: usize) -> Result<Request> {
-        if self.cursor.set_levels(&lock(&self.served.setting).priorities) {
-            self.lookback.rewind();
-        }
+        let (from, positions) = self.plan.start();
         let room = if self.has_suspects { 1 } else { room };
         if lock(&self.served.breaker).is_resting() {
             let qty = lock(&self.served.breaker).tries(room);
@@ -148,8 +147,7 @@ impl<'a> Reader<'a> {
             let positions = session.bounded("look for what has never run", untried).await?;
             return Ok(Request { positions, qty, from: None });
         }
-        let from = self.lookback.next(Instant::now());
-        Ok(Request { positions: self.cursor.positions(from), qty: room, from: Some(from) })
+        Ok(Request { positions, qty: room, from: Some(from) })
     }
 
     /// Runs the statement. `None`: it was a quick claim, and a plain one has to follow.
@@ -171,7 +169,7 @@ impl<'a> Reader<'a> {
             Err(error) if is_quick && error.is_lock_timeout() => {
                 // The claim was rolled back, and other workers may have moved the front past its messages. A read
                 // from the start finds them, and waits for locks.
-                self.rewind();
+                self.plan.rewind();
                 Ok(None)
             }
             Err(error) if is_quick && (error.is_missing_function() || error.is_missing_relation()) => {
@@ -182,66 +180,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Works out from the answer to a claim when the next one comes, and where it begins.
-    fn plan_next(&mut self, request: &Request, claimed: &[Claimed], took: Duration, polling: Polling) {
-        let (now, pollers) = (Instant::now(), self.shared.pollers_of(self.queue));
-        let result = self.cursor.advance(claimed, request.qty);
-        let is_full = result != ReadResult::Short;
-        let Some(from) = request.from else {
-            return lock(&self.served.breaker).tried(claimed.first().map(|one| &one.message), pollers, now);
-        };
-        // The upper bound keeps a wrong number in the database from causing an overflow.
-        self.lookback.note(from, result, now, took * self.shared.workers_of(self.queue).clamp(1, 1000));
-        if !claimed.is_empty() {
-            self.pace.found(claimed.len(), is_full, polling.is_announced);
-        } else if self.pace.found_nothing(polling.slowest) && from == ReadFrom::Position {
-            // A sender has notified, so a message may have committed after a later one and lie before the position.
-            return self.lookback.step_back();
-        }
-        if !is_full && !self.lookback.is_start_next() {
-            self.poll_due = now + self.pace.poll(pollers);
-        }
-    }
-
-    /// Brings the next read forward, if the listener or the settler has news of the queue.
-    pub(super) fn take_news(&mut self) {
-        if self.served.take(News::BeforePosition) {
-            self.rewind();
-        }
-        if self.served.take(News::Unblocked) {
-            self.make_due();
-        }
-        if self.served.take(News::Notified) {
-            let wait = self.pace.notified(self.shared.pollers_of(self.queue));
-            self.poll_due = self.poll_due.min(Instant::now() + wait);
-        }
-    }
-
-    pub(super) fn make_due(&mut self) {
-        self.poll_due = Instant::now();
-    }
-
-    pub(super) fn rewind(&mut self) {
-        self.make_due();
-        self.lookback.rewind();
-    }
-
-    pub(super) fn reset_pace(&mut self) {
-        self.pace = Pace::new(self.shared.slowdown());
-    }
-
-    pub(super) fn poll_slowly(&mut self, polling: Polling) {
-        self.pace = Pace::idle(self.shared.slowdown(), polling.slowest);
-        self.poll_due = Instant::now() + polling.slowest.mul_f64(rand::random());
-    }
-
     pub(super) fn note_absence(&mut self, since: Moment) {
         self.away_since.get_or_insert(since);
     }
 
     /// Puts the next read off after an error, and returns whether the trouble lasts.
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
-        self.make_due();
+        self.plan.make_due();
         // The whole queue may be missing, and come back with all its functions.
         self.lacked_quick_claim = None;
         self.trouble.note(self.shared, self.queue, error)

@@ -15,7 +15,9 @@ use crate::sql::wire::Interval;
 use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::announce::Step;
 use crate::worker::fetch::fetcher::Fetcher;
+use crate::worker::fetch::plan::Plan;
 use crate::worker::fetch::reader::Reader;
+use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason::{HasNews, Missed, Recorded};
 
 /// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.
@@ -35,47 +37,51 @@ pub(super) struct Outlook {
     pub(super) due_in: Option<Duration>,
     /// Whether another transaction is writing to a queue: what it sends may be due when it commits.
     is_written: bool,
+    /// How many queues the announcement names.
+    queue_ct: usize,
 }
 
-/// Sleeps, and polls now and then, until a message has come or may have.
-pub(super) async fn until_there_is_work(fetcher: &mut Fetcher<'_>) {
+/// Announces a sleep, and has the next round read every queue from its start. `None` when that failed.
+pub(super) async fn prepare(fetcher: &mut Fetcher<'_>) -> Option<Outlook> {
+    let outlook = announce(fetcher, slowest_poll(fetcher.shared)).await?;
+    // That round also finds what the outcomes recorded so far have made due.
+    fetcher.shared.wake.take(&[Recorded]);
+    fetcher.rewind();
+    Some(outlook)
+}
+
+/// Sleeps after that round has found nothing. Returns `true` when there may be work, and `false` when it is only time to
+/// announce the sleep again.
+pub(super) async fn sleep(
+    fetcher: &mut Fetcher<'_>,
+    Outlook { due_in, is_written, queue_ct }: Outlook,
+) -> bool {
     let shared = fetcher.shared;
-    let reason = loop {
-        let slowest = shared.settings.slowest_poll.unwrap_or(if shared.is_hearing() {
-            HEARING_POLL
-        } else {
-            DEAF_POLL
-        });
-        let announced_ct = servable(fetcher).len();
-        let Some(Outlook { due_in, is_written }) = announce(fetcher, slowest).await else { return };
-
-        // This round also finds what the outcomes recorded so far have made due.
-        shared.wake.take(&[Recorded]);
-        fetcher.rewind();
-        if fetcher.round().await.found > 0 {
-            return;
-        }
-        if servable(fetcher).len() > announced_ct {
-            // A queue has recovered, and the announcement does not name it yet.
-            continue;
-        }
-
-        shared.events.emit(WorkerEvent::Asleep);
-        let poll = if is_written { OPEN_SEND_POLL } else { slowest };
-        let due = fetcher.readers.iter().filter_map(Reader::retry_in).chain(due_in).min();
-        let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
-        let reason = timeout(length, shared.wake.wait(&[Missed, Recorded, HasNews])).await.ok();
-        fetcher.rewind();
-        if reason.is_some() || due_in.is_some_and(|due| due <= length) {
-            break reason;
-        }
-    };
+    if servable(fetcher).len() > queue_ct {
+        // A queue has recovered, and the announcement does not name it yet.
+        return false;
+    }
+    shared.events.emit(WorkerEvent::Asleep);
+    let poll = if is_written { OPEN_SEND_POLL } else { slowest_poll(shared) };
+    let due = fetcher.readers.iter().filter_map(Reader::retry_in).chain(due_in).min();
+    let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
+    let reason = timeout(length, shared.wake.wait(&[Missed, Recorded, HasNews])).await.ok();
+    fetcher.rewind();
+    if reason.is_none() && due_in.is_none_or(|due| due > length) {
+        return false;
+    }
     fetcher.idle_since = None;
     let polling = fetcher.polling();
-    for reader in &mut fetcher.readers {
+    match reason {
         // The queue that has news is not to wait for reads of all the others.
-        if reason == Some(HasNews) { reader.poll_slowly(polling) } else { reader.reset_pace() }
+        Some(HasNews) => fetcher.plans().for_each(|plan| plan.poll_slowly(polling)),
+        _ => fetcher.plans().for_each(Plan::reset_pace),
     }
+    true
+}
+
+fn slowest_poll(shared: &Shared) -> Duration {
+    shared.settings.slowest_poll.unwrap_or(if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL })
 }
 
 /// Makes the announcement of a worker that is awake, or takes it back. Returns whether it did either.
@@ -85,7 +91,7 @@ pub(super) async fn update_announcement(fetcher: &mut Fetcher<'_>, has_room: boo
         Step::Make => announce(fetcher, HEARING_POLL).await.is_some(),
         Step::Withdraw => {
             withdraw(fetcher).await;
-            fetcher.readers.iter_mut().for_each(Reader::reset_pace);
+            fetcher.plans().for_each(Plan::reset_pace);
             true
         }
     }
@@ -145,5 +151,5 @@ async fn worker_sleeps(
     let what = "announce the sleep";
     let row = call::row(client, what, sql::WORKER_SLEEPS, &[&queues, &worker_id, &Interval(longest)]).await?;
     let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
-    Ok(Outlook { due_in, is_written: call::column(&row, 1, what)? })
+    Ok(Outlook { due_in, is_written: call::column(&row, 1, what)?, queue_ct: queues.len() })
 }
