@@ -8,9 +8,9 @@
 -- queue's own read (sql/read.sql), which has the rules and raises the errors. It saves in three ways:
 -- * Its statements are short. The server prepares their expressions anew for each call.
 -- * It begins after what the other workers were given: see vtq._create_front. A read position without a msg_id opts out.
--- * It first picks without row locks, because each is written to the WAL. An advisory lock lets one worker at a time do so.
---   A row that is locked between the check and the update is waited for, so the caller sets a short lock_timeout
---   (vtq._as_worker), and reads instead if that runs out.
+-- * It first picks without row locks, because they are a thirteenth of what a message writes to the WAL. An advisory lock lets
+--   one worker at a time do so. A row that is locked between the check and the update is waited for, so the caller sets a short
+--   lock_timeout (vtq._as_worker), and reads instead if that runs out.
 -- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
 CREATE OR REPLACE FUNCTION vtq._create_quick_claim(queue text)
 RETURNS void

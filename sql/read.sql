@@ -187,7 +187,18 @@ BEGIN
             -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
             IF after_ready_at IS NOT NULL OR wanted = 0 AND (reader IS NOT NULL OR random() >= 0.05) THEN
                 RETURN;
-            ELSIF EXISTS ({stranded}) THEN
+            ELSIF EXISTS (
+                -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded. After a full
+                -- read, only those that hold up a lane. Reads pass them over, so they lie at the start of the line.
+                SELECT FROM unnest(setting.priorities) AS l (level)
+                CROSS JOIN LATERAL (
+                    SELECT f.* FROM {queue} AS f
+                    WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
+                    ORDER BY f.ready_at, f.msg_id
+                    LIMIT CASE WHEN wanted = 0 THEN 100 END
+                ) AS m
+                WHERE (wanted > 0 OR m.lane IS NOT NULL) AND NOT {is_ready}
+            ) THEN
                 PERFORM vtq.sweep({name}, 100);
             ELSIF {queue.free}(100) > 0 AND wanted > 0 THEN
                 -- A lane stood still, and its messages are read now. The empty read positions keep this second read from
@@ -246,19 +257,6 @@ AS $$
                 AND {is_ready}
             ORDER BY m.ready_at, m.msg_id
             LIMIT wanted
-        $sql$,
-
-        -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded. After a full read, only
-        -- those that hold up a lane. Reads pass them over, so they lie at the start of the line.
-        'stranded', $sql$
-            SELECT FROM unnest(setting.priorities) AS l (level)
-            CROSS JOIN LATERAL (
-                SELECT f.* FROM {queue} AS f
-                WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
-                ORDER BY f.ready_at, f.msg_id
-                LIMIT CASE WHEN wanted = 0 THEN 100 END
-            ) AS m
-            WHERE (wanted > 0 OR m.lane IS NOT NULL) AND NOT {is_ready}
         $sql$,
 
         -- Whether messages wait to be admitted to their lanes.

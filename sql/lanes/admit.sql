@@ -25,23 +25,6 @@ AS $$
     SELECT coalesce('g:' || group_key, 'x:' || exclusive_key)
 $$;
 
--- vtq._lane_parts: the named pieces of the functions that a queue has for its lanes.
---   returns  parts for vtq._build_own: conditions for the stages of a message m; how many heads the lane l.lane may have
-CREATE OR REPLACE FUNCTION vtq._lane_parts()
-RETURNS jsonb
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-AS $$
-    SELECT jsonb_build_object(
-        'is_arriving', 'm.arrives_at IS NOT NULL',
-        'is_admitted', 'm.arrives_at IS NULL',
-        'is_waiting', $sql$(m.arrives_at IS NULL AND m.ready_at = 'infinity')$sql$,
-        'is_head', $sql$(m.arrives_at IS NULL AND m.ready_at < 'infinity')$sql$,
-        'most_heads', $sql$CASE WHEN starts_with(l.lane, 'g:') THEN 1 ELSE setting.exclusive_limit END$sql$
-    )
-$$;
-
 -- vtq._create_admit: builds a queue's own admit, which lets arrived messages take their place in their lanes.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.admit"(); vtq._queue is read, vtq.<queue> written
@@ -212,7 +195,7 @@ BEGIN
             END IF;
         END;
         $body$
-    $template$, vtq._lane_parts());
+    $template$);
 END;
 $$;
 

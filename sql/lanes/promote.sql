@@ -66,7 +66,7 @@ BEGIN
             END IF;
         END;
         $body$
-    $template$, vtq._lane_parts());
+    $template$);
 END;
 $$;
 
@@ -229,7 +229,7 @@ BEGIN
             RETURN filled_ct;
         END;
         $body$
-    $template$, vtq._lane_parts());
+    $template$);
 END;
 $$;
 
@@ -304,7 +304,7 @@ BEGIN
             RETURN filled_ct;
         END;
         $body$
-    $template$, vtq._lane_parts());
+    $template$);
 END;
 $$;
 

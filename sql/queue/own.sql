@@ -56,6 +56,8 @@ $$;
 --              {is_ready}                                             vtq._ready_condition
 --              {is_unstarted}                                         whether m has a delivery whose run has not started
 --              {place}                                                the place of a message m in its lane
+--              {is_arriving} {is_admitted} {is_waiting} {is_head}     how far m has come there: see sql/lanes/admit.sql
+--              {most_heads}                                           how many heads the lane l.lane may have
 --              {by_index}                                             the language, and settings by which rows are found
 --                 through an index only. A table may be empty when a session plans and full a second later, so the
 --                 statistics must not decide
@@ -76,6 +78,10 @@ BEGIN
             UNION ALL
             VALUES (2, 'is_ready', vtq._ready_condition()), (2, 'place', 'coalesce(m.lane_place, m.msg_id)'),
                 (2, 'is_unstarted', '(m.vt <> m.ready_at AND m.started_read_ct < m.read_ct)'),
+                (2, 'is_arriving', 'm.arrives_at IS NOT NULL'), (2, 'is_admitted', 'm.arrives_at IS NULL'),
+                (2, 'is_waiting', $sql$(m.arrives_at IS NULL AND m.ready_at = 'infinity')$sql$),
+                (2, 'is_head', $sql$(m.arrives_at IS NULL AND m.ready_at < 'infinity')$sql$),
+                (2, 'most_heads', $sql$CASE WHEN starts_with(l.lane, 'g:') THEN 1 ELSE setting.exclusive_limit END$sql$),
                 (2, 'by_index', 'LANGUAGE plpgsql SET search_path = pg_catalog SET plan_cache_mode = force_generic_plan'
                     ' SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off')
             UNION ALL
