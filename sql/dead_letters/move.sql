@@ -2,7 +2,7 @@
 
 -- vtq.dead_letter: moves a message that is held straight to the dead letters.
 --   queue, msg_id, read_ct   the lease
---   reason   permanent_failure (default) · undecodable · expired · by_operator; see vtq._reasons
+--   reason   one of vtq._reasons below; default permanent_failure
 --   error    as in vtq.fail
 --   holder   as in vtq.ack
 --   returns  'dead', or 'stale' when the lease is not held. The same call again gets the same answer, as long

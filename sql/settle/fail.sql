@@ -112,8 +112,8 @@ BEGIN
     IF error ~ '^[[:space:]]*(["{]|null[[:space:]]*$)' THEN
         BEGIN
             document := error::jsonb;
-            IF jsonb_typeof(document) <> 'object'
-                OR document ?| '{class,code,message,detail,worker,outcome}' OR document = '{}'
+            IF jsonb_typeof(document) <> 'object' OR document = '{}'
+                OR document ?| ARRAY(SELECT jsonb_object_keys(to_jsonb(vtq._clean_error('{}'))))
             THEN
                 RETURN document;
             END IF;

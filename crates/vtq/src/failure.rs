@@ -195,6 +195,12 @@ impl Failure {
         self.0.error.outcome = Some(outcome);
         self
     }
+
+    /// Adds what the worker knows, and not the handler: which worker it is.
+    pub(crate) fn signed(mut self, worker_id: &str) -> Self {
+        self.0.error.worker.get_or_insert_with(|| clean(worker_id));
+        self
+    }
 }
 
 impl fmt::Display for Failure {

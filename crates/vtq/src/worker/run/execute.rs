@@ -119,11 +119,11 @@ fn judge(
             shared.tally().interrupted += 1;
             Outcome::released("interrupted by shutdown")
         }
-        Returned::Outcome(Outcome::Failed(failure)) => Outcome::Failed(shared.signed(failure)),
+        Returned::Outcome(Outcome::Failed(failure)) => Outcome::Failed(failure.signed(&shared.worker_id)),
         Returned::Outcome(outcome) => outcome,
         Returned::Panic(panic) => {
             let failure = Failure::new(panic_text(&*panic)).class("panic").outcome("panicked");
-            Outcome::Failed(shared.signed(failure))
+            Outcome::Failed(failure.signed(&shared.worker_id))
         }
         // The lease is lost, so that whatever is recorded is stale. A cause that `CancelCause` may get later ends here
         // too.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 use crate::message::{Lease, MessageId};
 use crate::worker::event::{Ending, WorkerEvent};
 use crate::worker::handler::outcome::Outcome;
@@ -87,13 +87,7 @@ impl Shared {
     pub(crate) fn timed_out(&self, timeout: Option<Duration>) -> Failure {
         let limit = timeout.map_or_else(String::new, |limit| format!(" of {limit:?}"));
         let failure = Failure::new(format!("the run went past its timeout{limit}")).class("timed_out");
-        self.signed(failure.outcome("timed_out"))
-    }
-
-    /// Names this worker in a failure, unless the handler has named one.
-    pub(crate) fn signed(&self, mut failure: Failure) -> Failure {
-        failure.0.error.worker.get_or_insert_with(|| failure::clean(&self.worker_id));
-        failure
+        failure.outcome("timed_out").signed(&self.worker_id)
     }
 
     /// Counts and reports a lease that was lost.

@@ -1,0 +1,115 @@
+//! When a queue is read next, and from where. The plan runs no statement: it is told what has happened, and asks `pace.rs`
+//! for the time and `position.rs` for the place.
+
+use std::time::{Duration, Instant};
+
+use crate::queue::read::{Claimed, Positions};
+use crate::worker::fetch::pace::{Pace, Polling};
+use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom, ReadResult};
+use crate::worker::mutex::lock;
+use crate::worker::shared::state::Shared;
+use crate::worker::shared::wake::News;
+
+/// The next read of one queue.
+pub(super) struct Plan<'a> {
+    shared: &'a Shared,
+    queue: usize,
+    due: Instant,
+    pace: Pace,
+    cursor: Cursor,
+    lookback: Lookback,
+}
+
+impl<'a> Plan<'a> {
+    /// The first read comes at once, and begins at the start of the line.
+    pub(super) fn new(shared: &'a Shared, queue: usize) -> Self {
+        let pace = Pace::new(shared.slowdown());
+        Self {
+            shared,
+            queue,
+            due: Instant::now(),
+            pace,
+            cursor: Cursor::default(),
+            lookback: Lookback::default(),
+        }
+    }
+
+    pub(super) fn due(&self) -> Instant {
+        self.due
+    }
+
+    /// Where a read begins that comes now.
+    pub(super) fn start(&mut self) -> (ReadFrom, Option<Positions>) {
+        if self.cursor.set_levels(&lock(&self.shared.queues[self.queue].setting).priorities) {
+            self.lookback.rewind();
+        }
+        let from = self.lookback.next(Instant::now());
+        (from, self.cursor.positions(from))
+    }
+
+    /// A read of `qty` messages has brought these.
+    pub(super) fn after_read(
+        &mut self,
+        from: ReadFrom,
+        qty: usize,
+        claimed: &[Claimed],
+        took: Duration,
+        polling: Polling,
+    ) {
+        let (now, result) = (Instant::now(), self.cursor.advance(claimed, qty));
+        let is_full = result != ReadResult::Short;
+        // The upper bound keeps a wrong number in the database from causing an overflow.
+        self.lookback.note(from, result, now, took * self.shared.workers_of(self.queue).clamp(1, 1000));
+        if !claimed.is_empty() {
+            self.pace.found(claimed.len(), is_full, polling.is_announced);
+        } else if self.pace.found_nothing(polling.slowest) && from == ReadFrom::Position {
+            // A sender has notified, so a message may have committed after a later one and lie before the position.
+            return self.lookback.step_back();
+        }
+        if !is_full && !self.lookback.is_start_next() {
+            self.due = now + self.pace.poll(self.shared.pollers_of(self.queue));
+        }
+    }
+
+    /// A probe of the circuit breaker has brought these. It says nothing of how often messages come.
+    pub(super) fn after_probe(&mut self, claimed: &[Claimed]) {
+        self.cursor.advance(claimed, claimed.len());
+    }
+
+    /// Brings the read forward, if the listener or the settler has news of the queue.
+    pub(super) fn take_news(&mut self) {
+        let served = &self.shared.queues[self.queue];
+        if served.take(News::BeforePosition) {
+            self.rewind();
+        }
+        if served.take(News::Unblocked) {
+            self.make_due();
+        }
+        if served.take(News::Notified) {
+            let wait = self.pace.notified(self.shared.pollers_of(self.queue));
+            self.due = self.due.min(Instant::now() + wait);
+        }
+    }
+
+    /// Messages may have come: the read comes at once.
+    pub(super) fn make_due(&mut self) {
+        self.due = Instant::now();
+    }
+
+    /// Messages may lie anywhere in the line: the read comes at once, and begins at the start.
+    pub(super) fn rewind(&mut self) {
+        self.make_due();
+        self.lookback.rewind();
+    }
+
+    /// How often messages came so far says nothing about what comes now.
+    pub(super) fn reset_pace(&mut self) {
+        self.pace = Pace::new(self.shared.slowdown());
+    }
+
+    /// The queue is quiet: it is polled at the slowest pace, and at another time than the others.
+    pub(super) fn poll_slowly(&mut self, polling: Polling) {
+        self.pace = Pace::idle(self.shared.slowdown(), polling.slowest);
+        self.due = Instant::now() + polling.slowest.mul_f64(rand::random());
+    }
+}
