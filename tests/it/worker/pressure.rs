@@ -1,4 +1,4 @@
-//! Handlers that are faster than the database records what they did.
+//! Handlers that are faster than the database: than its record of what they did, or than its sweep.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -81,4 +81,27 @@ async fn reads_in_open_transactions_hold_up_their_own_messages_alone() {
     };
     assert_eq!(worker.events.count(is_trouble), 0);
     assert_eq!(worker.stop().await.done, MESSAGES.unsigned_abs());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_do_not_wait_for_the_sweep_that_follows_their_read() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.send_all(0..1).await;
+    // A sweep that lasts as long as the test holds the lock.
+    let endless = "
+        SELECT pg_advisory_lock(1);
+        CREATE OR REPLACE FUNCTION vtq.sweep(queue text, qty integer DEFAULT 1000, OUT dead bigint, OUT abandoned bigint)
+        LANGUAGE sql SET lock_timeout = 0 AS 'SELECT 0::bigint, 0::bigint FROM pg_advisory_xact_lock(1)'";
+    fixture.client.batch_execute(endless).await.unwrap();
+    let sweeps = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'";
+
+    // With one slot the read is full, and does not sweep by itself.
+    let worker = fixture.start_with(handler_fn(|_, _| async {}), 1, |builder| builder);
+
+    until("the sweep to begin", async || fixture.number(sweeps).await == 1).await;
+    let sweep = fixture.text(&sweeps.replace("count(*)", "query_start::text")).await;
+    until("the message to be done", async || fixture.live().await == 0).await;
+    assert_eq!(fixture.number(&format!("{sweeps} AND query_start = '{sweep}'")).await, 1);
+    fixture.client.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
+    assert_eq!(worker.stop().await.done, 1);
 }
