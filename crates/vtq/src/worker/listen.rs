@@ -88,7 +88,12 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
     let own = format!("vtq:{}", shared.worker_id.rsplit(':').next().unwrap_or_default());
     let mut channels: Vec<String> = shared.queues.iter().map(|served| served.channel.clone()).collect();
     channels.extend([own.clone(), sql::SCHEDULES.into()]);
-    client.batch_execute(&sql::listen(&channels)).await.map_err(|error| Error::db("listen", &error))?;
+    let statement = sql::listen(&channels);
+    // Without a limit, a pooler that has no server for it would leave the worker believing that it hears.
+    let listening = tokio::time::timeout(PROOF_LIMIT, client.batch_execute(&statement)).await;
+    listening
+        .map_err(|_| Error::timeout("listen", PROOF_LIMIT))?
+        .map_err(|error| Error::db("listen", &error))?;
     prove(&shared.vtq, &own, &mut heard).await?;
     *retry_delay = RetryDelay::to_connect();
     status.hearing(shared);
