@@ -118,11 +118,13 @@ impl History {
     }
 }
 
-/// Compares versions component by component. A component that is not a number counts as 0.
+/// Compares versions by their numbers. A pre-release, such as `1.0.0-rc.1`, comes before its release.
 fn is_newer(theirs: &str, ours: &str) -> bool {
-    let numbers =
-        |version: &str| -> Vec<u64> { version.split('.').map(|part| part.parse().unwrap_or(0)).collect() };
-    numbers(theirs) > numbers(ours)
+    let rank = |version: &str| -> (Vec<u64>, bool) {
+        let (numbers, pre_release) = version.split_once('-').unwrap_or((version, ""));
+        (numbers.split('.').map(|part| part.parse().unwrap_or(0)).collect(), pre_release.is_empty())
+    };
+    rank(theirs) > rank(ours)
 }
 
 #[cfg(test)]
@@ -134,6 +136,8 @@ mod tests {
         assert!(is_newer("0.10.0", "0.9.9"));
         assert!(!is_newer("0.9.9", "0.10.0"));
         assert!(!is_newer("1.0.0", "1.0.0"));
+        assert!(!is_newer("1.0.0-rc.1", "1.0.0"));
+        assert!(is_newer("1.0.0", "1.0.0-rc.1"));
     }
 
     #[test]
