@@ -276,8 +276,10 @@ AS $$
                 FROM {queue} AS m
                 WHERE m.priority = l.level
                     AND m.ready_at <= started - setting.aging
-                    AND (m.ready_at, m.msg_id)
-                        > (coalesce(after_ready_at[l.place], '-infinity'), coalesce(after_msg_id[l.place], 0))
+                    AND (m.ready_at, m.msg_id) > (
+                        CASE WHEN after_ready_at[l.place] <= started THEN after_ready_at[l.place] ELSE '-infinity' END,
+                        coalesce(after_msg_id[l.place], 0)
+                    )
                     AND m.vt <= started
                 ORDER BY m.ready_at, m.msg_id
                 LIMIT 1

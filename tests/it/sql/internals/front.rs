@@ -111,6 +111,16 @@ async fn a_front_of_the_future_is_ignored_and_put_right() {
 }
 
 #[tokio::test]
+async fn a_read_position_of_the_future_hides_no_aged_message() {
+    let s = filled(r#"{"priorities": [1, 0], "aging": "10 s"}"#, 1).await;
+    s.run("SELECT vtq.send('q', '2', priority => 1)").await;
+
+    let first: Vec<i64> = s.values(&claim(1, 1, "'{infinity,infinity}', '{0,0}'")).await;
+
+    assert_eq!(first, [1]);
+}
+
+#[tokio::test]
 async fn it_moves_forward_in_steps_and_for_workers_only() {
     let s = filled("{}", 100).await;
 
