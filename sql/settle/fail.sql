@@ -296,7 +296,8 @@ BEGIN
         ), NULL, reason, error
     );
     PERFORM vtq._end_lease(queue, msg_id, clock_timestamp() + interval '5 s', false);
-    -- The message counts as exhausted, as if every attempt that it had left had been spent.
+    -- The message must count as exhausted, and its attempts must stay true. Of the columns that vtq._state adds up, only
+    -- unstarted_ct is left for that.
     EXECUTE format('UPDATE vtq.%I AS m SET unstarted_ct = $2 WHERE m.msg_id = $1', queue)
     USING msg_id, least(lease.max_attempts, 32767)::smallint;
     RETURN true;
