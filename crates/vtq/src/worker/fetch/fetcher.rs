@@ -98,7 +98,9 @@ impl<'a> Fetcher<'a> {
             round.is_drained &= is_drained;
             room -= found.min(room);
             // The messages start before the sweep, which may take long.
-            feed(shared, capsule);
+            if found > 0 {
+                feed(shared, capsule);
+            }
             self.sweep(queue, is_drained).await;
         }
         round.all_have_room &= room > 0;

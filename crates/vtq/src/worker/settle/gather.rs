@@ -51,13 +51,14 @@ fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
     if received.is_empty() || received.len() + others >= EAGER {
         return false;
     }
+    let flights = shared.flights();
     received.iter().all(|report| {
         let Report::Ended(Ended { queue, lease, outcome: Outcome::Done, is_late: false, .. }) = *report
         else {
             return false;
         };
         let is_capped = lock(&shared.queues[queue].setting).is_capped;
-        !is_capped && !shared.flights().get(queue, lease).is_some_and(|flight| flight.has_lane)
+        !is_capped && !flights.get(queue, lease).is_some_and(|flight| flight.has_lane)
     })
 }
 
