@@ -60,7 +60,7 @@ impl Run<'_> {
 }
 
 /// The password as PostgreSQL stores it (RFC 5802), hashed once instead of 4096 times. The server repeats the hashing for
-/// each connection, where it costs more than all the rest; and 128 random bits need no hashing to be hard to guess.
+/// each connection, and 128 random bits need no hashing to be hard to guess.
 fn secret(password: &str) -> String {
     const SALT: &[u8] = b"vtq-dev";
     let hmac = |key: &[u8], text: &[u8]| {
