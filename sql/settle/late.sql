@@ -43,7 +43,7 @@ $$;
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
 --   returns  those that were settled by the holder of the lease, in a transaction of its own · ending: done, retry,
---            given_back, superseded or dead. One that is missing was overtaken, cancelled, or is still held
+--            deferred, released, superseded or dead. One that is missing was overtaken, cancelled, or is still held
 --   index    primary keys
 --   raises   22023
 -- A success leaves no trace but that the message is gone. Whatever else takes a message from its holder writes down the
@@ -66,7 +66,7 @@ BEGIN
             SELECT l.msg_id, CASE
                 -- An ack records a delivery whose lease had lapsed as late_success.
                 WHEN coalesce(a.outcome, 'late_success') = 'late_success' THEN CASE WHEN m.msg_id IS NULL THEN 'done' END
-                WHEN a.outcome IN ('deferred', 'released') THEN 'given_back'
+                WHEN a.outcome IN ('deferred', 'released') THEN a.outcome
                 WHEN a.outcome IN ('failed', 'panicked', 'timed_out')
                     -- As to the reason, see vtq._settled_before.
                     THEN CASE WHEN a.vt IS NOT NULL THEN 'retry' WHEN a.reason IS NULL THEN 'dead' ELSE 'superseded' END

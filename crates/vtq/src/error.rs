@@ -228,6 +228,11 @@ impl Error {
         let Some(code) = code else {
             return Self::unavailable(format!("cannot {what}")).with_source(message.to_owned());
         };
+        Self::answered(what, code, message)
+    }
+
+    /// An error of the database of which only the SQLSTATE and the primary message are known.
+    pub(crate) fn answered(what: &str, code: &str, message: &str) -> Self {
         let cause = || format!("{} (SQLSTATE {code})", without_value(code, message)).into();
         Self::from_sqlstate(what, code, message, false, cause)
     }

@@ -123,6 +123,8 @@ impl Failure {
     }
 
     /// Asks for the next run after this long, instead of the policy's backoff. Never shortened by jitter.
+    ///
+    /// The longest wait is 36500 days: a worker cuts a longer one to that, and [`Queue::fail`](crate::Queue::fail) refuses it.
     pub fn retry_after(mut self, wait: Duration) -> Self {
         (self.0.wish, self.0.is_deferral) = (Wish::Retry(Some(wait)), false);
         self

@@ -251,16 +251,7 @@ impl Queue {
     /// # SQL
     /// `sql/settle/fail.sql`
     pub async fn fail(&self, lease: Lease, failure: &Failure) -> Result<Fate> {
-        run!(
-            self,
-            "record a failure in",
-            settle::fail,
-            &self.name,
-            lease,
-            failure,
-            settle::Cost::Attempt,
-            None
-        )
+        run!(self, "record a failure in", settle::fail, &self.name, lease, failure)
     }
 
     /// Gives a delivery back for later. It does not count as an attempt.
@@ -268,7 +259,7 @@ impl Queue {
     /// # SQL
     /// `sql/settle/fail.sql`
     pub async fn defer(&self, lease: Lease, delay: Duration, reason: Option<&str>) -> Result<Fate> {
-        run!(self, "defer in", settle::defer, &self.name, lease, delay, reason, None)
+        run!(self, "defer in", settle::defer, &self.name, lease, delay, reason)
     }
 
     /// Settles many deliveries as failed, with one error, in one transaction; returns what became of each, in order.
@@ -323,7 +314,7 @@ impl Queue {
     ) -> Result<Settled> {
         let nothing = Record::default();
         let error = failure.map_or(&nothing, |failure| &failure.0.error);
-        run!(self, "dead-letter in", dead_letter::dead_letter, &self.name, lease, reason, error, None)
+        run!(self, "dead-letter in", dead_letter::dead_letter, &self.name, lease, reason, error)
     }
 
     /// Removes a live message, whoever holds it; its holder learns at its next heartbeat. False when it is not there.

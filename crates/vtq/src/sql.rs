@@ -127,6 +127,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "quick_claim",
     "settle/ack",
     "settle/fail",
+    "settle/many",
     "settle/lease",
     "settle/late",
     "settle/breaker",
@@ -266,10 +267,10 @@ pub(crate) const HEARTBEAT: &str = "SELECT vtq.extend($1, $2, $3, $4, $5, $6)";
 pub(crate) const ENDINGS: &str = "SELECT msg_id, ending FROM vtq._endings($1, $2, $3)";
 pub(crate) const LOCKED: &str = "SELECT vtq._locked($1, $2)";
 pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";
-pub(crate) const FAIL: &str = "SELECT outcome, vt FROM vtq.fail($1, $2, $3, $4, $5, $6)";
-pub(crate) const FAIL_RESTING: &str = "SELECT outcome, vt FROM vtq._fail_resting($1, $2, $3, $4, $5, $6)";
+pub(crate) const FAIL: &str = "SELECT outcome, vt FROM vtq.fail($1, $2, $3, $4, $5)";
+pub(crate) const FAIL_MANY: &str =
+    "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_many($1, $2, $3, $4) ORDER BY place";
 pub(crate) const UNTRIED: &str = "SELECT vtq._untried($1)";
-pub(crate) const FAIL_WITHOUT_DLQ: &str = "SELECT vtq._fail_without_dlq($1, $2, $3, $4, $5, $6)";
 /// Many at once, in one transaction. They are locked in the order of `msg_id`, and answered in the order given.
 macro_rules! each_lease {
     ($answer:literal, $call:literal) => {
@@ -291,9 +292,9 @@ pub(crate) const DEAD_LETTER_BATCH: &str = each_lease!(
     "a.outcome, NULL::timestamptz",
     "vtq.dead_letter($1, l.msg_id, l.read_ct, $4, $5) AS a (outcome)"
 );
-pub(crate) const DEFER: &str = "SELECT outcome, vt FROM vtq.defer($1, $2, $3, $4, $5, $6)";
+pub(crate) const DEFER: &str = "SELECT outcome, vt FROM vtq.defer($1, $2, $3, $4, $5)";
 pub(crate) const RELEASE: &str = "SELECT vtq.release($1, $2, $3, $4, $5)";
-pub(crate) const DEAD_LETTER: &str = "SELECT vtq.dead_letter($1, $2, $3, $4, $5, $6)";
+pub(crate) const DEAD_LETTER: &str = "SELECT vtq.dead_letter($1, $2, $3, $4, $5)";
 pub(crate) const FIND: &str = "\
 SELECT msg_id, state, enqueued_at, CASE WHEN isfinite(vt) THEN vt END AS vt, archived_at, attempts, read_ct, priority, unique_key, \
 group_key, exclusive_key, error_class, error_code, error_message, CASE WHEN $5 THEN headers END AS headers, \

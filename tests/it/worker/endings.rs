@@ -221,6 +221,8 @@ async fn message_that_has_no_place_to_die_keeps_its_error_and_does_not_run_again
         .batch_execute(&format!("{due}; UPDATE vtq.q SET vt = ready_at; SELECT vtq.sweep('q')"))
         .await
         .unwrap();
+    let is_told = |event: &WorkerEvent| matches!(event, WorkerEvent::Unburied { error, .. } if error.contains("no table vtq.q_dlq"));
+    until("the worker to tell of it", async || worker.events.count(is_told) == 1).await;
     assert_eq!(worker.stop().await.retried, 1);
     assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q").await, 1, "it ran once");
 
@@ -232,4 +234,64 @@ async fn message_that_has_no_place_to_die_keeps_its_error_and_does_not_run_again
     fixture.client.batch_execute("SELECT vtq.sweep('q')").await.unwrap();
 
     assert_eq!(fixture.text("SELECT error_message FROM vtq.dlq_list('q')").await, "no such order");
+}
+
+#[tokio::test]
+async fn message_put_off_past_its_deadline_without_a_place_to_die_dies_later_as_expired() {
+    let fixture = Fixture::new(quick()).await;
+    let send = "SELECT vtq.send('q', '1', expires_at => now() + interval '1 hour'); DROP TABLE vtq.q_dlq";
+    fixture.client.batch_execute(send).await.unwrap();
+    let tomorrow = handler_fn(async |_, _| Outcome::defer(Duration::from_secs(86_400)));
+
+    let worker = fixture.start(tomorrow, |builder| builder);
+    let is_told = |event: &WorkerEvent| matches!(event, WorkerEvent::Unburied { .. });
+    until("the worker to tell of it", async || worker.events.count(is_told) == 1).await;
+    worker.stop().await;
+    let mend =
+        "SELECT vtq.create_queue('q'); UPDATE vtq.q SET ready_at = now(), vt = now(); SELECT vtq.sweep('q')";
+    fixture.client.batch_execute(mend).await.unwrap();
+
+    assert_eq!(dead_reason(&fixture).await, "expired");
+    assert_eq!(outcomes(&fixture).await, "expired");
+}
+
+/// A handler may pass on the Retry-After of some service, whatever that says.
+#[tokio::test]
+async fn wait_past_the_longest_becomes_the_longest() {
+    let fixture = Fixture::new(quick()).await;
+    fixture.send_all(["defer", "fail"]).await;
+    let for_ever = json(async |verb: String, _| match verb.as_str() {
+        "defer" => Outcome::defer(Duration::MAX),
+        _ => Outcome::Failed(Failure::new("later").retry_after(Duration::MAX)),
+    });
+
+    let worker = fixture.start(for_ever, |builder| builder);
+    let far_off =
+        "SELECT count(*) FROM vtq.q WHERE round(extract(epoch FROM ready_at - now()) / 86400) = 36500";
+    until("both to be on record", async || fixture.number(far_off).await == 2).await;
+
+    let stopped = worker.stop().await;
+    assert_eq!((stopped.given_back, stopped.retried), (1, 1));
+}
+
+#[tokio::test]
+async fn failures_that_a_trigger_refuses_hold_up_no_other_and_are_recorded_once_it_is_gone() {
+    let fixture = Fixture::new(quick()).await;
+    fixture.send_all(1..=100).await;
+    let guard = "CREATE FUNCTION public.guard() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not this one'; END $$;
+        CREATE TRIGGER guard BEFORE UPDATE OF ready_at ON vtq.q
+        FOR EACH ROW WHEN (NEW.msg_id <= 40) EXECUTE FUNCTION guard()";
+    fixture.client.batch_execute(guard).await.unwrap();
+    let later = handler_fn(async |_, _| Outcome::defer(Duration::from_secs(3600)));
+    let put_off =
+        async || fixture.number("SELECT count(*) FROM vtq.q_attempts WHERE outcome = 'deferred'").await;
+    let is_told = |event: &WorkerEvent| matches!(event, WorkerEvent::QueueTrouble { error, .. } if error.contains("not this one"));
+
+    let worker = fixture.start_with(later, 100, |builder| builder);
+    until("the others to be put off", async || put_off().await == 60).await;
+    until("the worker to tell of it", async || worker.events.count(is_told) > 0).await;
+    fixture.client.batch_execute("DROP TRIGGER guard ON vtq.q").await.unwrap();
+    until("all to be put off", async || put_off().await == 100).await;
+
+    assert_eq!(worker.stop().await.given_back, 100);
 }

@@ -31,7 +31,7 @@ impl Vtq {
         let work = client.begin();
         let what = "begin a handler's transaction";
         let db = |error: tokio_postgres::Error| Error::db(what, &error);
-        let begin = [client.transaction().await.map_err(db)?.0, SEARCH_PATH].concat();
+        let begin = [client.begin_sql().await.map_err(db)?, SEARCH_PATH].concat();
         client.batch_execute(&begin).await.map_err(db)?;
         Ok(HandlerClient { client, work, _turn: turn })
     }

@@ -146,15 +146,14 @@ impl NamingClient {
         Ok(transaction)
     }
 
-    /// Returns what begins a transaction of several statements, which go through what comes with it.
-    pub(crate) async fn transaction(&self) -> Result<(&str, InTransaction<'_>), tokio_postgres::Error> {
+    /// Returns the SQL that begins a transaction. Its statements go through [`in_transaction`](Self::in_transaction).
+    pub(super) async fn begin_sql(&self) -> Result<&str, tokio_postgres::Error> {
         let is_own = self.is_own().await?;
         if is_own && self.statement_cache.size() == 0 {
             // A name, so that the next one who has this connection need not ask again.
             self.prepare_cached("SELECT 1").await?;
         }
-        let begin = if is_own { BEGIN } else { &self.setup().begin };
-        Ok((begin, self.in_transaction()))
+        Ok(if is_own { BEGIN } else { &self.setup().begin })
     }
 
     /// Returns what runs statements in a transaction that has begun.

@@ -8,7 +8,7 @@ use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::queue::filter::RedriveFilter;
-use crate::queue::settle::{Holder, Settled};
+use crate::queue::settle::Settled;
 use crate::queue::undo::{MovedReport, Undo};
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
@@ -39,11 +39,9 @@ pub(crate) async fn dead_letter<C: Caller>(
     lease: Lease,
     reason: Reason,
     error: &Record,
-    holder: Holder,
 ) -> Result<Settled> {
     let error = payload::encode("error", error)?;
-    let params: Params<'_> =
-        &[&queue.as_str(), &lease.id, &lease.read_ct, &reason.as_str(), &Json(&error), &holder];
+    let params: Params<'_> = &[&queue.as_str(), &lease.id, &lease.read_ct, &reason.as_str(), &Json(&error)];
     let answer: String =
         call::value(client, &format!("dead-letter in queue `{queue}`"), crate::sql::DEAD_LETTER, params)
             .await?;

@@ -32,7 +32,7 @@ use crate::queue::export::{self, ImportedLetters};
 use crate::queue::manage;
 use crate::queue::read::{self, ReadOptions};
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
-use crate::queue::settle::{self, Cost, Fate, Settled};
+use crate::queue::settle::{self, Fate, Settled};
 
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 pub use self::sqlx::{QueueOnSqlx, SqlxConnection};
@@ -129,12 +129,12 @@ impl<C: GenericClient> QueueOn<'_, C> {
 
     /// As [`Queue::fail`].
     pub async fn fail(&self, lease: Lease, failure: &Failure) -> Result<Fate> {
-        settle::fail(self.client, self.name, lease, failure, Cost::Attempt, None).await
+        settle::fail(self.client, self.name, lease, failure).await
     }
 
     /// As [`Queue::defer`].
     pub async fn defer(&self, lease: Lease, delay: Duration, reason: Option<&str>) -> Result<Fate> {
-        settle::defer(self.client, self.name, lease, delay, reason, None).await
+        settle::defer(self.client, self.name, lease, delay, reason).await
     }
 
     /// As [`Queue::release`].
@@ -151,7 +151,7 @@ impl<C: GenericClient> QueueOn<'_, C> {
     ) -> Result<Settled> {
         let nothing = Record::default();
         let error = failure.map_or(&nothing, |failure| &failure.0.error);
-        dead_letter::dead_letter(self.client, self.name, lease, reason, error, None).await
+        dead_letter::dead_letter(self.client, self.name, lease, reason, error).await
     }
 
     /// As [`Queue::cancel`].

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
 use tokio_postgres::Row;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::failure::{Failure, Reason, Wish};
+use crate::failure::{Failure, Reason, Record, Wish, clean};
 use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
@@ -43,7 +44,7 @@ pub enum Fate {
 }
 
 /// The number of the worker whose lease it must be; `None` for a caller that is not a worker.
-pub(crate) type Holder = Option<i32>;
+type Holder = Option<i32>;
 
 /// The first three parameters of every function that takes many leases.
 struct LeaseParams<'a> {
@@ -158,32 +159,18 @@ pub(crate) async fn renew_lapsed<C: Caller>(
     call::value(client, &format!("renew leases of queue `{queue}`"), sql::RENEW_LAPSED, params).await
 }
 
-/// What a failure costs its message.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Cost {
-    Attempt,
-    /// While the circuit breaker is open, only a message's first run counts.
-    FirstAttemptOnly,
-}
-
 /// Settles as failed.
 pub(crate) async fn fail<C: Caller>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
     failure: &Failure,
-    cost: Cost,
-    holder: Holder,
 ) -> Result<Fate> {
     let what = format!("record a failure in queue `{queue}`");
-    let statement = match cost {
-        Cost::Attempt => sql::FAIL,
-        Cost::FirstAttemptOnly => sql::FAIL_RESTING,
-    };
     let error = payload::encode("error", &failure.0.error)?;
     let params: Params<'_> =
-        &[&queue.as_str(), &lease.id, &lease.read_ct, &Json(&error), &failure.wait().map(Interval), &holder];
-    fate(&call::row(client, &what, statement, params).await?, &what)
+        &[&queue.as_str(), &lease.id, &lease.read_ct, &Json(&error), &failure.wait().map(Interval)];
+    fate(&call::row(client, &what, sql::FAIL, params).await?, &what)
 }
 
 /// Settles many as failed, all or none, and answers in their order. With a reason they are dead.
@@ -216,31 +203,76 @@ pub(crate) async fn defer_batch<C: Caller>(
 ) -> Result<Vec<Fate>> {
     let what = format!("defer in queue `{queue}`");
     let leases = LeaseParams::new(queue, leases);
-    let reason = reason.map(crate::failure::clean);
+    let reason = reason.map(clean);
     let delay = Interval(delay);
     let params = leases.and(&[&delay, &reason]);
     call::rows(client, &what, sql::DEFER_BATCH, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
-/// Records a final failure when the dead-letter table is missing.
-pub(crate) async fn fail_without_dlq<C: Caller>(
+/// How a delivery that did not succeed is settled: the SQL function, and its arguments. A wait is in seconds.
+#[derive(Serialize)]
+#[serde(tag = "verb", rename_all = "snake_case")]
+pub(crate) enum Verb<'a> {
+    Fail { error: &'a Record, wait: Option<f64> },
+    DeadLetter { error: &'a Record, reason: &'static str },
+    Defer { wait: f64, reason: Option<String> },
+}
+
+impl<'a> Verb<'a> {
+    pub(crate) fn of_failure(failure: &'a Failure) -> Self {
+        let error = &failure.0.error;
+        match failure.0.wish {
+            Wish::Retry(wait) => Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64) },
+            Wish::Die(reason) => Self::DeadLetter { error, reason: reason.as_str() },
+        }
+    }
+
+    pub(crate) fn defer(delay: Duration, reason: Option<&str>) -> Self {
+        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean) }
+    }
+}
+
+/// What `vtq._fail_many` answers for one delivery.
+pub(crate) struct Answer {
+    /// As `vtq.fail` words it. `None`: nothing is recorded.
+    pub(crate) outcome: Option<String>,
+    pub(crate) visible_at: Option<DateTime<Utc>>,
+    /// Why the verb was refused.
+    pub(crate) refusal: Option<Error>,
+}
+
+/// Settles a worker's deliveries, each by its own verb, and answers in their order; see `sql/settle/many.sql`.
+pub(crate) async fn fail_many<'a, C: Caller>(
     client: &C,
     queue: &QueueName,
-    lease: Lease,
-    failure: &Failure,
-    holder: Holder,
-) -> Result<Settled> {
-    // Without a reason, the attempts are exhausted.
-    let reason = match failure.0.wish {
-        Wish::Retry(_) => None,
-        Wish::Die(reason) => Some(reason),
+    deliveries: impl Iterator<Item = (Lease, &'a Verb<'a>)>,
+    is_resting: bool,
+    holder: i32,
+) -> Result<Vec<Answer>> {
+    #[derive(Serialize)]
+    struct Delivery<'a> {
+        msg_id: MessageId,
+        read_ct: i32,
+        #[serde(flatten)]
+        verb: &'a Verb<'a>,
+    }
+
+    let what = format!("record failures in queue `{queue}`");
+    let deliveries =
+        deliveries.map(|(lease, verb)| Delivery { msg_id: lease.id, read_ct: lease.read_ct, verb });
+    let deliveries = payload::encode("error", &deliveries.collect::<Vec<_>>())?;
+    let params: Params<'_> = &[&queue.as_str(), &Json(&deliveries), &is_resting, &holder];
+    let rows = call::rows(client, &what, sql::FAIL_MANY, params).await?;
+    let answer = |row| {
+        let text = |column| call::column::<Option<String>>(row, column, &what);
+        let refusal = text("refusal_code")?.zip(text("refusal")?);
+        Ok(Answer {
+            outcome: text("outcome")?,
+            visible_at: call::column(row, "vt", &what)?,
+            refusal: refusal.map(|(code, sentence)| Error::answered(&what, &code, &sentence)),
+        })
     };
-    let error = payload::encode("error", &failure.0.error)?;
-    let params: Params<'_> =
-        &[&queue.as_str(), &lease.id, &lease.read_ct, &reason.map(Reason::as_str), &Json(&error), &holder];
-    let what = format!("record a failure in queue `{queue}`");
-    let is_held = call::value(client, &what, sql::FAIL_WITHOUT_DLQ, params).await?;
-    Ok(if is_held { Settled::Done } else { Settled::LeaseLost })
+    rows.iter().map(answer).collect()
 }
 
 /// Gives a delivery back for later.
@@ -250,12 +282,10 @@ pub(crate) async fn defer<C: Caller>(
     lease: Lease,
     delay: Duration,
     reason: Option<&str>,
-    holder: Holder,
 ) -> Result<Fate> {
     let what = format!("defer in queue `{queue}`");
-    let reason = reason.map(crate::failure::clean);
-    let params: Params<'_> =
-        &[&queue.as_str(), &lease.id, &lease.read_ct, &Interval(delay), &reason, &holder];
+    let reason = reason.map(clean);
+    let params: Params<'_> = &[&queue.as_str(), &lease.id, &lease.read_ct, &Interval(delay), &reason];
     fate(&call::row(client, &what, sql::DEFER, params).await?, &what)
 }
 
@@ -268,7 +298,7 @@ pub(crate) async fn release<C: Caller>(
     holder: Holder,
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
-    let reason = reason.map(crate::failure::clean);
+    let reason = reason.map(clean);
     let params = leases.and(&[&reason, &holder]);
     call::values(client, &format!("release in queue `{queue}`"), sql::RELEASE, &params).await
 }

@@ -19,7 +19,7 @@ pub enum Outcome {
     Failed(Failure),
     /// Not now: due again after `delay`, and the run does not count as an attempt.
     Deferred {
-        /// How long from now.
+        /// How long from now; 36500 days at the most, to which a longer delay is cut.
         delay: Duration,
         /// Why; kept with the attempt.
         reason: Option<String>,

@@ -89,7 +89,6 @@ impl Backlog {
     /// Sorts all outcomes anew by whether their messages are locked. Returns whether one of the waiting ones is.
     async fn set_aside_locked(&mut self, shared: &Shared, session: &mut Session) -> bool {
         let Some(client) = session.client().await else { return false };
-        self.drop_recorded(shared);
         let ids: Vec<_> = self.locked.iter().chain(&self.waiting).map(|ended| ended.lease.id).collect();
         let look_up = settle::locked(&*client, &shared.queues[self.queue].name, &ids);
         let locked_ids = session.bounded("look up locks", look_up).await.unwrap_or_else(|error| {

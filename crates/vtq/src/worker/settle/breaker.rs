@@ -4,8 +4,6 @@ use std::time::Instant;
 
 use chrono::{DateTime, Utc};
 
-use crate::failure::Failure;
-use crate::queue::settle::Cost;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
@@ -28,7 +26,7 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
 }
 
 /// Takes note of a success. A queue that rested goes on.
-pub(super) fn on_success(shared: &Shared, queue: usize) {
+fn on_success(shared: &Shared, queue: usize) {
     let served = &shared.queues[queue];
     let rested = lock(&served.breaker).succeeded(Instant::now());
     if let Some(after) = rested {
@@ -37,22 +35,24 @@ pub(super) fn on_success(shared: &Shared, queue: usize) {
     }
 }
 
-/// Takes note of a failure that is about to be recorded, which may put its queue to rest. Returns what it costs its message.
-pub(super) fn on_failure(shared: &Shared, ended: &Ended, failure: &Failure) -> Cost {
+/// Takes note of failures that are about to be recorded, which may put their queue to rest. Returns whether it rests, so that
+/// they cost no attempt but a message's first.
+pub(super) fn on_failures<'a>(shared: &Shared, queue: usize, batch: impl Iterator<Item = &'a Ended>) -> bool {
     if !shared.settings.has_breaker || shared.settings.is_once {
-        return Cost::Attempt;
+        return false;
     }
-    let due = shared.flights().get(ended.queue, ended.lease).map(|flight| flight.ready_at);
-    let served = &shared.queues[ended.queue];
-    let (begins, is_spared) = {
-        let (mut breaker, now) = (lock(&served.breaker), Instant::now());
-        (due.is_some_and(|due| breaker.fails(due, now)), breaker.spares(now))
-    };
-    if begins {
-        let (error, class) = (failure.told(), failure.0.error.class.clone());
-        shared.events.emit(WorkerEvent::QueueRests { queue: served.name.clone(), error, class });
+    let served = &shared.queues[queue];
+    for ended in batch {
+        let due = shared.flights().get(queue, ended.lease).map(|flight| flight.ready_at);
+        if let (Outcome::Failed(failure), Some(due)) = (&ended.outcome, due)
+            && !failure.is_permanent()
+            && lock(&served.breaker).fails(due, Instant::now())
+        {
+            let (error, class) = (failure.told(), failure.0.error.class.clone());
+            shared.events.emit(WorkerEvent::QueueRests { queue: served.name.clone(), error, class });
+        }
     }
-    if is_spared { Cost::FirstAttemptOnly } else { Cost::Attempt }
+    lock(&served.breaker).spares(Instant::now())
 }
 
 /// Takes note of an end that is recorded, and of when its message is due again if it failed.

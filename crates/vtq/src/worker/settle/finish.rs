@@ -4,9 +4,7 @@ use std::sync::atomic::Ordering;
 
 use chrono::{DateTime, Utc};
 
-use crate::queue::settle::Fate;
 use crate::worker::event::{Ending, WorkerEvent};
-use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
 use crate::worker::settle::breaker;
 use crate::worker::shared::flight::Flight;
@@ -19,33 +17,22 @@ use crate::worker::shared::wake::News;
 pub(super) struct Recorded<'a> {
     pub(super) ended: &'a Ended,
     pub(super) ending: Ending,
-    /// When the message is due again, if it failed.
-    visible_at: Option<DateTime<Utc>>,
+    /// When the message is due again, if it failed or was put off.
+    pub(super) visible_at: Option<DateTime<Utc>>,
 }
 
 impl<'a> Recorded<'a> {
     pub(super) fn new(ended: &'a Ended, ending: Ending) -> Self {
         Self { ended, ending, visible_at: None }
     }
-
-    pub(super) fn of_fate(ended: &'a Ended, fate: Fate) -> Self {
-        match fate {
-            Fate::Again { visible_at } if matches!(ended.outcome, Outcome::Failed(_)) => {
-                Self { ended, ending: Ending::Retried, visible_at: Some(visible_at) }
-            }
-            Fate::Again { .. } => Self::new(ended, Ending::GivenBack),
-            Fate::Dead => Self::new(ended, Ending::Dead),
-            Fate::Superseded => Self::new(ended, Ending::Superseded),
-            Fate::LeaseLost => Self::new(ended, Ending::LeaseLost),
-        }
-    }
 }
 
 /// Reports the failures among these deliveries, and accounts for them all.
 pub(super) fn finish(shared: &Shared, batch: &[Recorded<'_>]) {
     for one in batch.iter().filter(|one| !one.ended.is_late) {
-        breaker::on_recorded(shared, one.ended, one.visible_at);
-        shared.emit_failure(one.ended, one.ending, one.visible_at);
+        let retry_at = one.visible_at.filter(|_| one.ending == Ending::Retried);
+        breaker::on_recorded(shared, one.ended, retry_at);
+        shared.emit_failure(one.ended, one.ending, retry_at);
     }
     account_for(shared, batch);
 }

@@ -1,0 +1,110 @@
+-- A worker records its failures many at a time: when a service that all handlers need is down, thousands come at once,
+-- and each commit waits for the disk.
+
+-- vtq._fail_many: settles deliveries that failed or were put off, each by its own verb.
+--   queue        queue name
+--   deliveries   an array of objects: msg_id, read_ct; verb: fail, defer or dead_letter; and the arguments of that verb:
+--                error, wait (in seconds), reason
+--   is_resting   whether the worker lets the queue rest: see vtq._fail_resting
+--   holder       as in vtq.ack
+--   returns  a row for each, with its place in the array · outcome, vt: as the verb answers · refusal_code, refusal: the
+--            SQLSTATE and the sentence, if the verb was refused. The outcome is then null, and nothing has changed; but a
+--            message that the dead letters do not take is kept by vtq._fail_without_dlq, and its outcome is 'retry'
+--   writes   what the verbs write
+--   raises   what concerns them all or may pass, such as a missing right or a lock timeout
+-- Each delivery has a subtransaction, so that one that is refused does not stop the others.
+CREATE OR REPLACE FUNCTION vtq._fail_many(queue text, deliveries jsonb, is_resting boolean, holder integer)
+RETURNS TABLE (place bigint, outcome text, vt timestamptz, refusal_code text, refusal text)
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    longest CONSTANT double precision := extract(epoch FROM interval '36500 days');
+    d record;
+BEGIN
+    FOR d IN
+        SELECT e.place, r.msg_id, r.read_ct, r.verb, r.error, r.reason,
+            -- A handler may ask for any wait, and there is no caller to refuse it to: one that is too long becomes the longest.
+            make_interval(secs => CASE WHEN r.wait > longest THEN longest ELSE r.wait END) AS wait
+        FROM jsonb_array_elements(deliveries) WITH ORDINALITY AS e (delivery, place)
+        CROSS JOIN LATERAL jsonb_to_record(e.delivery)
+            AS r (msg_id bigint, read_ct integer, verb text, error jsonb, wait double precision, reason text)
+        -- All verbs lock rows in this order, so that none of them deadlock.
+        ORDER BY r.msg_id, r.read_ct
+    LOOP
+        SELECT d.place, NULL, NULL, NULL, NULL INTO place, outcome, vt, refusal_code, refusal;
+        BEGIN
+            CASE
+                WHEN d.verb = 'fail' AND is_resting THEN
+                    SELECT * INTO outcome, vt FROM vtq._fail_resting(queue, d.msg_id, d.read_ct, d.error, d.wait, holder);
+                WHEN d.verb = 'fail' THEN
+                    SELECT * INTO outcome, vt FROM vtq.fail(queue, d.msg_id, d.read_ct, d.error, d.wait, holder);
+                WHEN d.verb = 'defer' THEN
+                    SELECT * INTO outcome, vt FROM vtq.defer(queue, d.msg_id, d.read_ct, d.wait, d.reason, holder);
+                WHEN d.verb = 'dead_letter' THEN
+                    outcome := vtq.dead_letter(queue, d.msg_id, d.read_ct, d.reason, d.error, holder);
+            END CASE;
+        EXCEPTION WHEN OTHERS THEN
+            IF SQLSTATE = 'VT004' THEN
+                -- A message that is put off dies only of its deadline.
+                d.reason := CASE d.verb WHEN 'defer' THEN 'expired' ELSE d.reason END;
+                outcome := CASE
+                    WHEN vtq._fail_without_dlq(queue, d.msg_id, d.read_ct, d.reason, d.error, holder) THEN 'retry'
+                    ELSE 'stale'
+                END;
+            ELSIF NOT vtq._is_refusal(SQLSTATE) THEN
+                RAISE;
+            END IF;
+            refusal_code := SQLSTATE;
+            refusal := SQLERRM;
+        END;
+        RETURN NEXT;
+    END LOOP;
+END;
+$$;
+
+-- vtq._fail_without_dlq: settles a failed delivery whose message should die while its table of dead letters is missing.
+--   queue, msg_id, read_ct, holder   the lease
+--   reason   as in vtq.dead_letter; null: no attempt is left
+--   error    as in vtq.fail
+--   returns  whether the lease was held
+--   writes   vtq.<queue>, vtq.<queue>_attempts
+--   index    primary key
+-- The error is recorded, and no attempt is left. A sweep moves the message to the dead letters once their table is
+-- there, and hides it until then.
+CREATE OR REPLACE FUNCTION vtq._fail_without_dlq(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    reason text,
+    error jsonb,
+    holder integer
+)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    lease record;
+BEGIN
+    SELECT l.* INTO lease FROM vtq._lock_lease(queue, msg_id, read_ct, holder) AS l;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    PERFORM vtq._record(
+        queue, msg_id, read_ct, lease.attempt, lease.started,
+        coalesce(
+            (SELECT r.outcome FROM vtq._reasons() AS r WHERE r.reason = _fail_without_dlq.reason),
+            (vtq._clean_error(error)).outcome
+        ), NULL, reason, error
+    );
+    PERFORM vtq._end_lease(queue, msg_id, clock_timestamp() + interval '5 s', false);
+    -- The message must count as exhausted, and its attempts must stay true. Of the columns that vtq._state adds up, only
+    -- unstarted_ct is left for that.
+    EXECUTE format('UPDATE vtq.%I AS m SET unstarted_ct = $2 WHERE m.msg_id = $1', queue)
+    USING msg_id, least(lease.max_attempts, 32767)::smallint;
+    RETURN true;
+END;
+$$;
