@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use crate::connect::NamingClient;
 use crate::error::Error;
 use crate::worker::connection::{Part, Session};
-use crate::worker::fetch::announce::Announcement;
+use crate::worker::fetch::announce::{Announcement, COUNTED_FOR};
 use crate::worker::fetch::pace::Polling;
 use crate::worker::fetch::plan::Plan;
 use crate::worker::fetch::reader::{Fetched, Reader};
 use crate::worker::run::feed;
 use crate::worker::shared::state::Shared;
-use crate::worker::shared::wake::WakeReason;
+use crate::worker::shared::wake::WakeReason::{self, HasNews, Missed, Recorded, SlotFree};
 
 /// The most messages in one read: a bigger one would make the first of them wait.
 const MOST_AT_ONCE: usize = 1000;
@@ -36,11 +36,9 @@ pub(super) struct Fetcher<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Round {
     pub(super) found: usize,
-    /// Whether some capsule had room for more than it was given.
-    pub(super) any_has_room: bool,
-    /// Whether every capsule had.
+    /// Whether every capsule had room for more than it was given.
     pub(super) all_have_room: bool,
-    /// When the next queue is to be read, among those whose capsule has room.
+    /// When the next queue is to be read, among those whose capsule has room. `None`: no capsule has.
     pub(super) due: Option<Instant>,
     /// Whether every queue was read from its start, and none had as many messages as were asked for.
     pub(super) is_drained: bool,
@@ -64,7 +62,7 @@ impl<'a> Fetcher<'a> {
             // A suspect runs alone now. Its end wakes the fetcher.
             return Round::default();
         }
-        if self.shared.wake.take(&[WakeReason::Missed, WakeReason::HasNews]) == Some(WakeReason::Missed) {
+        if self.shared.wake.take(&[Missed, HasNews]) == Some(Missed) {
             self.rewind();
         }
         self.plans().for_each(Plan::take_news);
@@ -75,7 +73,7 @@ impl<'a> Fetcher<'a> {
         self.announcement.count_messages(round.found);
         if round.found > 0 {
             self.idle_since = None;
-        } else if round.any_has_room {
+        } else if round.due.is_some() {
             self.idle_since.get_or_insert_with(Instant::now);
         }
         round
@@ -105,7 +103,6 @@ impl<'a> Fetcher<'a> {
         }
         round.all_have_room &= room > 0;
         if room > 0 {
-            round.any_has_room = true;
             round.due = slots.queues.iter().map(|&queue| self.readers[queue].due()).chain(round.due).min();
         }
     }
@@ -158,12 +155,40 @@ impl<'a> Fetcher<'a> {
         }
     }
 
+    /// Waits until another round is worth while.
+    pub(super) async fn wait_after(&mut self, round: Round) {
+        // Outcomes that are not recorded yet take up room, too.
+        let (limit, reasons): (_, &[_]) =
+            match round.due.map(|due| due.saturating_duration_since(Instant::now())) {
+                // Notifications are counted meanwhile, for senders pay for them whether this worker has room or not.
+                None if self.announcement.stands() => (COUNTED_FOR, &[SlotFree, Recorded]),
+                None => (Duration::MAX, &[SlotFree, Recorded]),
+                // A timer would take up to a millisecond, however short it is.
+                Some(Duration::ZERO) => return tokio::task::yield_now().await,
+                Some(poll) if round.all_have_room => (poll, &[Missed, HasNews]),
+                Some(poll) => (poll, &[Missed, HasNews, SlotFree, Recorded]),
+            };
+        if self.wait(limit, reasons).await == Some(Missed) {
+            self.rewind();
+        }
+    }
+
+    /// Waits for one of these reasons. `None`: the time is up, or the worker stops.
+    pub(super) async fn wait(&self, limit: Duration, reasons: &[WakeReason]) -> Option<WakeReason> {
+        tokio::select! {
+            biased;
+            () = self.shared.stop.cancelled() => None,
+            reason = self.shared.wake.wait(reasons) => Some(reason),
+            () = tokio::time::sleep(limit) => None,
+        }
+    }
+
     /// Waits a while if the error says that the database is away; returns whether it does.
     pub(super) async fn wait_if_outage(&mut self, error: &Error) -> bool {
         let Some(wait) = self.session.failed(error) else { return false };
         // A server that crashed may have undone claims, and these messages lie before the read position.
         self.rewind();
-        self.shared.stop.run_until_cancelled(tokio::time::sleep(wait)).await;
+        self.wait(wait, &[]).await;
         true
     }
 

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use crate::error::{Error, Result, chain};
 use crate::sql;
 use crate::sql::call::{self, Caller};
@@ -65,7 +63,7 @@ pub(super) async fn sleep(
     let poll = if is_written { OPEN_SEND_POLL } else { slowest_poll(shared) };
     let due = fetcher.readers.iter().filter_map(Reader::retry_in).chain(due_in).min();
     let length = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
-    let reason = timeout(length, shared.wake.wait(&[Missed, Recorded, HasNews])).await.ok();
+    let reason = fetcher.wait(length, &[Missed, Recorded, HasNews]).await;
     fetcher.rewind();
     if reason.is_none() && due_in.is_none_or(|due| due > length) {
         return false;
@@ -87,21 +85,26 @@ fn slowest_poll(shared: &Shared) -> Duration {
 /// Makes the announcement of a worker that is awake, or takes it back. Returns whether it did either.
 pub(super) async fn update_announcement(fetcher: &mut Fetcher<'_>, has_room: bool) -> bool {
     match fetcher.announcement.review(has_room) {
-        Step::Keep => false,
-        Step::Make => announce(fetcher, HEARING_POLL).await.is_some(),
-        Step::Withdraw => {
-            withdraw(fetcher).await;
-            fetcher.plans().for_each(Plan::reset_pace);
-            true
-        }
+        Step::Keep => return false,
+        Step::Make if announce(fetcher, HEARING_POLL).await.is_none() => return false,
+        Step::Make => {}
+        Step::Withdraw => withdraw(fetcher).await,
     }
+    // Messages may have been sent meanwhile for which no notification comes.
+    fetcher.plans().for_each(Plan::make_due);
+    true
 }
 
 /// Announces a sleep of this length at the most. `None` when that failed.
 pub(super) async fn announce(fetcher: &mut Fetcher<'_>, longest: Duration) -> Option<Outlook> {
     let (client, queues) = (fetcher.session.client().await?, servable(fetcher));
     let sleeps = worker_sleeps(&*client, &fetcher.shared.worker_id, &queues, longest + ANNOUNCED_FOR);
-    match fetcher.session.bounded("announce the sleep", sleeps).await {
+    match fetcher
+        .shared
+        .stop
+        .run_until_cancelled(fetcher.session.bounded("announce the sleep", sleeps))
+        .await?
+    {
         Ok(outlook) => {
             fetcher.announcement.made(&client);
             Some(outlook)
@@ -127,17 +130,17 @@ async fn poll_instead(fetcher: &mut Fetcher<'_>, error: Error) {
         if !error.is_retryable() {
             fetcher.permanent_error = Some(error);
         }
-        tokio::time::sleep(DEAF_POLL).await;
+        fetcher.wait(DEAF_POLL, &[]).await;
     }
 }
 
 async fn withdraw(fetcher: &mut Fetcher<'_>) {
     let what = "take back the announcement";
+    fetcher.plans().for_each(Plan::reset_pace);
     let Some(client) = fetcher.session.client().await else { return };
     let params: Params<'_> = &[&&*fetcher.shared.worker_id];
-    if let Err(error) =
-        fetcher.session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, params)).await
-    {
+    let wakes = fetcher.session.bounded(what, call::rows(&*client, what, sql::WORKER_WAKES, params));
+    if let Some(Err(error)) = fetcher.shared.stop.run_until_cancelled(wakes).await {
         fetcher.session.failed(&error);
     }
 }
