@@ -50,34 +50,43 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// What the listener has said of itself.
 #[derive(Default)]
 struct Status {
-    /// Whether it heard until now.
-    hears: bool,
-    /// Whether it said that it is deaf, and not yet that it hears again.
-    is_deaf: bool,
-    /// Whether it ever said that its connection broke.
+    state: State,
+    /// Whether a connection that heard has ever broken.
     was_cut: bool,
+}
+
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// It connects, and has reported no trouble.
+    #[default]
+    Connecting,
+    Hearing,
+    /// It has reported that it is deaf.
+    Deaf,
 }
 
 impl Status {
     fn hearing(&mut self, shared: &Shared) {
-        self.hears = true;
         shared.set_hearing(true);
-        if std::mem::take(&mut self.is_deaf) {
+        if self.state == State::Deaf {
             shared.events.emit(WorkerEvent::ListenerHears);
         }
+        self.state = State::Hearing;
     }
 
-    /// Takes note that the connection broke. Some networks cut an idle connection every minute, and it is made anew at
-    /// once: that is reported only the first time.
     fn broken(&mut self, shared: &Shared, error: &Error) {
-        if std::mem::take(&mut self.hears) && std::mem::replace(&mut self.was_cut, true) {
-            return;
-        }
-        shared.set_hearing(false);
-        if !std::mem::replace(&mut self.is_deaf, true) {
-            shared.events.emit(WorkerEvent::ListenerDeaf { reason: chain(error) });
-            // A fetcher that sleeps relies on notifications: it is woken, and polls from now on.
-            shared.wake.up(WakeReason::Missed);
+        match self.state {
+            State::Deaf => {}
+            // Some networks cut an idle connection every minute, and it is made anew at once: only the first cut is reported.
+            State::Hearing if self.was_cut => self.state = State::Connecting,
+            State::Hearing | State::Connecting => {
+                self.was_cut |= self.state == State::Hearing;
+                self.state = State::Deaf;
+                shared.set_hearing(false);
+                shared.events.emit(WorkerEvent::ListenerDeaf { reason: chain(error) });
+                // A fetcher that sleeps relies on notifications: it is woken, and polls from now on.
+                shared.wake.up(WakeReason::Missed);
+            }
         }
     }
 }
