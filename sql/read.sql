@@ -1,5 +1,11 @@
--- Messages are read, which hides them for their visibility timeout.
+-- Messages are read, which hides them for their visibility timeout. At its core a read is this statement:
 --
+--     UPDATE vtq.orders SET vt = <now> + <timeout>, read_ct = read_ct + 1
+--     WHERE ctid IN (
+--         SELECT ctid FROM vtq.orders WHERE vt <= <now> ORDER BY ready_at, msg_id LIMIT <qty> FOR UPDATE SKIP LOCKED
+--     )
+--
+-- vtq._create_read runs it for each priority level, within the queue's limits, and records the leases that it finds lapsed.
 -- vt = ready_at says that no delivery is open. Otherwise one is unsettled, and its lease has lapsed once vt is past.
 
 -- vtq.read: leases visible messages and hides them for the visibility timeout.
@@ -78,15 +84,7 @@ RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
-DECLARE
-    older text := to_regprocedure(
-        vtq._own_function(queue, 'read') || '(interval, integer, timestamptz[], bigint[], integer)'
-    )::text;
 BEGIN
-    -- CREATE OR REPLACE cannot add columns to what a function answers, so an older function is dropped first.
-    IF pg_get_function_result(older::regprocedure) NOT LIKE '%max_attempts%' THEN
-        EXECUTE 'DROP FUNCTION ' || older;
-    END IF;
     PERFORM vtq._build_own(queue, $template$
         CREATE OR REPLACE FUNCTION {queue.read} {signature}
         {by_index}
@@ -149,32 +147,13 @@ BEGIN
 
                 IF picked.has_lapsed THEN
                     -- These leases were never settled: the worker died or stalled.
-                    PERFORM vtq._record_lapsed(
-                        {name}, array_agg(m.msg_id), array_agg(m.read_ct), array_agg(m.read_ct - m.refunded_ct),
-                        array_agg(CASE WHEN {is_unstarted} THEN 'never_started' ELSE 'abandoned' END),
-                        array_agg(m.last_read_at), array_agg(m.vt), array_agg(started)
-                    )
+                    PERFORM vtq._record_lapses({name}, array_agg(m.msg_id), array_agg(started))
                     FROM {queue} AS m
                     WHERE m.ctid = ANY (picked.tids) AND {has_lapsed};
                 END IF;
 
                 RETURN QUERY
-                WITH leased AS (
-                    UPDATE {queue} AS m
-                    SET vt = started + length,
-                        read_ct = m.read_ct + 1,
-                        last_read_at = started,
-                        holder = reader,
-                        started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
-                        -- A delivery that lapsed before its run had started is no attempt, and is counted in unstarted_ct.
-                        refunded_ct = m.refunded_ct + {is_unstarted}::integer,
-                        unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
-                        is_suspect = m.is_suspect OR {has_lapsed},
-                        -- If this changes nothing, the update touches no index (HOT).
-                        is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
-                    WHERE m.ctid = ANY (picked.tids)
-                    RETURNING {answer}
-                )
+                WITH leased AS (UPDATE {queue} AS m SET {lease} WHERE m.ctid = ANY (picked.tids) RETURNING {answer})
                 SELECT l.* FROM leased AS l ORDER BY l.ready_at, l.msg_id;
                 wanted := wanted - cardinality(picked.tids);
                 EXIT WHEN wanted = 0;
@@ -185,20 +164,9 @@ BEGIN
 
             -- 3. Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
             -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
-            IF after_ready_at IS NOT NULL OR wanted = 0 AND (reader IS NOT NULL OR random() >= 0.05) THEN
+            IF NOT (after_ready_at IS NULL AND (wanted > 0 OR reader IS NULL AND random() < 0.05)) THEN
                 RETURN;
-            ELSIF EXISTS (
-                -- Messages that are due and visible, and yet cannot run: exhausted, expired or superseded. After a full
-                -- read, only those that hold up a lane. Reads pass them over, so they lie at the start of the line.
-                SELECT FROM unnest(setting.priorities) AS l (level)
-                CROSS JOIN LATERAL (
-                    SELECT f.* FROM {queue} AS f
-                    WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
-                    ORDER BY f.ready_at, f.msg_id
-                    LIMIT CASE WHEN wanted = 0 THEN 100 END
-                ) AS m
-                WHERE (wanted > 0 OR m.lane IS NOT NULL) AND NOT {is_ready}
-            ) THEN
+            ELSIF {has_leftovers} THEN
                 PERFORM vtq.sweep({name}, 100);
             ELSIF {queue.free}(100) > 0 AND wanted > 0 THEN
                 -- A lane stood still, and its messages are read now. The empty read positions keep this second read from
@@ -211,8 +179,8 @@ BEGIN
 END;
 $$;
 
--- vtq._read_parts: the named pieces of a queue's own read, which its quick claim shares.
---   returns  parts for vtq._build_own. They use the variables setting, started, place, due_by and wanted
+-- vtq._read_parts: the named pieces of a queue's own read, which its quick claim and the reads in schema pgmq share.
+--   returns  parts for vtq._build_own. They are about a row m, and use the variables of vtq._create_read
 CREATE OR REPLACE FUNCTION vtq._read_parts()
 RETURNS jsonb
 LANGUAGE sql
@@ -259,6 +227,35 @@ AS $$
             LIMIT wanted
         $sql$,
 
+        -- What a lease changes in its row.
+        'lease', $sql$
+            vt = started + length,
+            read_ct = m.read_ct + 1,
+            last_read_at = started,
+            holder = reader,
+            -- A worker tells later that the run has started. For any other reader it has with the read.
+            started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
+            -- A delivery that lapsed before its run had started is no attempt, and is counted in unstarted_ct.
+            refunded_ct = m.refunded_ct + {is_unstarted}::integer,
+            unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
+            is_suspect = m.is_suspect OR {has_lapsed},
+            -- If this changes nothing, the update touches no index (HOT).
+            is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
+        $sql$,
+
+        -- Whether messages are due and visible, and yet cannot run: exhausted, expired or superseded. After a full read, only
+        -- those count that hold up a lane. Reads pass them over, so they lie at the start of the line.
+        'has_leftovers', $sql$EXISTS (
+            SELECT FROM unnest(setting.priorities) AS l (level)
+            CROSS JOIN LATERAL (
+                SELECT f.* FROM {queue} AS f
+                WHERE f.priority = l.level AND f.ready_at <= started AND f.vt <= started
+                ORDER BY f.ready_at, f.msg_id
+                LIMIT CASE WHEN wanted = 0 THEN 100 END
+            ) AS m
+            WHERE (wanted > 0 OR m.lane IS NOT NULL) AND NOT {is_ready}
+        )$sql$,
+
         -- Whether messages wait to be admitted to their lanes.
         'has_arrivals', 'EXISTS (SELECT FROM {queue} AS m WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= started)',
 
@@ -288,67 +285,3 @@ AS $$
         $sql$
     )
 $$;
-
--- vtq.peek: shows the messages that a read would hand out now, and changes nothing.
---   queue    queue name
---   qty      how many at the most, 1 to 10000
---   returns  the columns of vtq.read in hand-out order; read_ct, attempt and vt as they are, not as a read would make
---            them
---   index    _<queue>_line
---   raises   VT001, 22023
--- A paused queue shows what it holds back.
-CREATE OR REPLACE FUNCTION vtq.peek(queue text, qty integer DEFAULT 1)
-RETURNS TABLE (
-    msg_id bigint,
-    read_ct integer,
-    attempt integer,
-    ready_at timestamptz,
-    enqueued_at timestamptz,
-    last_read_at timestamptz,
-    vt timestamptz,
-    headers jsonb,
-    message jsonb,
-    priority smallint,
-    timeout interval,
-    is_suspect boolean
-)
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET enable_bitmapscan = off
-SET jit = off
-AS $$
-DECLARE
-    setting vtq._queue;
-BEGIN
-    setting := vtq._setting(queue);
-    PERFORM vtq._check_qty(qty);
-    RETURN QUERY EXECUTE format($sql$
-        SELECT m.msg_id, m.read_ct, m.read_ct - m.refunded_ct, m.ready_at, m.enqueued_at, m.last_read_at, m.vt,
-            m.headers, m.message, m.priority,
-            CASE WHEN m.policy IS NULL THEN $5 ELSE vtq._own_timeout(m.policy, $5) END,
-            m.is_suspect
-        FROM unnest($1) WITH ORDINALITY AS p (level, place)
-        CROSS JOIN LATERAL (
-            SELECT r.*
-            FROM vtq.%1$I AS r
-            WHERE r.priority = p.level
-                AND r.ready_at <= $2
-                AND %2$s = 'ready'
-            ORDER BY r.ready_at, r.msg_id
-            LIMIT $4
-        ) AS m
-        -- The order of vtq.read: first the aged messages, beginning with the level that has the oldest one, then all
-        -- others by level.
-        ORDER BY coalesce(m.ready_at <= $6, false) DESC,
-            CASE WHEN m.ready_at <= $6 THEN min(m.ready_at) OVER (PARTITION BY p.place) END,
-            p.place, m.ready_at, m.msg_id
-        LIMIT $4
-    $sql$, queue, vtq._state_of('r', '$3', '$2'))
-    USING setting.priorities, clock_timestamp(), setting.max_attempts::integer, qty, setting.timeout,
-        CASE WHEN cardinality(setting.priorities) > 1 THEN clock_timestamp() - setting.aging END;
-END;
-$$;
-
-COMMENT ON FUNCTION vtq.peek(text, integer) IS 'Shows the messages that a read would hand out now, and changes nothing.';

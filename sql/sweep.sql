@@ -58,7 +58,7 @@ BEGIN
                 LIMIT $4
             ),
             locked AS MATERIALIZED (
-                SELECT m.msg_id, m.read_ct, m.refunded_ct, m.unstarted_ct, m.last_read_at, m.vt,
+                SELECT m.msg_id, m.read_ct, m.unstarted_ct, m.vt,
                     m.read_ct > 0 AND m.vt <> m.ready_at AS has_lapsed, m.started_read_ct < m.read_ct AS is_unstarted,
                     %3$s AS state
                 FROM vtq.%1$I AS m
@@ -87,11 +87,7 @@ BEGIN
                     ), 'attempts_exhausted')
                 END ORDER BY l.msg_id) FILTER (WHERE l.state <> 'ready'),
                 coalesce((
-                    SELECT vtq._record_lapsed(
-                        $5, array_agg(r.msg_id), array_agg(r.read_ct), array_agg(r.read_ct - r.refunded_ct),
-                        array_agg(CASE WHEN r.is_unstarted THEN 'never_started' ELSE 'abandoned' END),
-                        array_agg(r.last_read_at), array_agg(r.vt), array_agg(CASE WHEN r.state = 'ready' THEN r.vt END)
-                    )
+                    SELECT vtq._record_lapses($5, array_agg(r.msg_id), array_agg(CASE WHEN r.state = 'ready' THEN r.vt END))
                     FROM locked AS r
                     WHERE r.has_lapsed
                     HAVING count(*) > 0

@@ -25,7 +25,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     own_name text := pgmq._queue(queue_name);
-    parts jsonb := jsonb_build_object(
+    parts jsonb := vtq._read_parts() || jsonb_build_object(
         'record', 'm.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers',
         'position', 'pgmq.position_' || left(md5(own_name), 16),
         'letters', format('pgmq.%I', pgmq.format_table_name(queue_name, 'a'))
@@ -173,6 +173,9 @@ BEGIN
         DECLARE
             started timestamptz := clock_timestamp();
             ids bigint[] := msg_ids;
+            length interval := visibility_timeout;
+            -- A client of PGMQ is no worker.
+            reader integer := NULL;
             setting record;
         BEGIN
             SELECT q.max_attempts::integer AS max_attempts, q.paused_until INTO setting
@@ -181,26 +184,12 @@ BEGIN
             IF setting.paused_until > started THEN
                 RETURN;
             END IF;
-            -- Leases that lapsed and were not settled.
-            PERFORM vtq._record_lapsed(
-                {name}, array_agg(m.msg_id), array_agg(m.read_ct), array_agg(m.read_ct - m.refunded_ct),
-                array_agg(CASE WHEN m.started_read_ct < m.read_ct THEN 'never_started' ELSE 'abandoned' END),
-                array_agg(m.last_read_at), array_agg(m.vt), array_agg(started)
-            )
+            PERFORM vtq._record_lapses({name}, array_agg(m.msg_id), array_agg(started))
             FROM {queue} AS m
-            WHERE m.msg_id = ANY (ids) AND m.read_ct > 0 AND m.vt <> m.ready_at AND {is_ready}
+            WHERE m.msg_id = ANY (ids) AND {has_lapsed} AND {is_ready}
             HAVING count(*) > 0;
             RETURN QUERY
-            UPDATE {queue} AS m
-            SET vt = started + visibility_timeout,
-                read_ct = m.read_ct + 1,
-                last_read_at = started,
-                holder = NULL,
-                started_read_ct = m.read_ct + 1,
-                refunded_ct = m.refunded_ct + {is_unstarted}::integer,
-                unstarted_ct = m.unstarted_ct + {is_unstarted}::integer,
-                is_suspect = m.is_suspect OR (m.vt <> m.ready_at AND m.read_ct > 0),
-                is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
+            UPDATE {queue} AS m SET {lease}
             WHERE m.msg_id = ANY (ids) AND {is_ready}
             RETURNING {record};
         END;

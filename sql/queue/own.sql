@@ -18,6 +18,19 @@ AS $$
 DECLARE
     outdated regprocedure;
 BEGIN
+    -- An earlier release may have built other functions, or a read with fewer columns, which CREATE OR REPLACE cannot add.
+    -- The names that begin with "_<queue>." lie before "_<queue>/" in the index.
+    FOR outdated IN
+        SELECT p.oid FROM pg_catalog.pg_proc AS p
+        WHERE p.proname > ('_' || queue || '.')::name AND p.proname < ('_' || queue || '/')::name
+            AND p.pronamespace = 'vtq'::regnamespace
+            AND CASE split_part(p.proname, '.', 2)
+                WHEN 'read' THEN 'max_attempts' <> ALL (p.proargnames)
+                ELSE split_part(p.proname, '.', 2) <> ALL (vtq._own_verbs())
+            END
+    LOOP
+        EXECUTE format('DROP FUNCTION %s', outdated);
+    END LOOP;
     PERFORM vtq._create_front(queue);
     PERFORM vtq._create_read(queue);
     PERFORM vtq._create_quick_claim(queue);
@@ -32,14 +45,6 @@ BEGIN
         SELECT string_agg(format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC;', own), ' ')
         FROM vtq._own_functions(queue) AS own
     );
-    -- An earlier release may have built more. The names that begin with "_<queue>." lie before "_<queue>/" in the index.
-    FOR outdated IN
-        SELECT p.oid FROM pg_catalog.pg_proc AS p
-        WHERE p.proname > ('_' || queue || '.')::name AND p.proname < ('_' || queue || '/')::name
-            AND p.pronamespace = 'vtq'::regnamespace AND split_part(p.proname, '.', 2) <> ALL (vtq._own_verbs())
-    LOOP
-        EXECUTE format('DROP FUNCTION %s', outdated);
-    END LOOP;
 EXCEPTION WHEN insufficient_privilege THEN
     RAISE WARNING 'queue "%" keeps the functions that it has: they belong to another role', queue
         USING HINT = format('Its owner can build them anew: SELECT vtq._create_verbs(%L);', queue);

@@ -124,28 +124,36 @@ BEGIN
 END;
 $$;
 
--- vtq._record_lapsed: writes down deliveries that left no outcome, which the next read or sweep notices.
---   queue .. vts   as in vtq._record_many; outcomes are 'abandoned' or 'never_started', a delivery ended when its lease
---                  lapsed, and vts says when each message was to be due again
+-- vtq._record_lapses: writes down deliveries that left no outcome, which the next read or sweep notices.
+--   queue    queue name
+--   msg_ids  messages whose leases have lapsed, locked by the caller and not leased anew yet
+--   vts      for each, when it is due again; null: no further run is granted
 --   returns  how many rows were written
+--   index    primary key
 -- The table may refuse the row, if others have added a constraint, a trigger or a column to it. Then the row is missing
 -- in the history, and a WARNING says so: readers must still get the message, and those that are read with it.
-CREATE OR REPLACE FUNCTION vtq._record_lapsed(
-    queue text,
-    msg_ids bigint[],
-    read_cts integer[],
-    attempts integer[],
-    outcomes text[],
-    started_ats timestamptz[],
-    ended_ats timestamptz[],
-    vts timestamptz[]
-)
+CREATE OR REPLACE FUNCTION vtq._record_lapses(queue text, msg_ids bigint[], vts timestamptz[])
 RETURNS bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_hashjoin = off
+SET enable_mergejoin = off
+SET jit = off
 AS $$
+DECLARE
+    written_ct bigint;
 BEGIN
-    RETURN vtq._record_many(queue, msg_ids, read_cts, attempts, outcomes, started_ats, ended_ats, vts);
+    EXECUTE format($sql$
+        SELECT vtq._record_many(
+            $1, array_agg(m.msg_id), array_agg(m.read_ct), array_agg(m.read_ct - m.refunded_ct),
+            array_agg(CASE WHEN m.started_read_ct < m.read_ct THEN 'never_started' ELSE 'abandoned' END),
+            array_agg(m.last_read_at), array_agg(m.vt), array_agg(l.vt)
+        )
+        FROM unnest($2, $3) AS l (msg_id, vt)
+        JOIN vtq.%I AS m ON m.msg_id = l.msg_id
+    $sql$, queue) INTO written_ct USING queue, msg_ids, vts;
+    RETURN written_ct;
 EXCEPTION WHEN OTHERS THEN
     IF NOT vtq._is_refusal(SQLSTATE) THEN
         RAISE;

@@ -125,6 +125,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "lanes/promote",
     "read",
     "quick_claim",
+    "peek",
     "settle/ack",
     "settle/fail",
     "settle/many",
