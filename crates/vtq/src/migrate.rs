@@ -15,13 +15,13 @@ pub use self::history::SchemaState;
 use self::history::{FUNCTIONS_VERSION, History, LOCK, PGMQ_VERSION, record_sql};
 pub(crate) use self::history::{VERSION, schema_state};
 pub use self::report::MigrateReport;
-use self::tables::{Schema, create_schema, run_migrations};
+use self::tables::{Schema, run_migrations};
 use crate::connect::{NamingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
-use crate::sql::{self, BASELINE_VERSION, MIGRATIONS, SCHEMA_FILE, install};
+use crate::sql::{self, MIGRATIONS, Migration, SCHEMA_FILE, install};
 
 /// What an error says could not be done.
 const WHAT: &str = "migrate";
@@ -91,8 +91,7 @@ impl Vtq {
 
     /// Returns all of the SQL that [`migrate`](Self::migrate) runs on an empty database, to read or to run by hand.
     pub fn schema_sql() -> String {
-        let later = MIGRATIONS.iter().filter(|migration| migration.version > BASELINE_VERSION);
-        let files = sql::baseline().chain(later.flat_map(|migration| migration.files)).chain(sql::FUNCTIONS);
+        let files = MIGRATIONS.iter().flat_map(Migration::files_for_new_database).chain(sql::FUNCTIONS);
         let mut text = String::from("BEGIN;\nSET LOCAL check_function_bodies = off;\n\n");
         let mut texts = vec![SCHEMA_FILE.text, install::BOOTSTRAP];
         texts.extend(files.map(|file| file.text));
@@ -134,9 +133,6 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     let mut report = MigrateReport::new(MIGRATIONS.last().map_or(0, |last| last.version));
     let settings = "SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
     tx.batch_execute(settings).await.map_err(failed)?;
-    if !history.has(1) {
-        create_schema(&tx, schema).await?;
-    }
     run_migrations(&tx, &history, schema, &mut report).await?;
 
     // 3. The functions, and with them what each queue has of its own.

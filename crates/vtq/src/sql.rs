@@ -31,6 +31,14 @@ pub(crate) struct Migration {
     pub(crate) is_there: &'static str,
 }
 
+impl Migration {
+    /// Of the migrations that the baseline stands for, a new database gets only the tables. Their other steps alter queues and
+    /// grants, of which it has none.
+    pub(crate) fn files_for_new_database(&self) -> impl Iterator<Item = &'static File> {
+        self.files.iter().filter(|file| file.table().is_some() || self.version > BASELINE_VERSION)
+    }
+}
+
 macro_rules! files {
     ($($name:literal),* $(,)?) => {
         &[$(File { name: $name, text: include_str!(concat!("../sql/", $name, ".sql")) }),*]
@@ -91,17 +99,10 @@ pub(crate) const MIGRATIONS: &[Migration] = &[
 ];
 
 /// The last migration that the baseline stands for. A new database runs those after it one by one.
-pub(crate) const BASELINE_VERSION: i32 = 7;
+const BASELINE_VERSION: i32 = 7;
 
 /// The file that creates the schema.
 pub(crate) const SCHEMA_FILE: &File = &MIGRATIONS[0].files[0];
-
-/// What a new database gets into its empty schema: the tables of the catalogue. The other steps of these migrations
-/// alter queues and grants, of which it has none.
-pub(crate) fn baseline() -> impl Iterator<Item = &'static File> {
-    let migrations = MIGRATIONS.iter().filter(|migration| migration.version <= BASELINE_VERSION);
-    migrations.flat_map(|migration| migration.files).filter(|file| file.table().is_some())
-}
 
 /// What is installed anew whenever it changed: functions, and nothing that holds data.
 pub(crate) const FUNCTIONS: &[File] = files!(

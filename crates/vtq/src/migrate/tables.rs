@@ -7,10 +7,43 @@ use super::history::{History, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
-use crate::sql::{self, BASELINE_VERSION, MIGRATIONS, Migration, SCHEMA_FILE, install};
+use crate::sql::{MIGRATIONS, Migration, SCHEMA_FILE, install};
+
+const WHAT: &str = "look up the schema";
+
+/// Brings the tables of the catalogue up to date, and writes down each migration.
+pub(super) async fn run_migrations<C: GenericClient + Caller>(
+    client: &C,
+    history: &History,
+    schema: Schema,
+    report: &mut MigrateReport,
+) -> Result<()> {
+    if !history.has(1) {
+        create_schema(client, schema).await?;
+    }
+    for migration in MIGRATIONS {
+        let Migration { version, name, .. } = *migration;
+        if history.has(version) {
+            report.remarks.extend(restore_tables(client, migration).await?);
+            continue;
+        }
+        if schema != Schema::Ours {
+            for file in migration.files_for_new_database() {
+                run_file(client, file.name, file.text).await?;
+            }
+            report.applied.push((version, name));
+        } else if catch_up(client, migration).await? {
+            report.applied.push((version, name));
+        } else {
+            report.recorded.push((version, name));
+        }
+        record(client, version, name, &checksum(migration.files)).await?;
+    }
+    Ok(())
+}
 
 /// Creates the schema and the record of migrations, as far as they are missing.
-pub(super) async fn create_schema<C: GenericClient>(client: &C, schema: Schema) -> Result<()> {
+async fn create_schema<C: GenericClient>(client: &C, schema: Schema) -> Result<()> {
     let text = match schema {
         Schema::Missing => SCHEMA_FILE.text.to_owned(),
         Schema::Empty | Schema::Ours => SCHEMA_FILE.text.replacen(install::CREATE_SCHEMA, "", 1),
@@ -18,70 +51,43 @@ pub(super) async fn create_schema<C: GenericClient>(client: &C, schema: Schema) 
     run_file(client, SCHEMA_FILE.name, &(text + install::BOOTSTRAP)).await
 }
 
-/// Brings the tables up to date, and writes down each migration. Those that the baseline stands for are written down
-/// too, so that a new database and an upgraded one have the same record.
-pub(super) async fn run_migrations<C: GenericClient + Caller>(
-    client: &C,
-    history: &History,
-    schema: Schema,
-    report: &mut MigrateReport,
-) -> Result<()> {
-    let is_new = schema != Schema::Ours;
-    if is_new {
-        for file in sql::baseline() {
-            run_file(client, file.name, file.text).await?;
-        }
-    }
-    for migration in MIGRATIONS {
-        let (version, name) = (migration.version, migration.name);
-        let is_on_record = history.has(version);
-        let run = match is_new && version <= BASELINE_VERSION {
-            true => Vec::new(),
-            false => apply(client, migration, schema, is_on_record).await?,
+/// Runs a migration that is not on record, and returns whether anything was left to do. A restore may have lost the
+/// record, so what the schema already shows of the migration is left out.
+async fn catch_up<C: GenericClient + Caller>(client: &C, migration: &Migration) -> Result<bool> {
+    let mut has_run = false;
+    for file in migration.files {
+        let is_there = match file.table() {
+            Some(table) => has_table(client, table).await?,
+            None => call::value(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await?,
         };
-        if is_on_record {
-            if !run.is_empty() {
-                let tables = run.join(", ");
-                report.remarks.push(format!("{tables} was missing, and is there again without its rows"));
-            }
-            continue;
+        if !is_there {
+            run_file(client, file.name, file.text).await?;
+            has_run = true;
         }
-        match is_new || !run.is_empty() {
-            true => report.applied.push((version, name)),
-            false => report.recorded.push((version, name)),
-        }
-        record(client, version, name, &checksum(migration.files)).await?;
     }
-    Ok(())
+    Ok(has_run)
 }
 
-/// Runs what a database lacks of a migration, and returns the names of what was run.
-///
-/// A table is created if it is missing, also when the record says that it is there. Any other step runs if the record
-/// does not know it, and the schema does not show that it has run.
-async fn apply<C: GenericClient + Caller>(
+/// Creates those tables of a migration on record that have been dropped since, and returns a remark if there were any.
+async fn restore_tables<C: GenericClient + Caller>(
     client: &C,
     migration: &Migration,
-    schema: Schema,
-    is_on_record: bool,
-) -> Result<Vec<&'static str>> {
-    let what = "migrate";
-    let mut run = Vec::new();
+) -> Result<Option<String>> {
+    let mut restored = Vec::new();
     for file in migration.files {
-        let has_run = match file.table() {
-            Some(table) => call::value(client, what, install::HAS_TABLE, &[&table]).await?,
-            None => is_on_record || (schema == Schema::Ours && is_there(client, migration).await?),
-        };
-        if !has_run {
+        if let Some(table) = file.table()
+            && !has_table(client, table).await?
+        {
             run_file(client, file.name, file.text).await?;
-            run.push(file.table().unwrap_or(file.name));
+            restored.push(table);
         }
     }
-    Ok(run)
+    let tables = restored.join(", ");
+    Ok((!restored.is_empty()).then(|| format!("{tables} was missing, and is there again without its rows")))
 }
 
-async fn is_there<C: Caller>(client: &C, migration: &Migration) -> Result<bool> {
-    call::value(client, "look up the schema", &format!("SELECT {}", migration.is_there), &[]).await
+async fn has_table<C: Caller>(client: &C, table: &str) -> Result<bool> {
+    call::value(client, WHAT, install::HAS_TABLE, &[&table]).await
 }
 
 /// The state of the schema `vtq` before a migration.
@@ -95,11 +101,10 @@ pub(super) enum Schema {
 impl Schema {
     /// Queries the state, and fails if the schema `vtq` belongs to another application.
     pub(super) async fn load<C: Caller>(client: &C) -> Result<Self> {
-        let what = "look up the schema";
-        let row = call::row(client, what, install::SCHEMA, &[]).await?;
-        let (exists, is_ours): (bool, bool) = (call::column(&row, 0, what)?, call::column(&row, 1, what)?);
-        let table: Option<String> = call::column(&row, 2, what)?;
-        let function: Option<String> = call::column(&row, 3, what)?;
+        let row = call::row(client, WHAT, install::SCHEMA, &[]).await?;
+        let (exists, is_ours): (bool, bool) = (call::column(&row, 0, WHAT)?, call::column(&row, 1, WHAT)?);
+        let table: Option<String> = call::column(&row, 2, WHAT)?;
+        let function: Option<String> = call::column(&row, 3, WHAT)?;
         match (exists, is_ours, table.or(function)) {
             (false, ..) => Ok(Self::Missing),
             (true, true, _) => Ok(Self::Ours),
