@@ -101,21 +101,14 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 BEGIN
-    IF failures IS NULL OR failures NOT BETWEEN 1 AND 1000 THEN
-        RAISE EXCEPTION 'failures % is not allowed: it must be from 1 to 1000', coalesce(failures::text, 'null')
-            USING ERRCODE = '22023';
-    END IF;
-    IF runs IS NULL OR runs NOT BETWEEN 1 AND 1000000 THEN
-        RAISE EXCEPTION 'runs % is not allowed: it must be from 1 to 1000000', coalesce(runs::text, 'null')
-            USING ERRCODE = '22023';
-    END IF;
+    PERFORM vtq._check_range('failures', failures, 1, 1000);
+    PERFORM vtq._check_range('runs', runs, 1, 1000000);
     IF failures::bigint * runs > 10000000 THEN
         RAISE EXCEPTION 'failures % and runs % are not allowed together: their product must be at most 10000000', failures, runs
             USING ERRCODE = '22023';
     END IF;
-    IF messages NOT BETWEEN 1 AND 1000000000 THEN
-        RAISE EXCEPTION 'messages % is not allowed: it must be from 1 to 1000000000', messages USING ERRCODE = '22023';
-    END IF;
+    messages := coalesce(messages, runs);
+    PERFORM vtq._check_range('messages', messages, 1, 1000000000);
     RETURN QUERY
     -- Every kind of jitter is uniform between a lower and an upper bound, so two calls give the whole distribution.
     WITH bound AS MATERIALIZED (
@@ -152,8 +145,7 @@ BEGIN
     SELECT s.f, make_interval(secs => s.least), make_interval(secs => s.waits[1]), make_interval(secs => s.waits[2]),
         make_interval(secs => s.waits[3]), make_interval(secs => s.most), make_interval(secs => s.sinces[1]),
         make_interval(secs => s.sinces[2]), make_interval(secs => s.sinces[3]),
-        ceil(p.second * coalesce(messages, runs)::numeric / runs)::bigint,
-        ceil(p.tenth * coalesce(messages, runs)::numeric / runs)::bigint
+        ceil(p.second * messages::numeric / runs)::bigint, ceil(p.tenth * messages::numeric / runs)::bigint
     FROM spread AS s
     JOIN peak AS p ON p.f = s.f
     ORDER BY s.f;

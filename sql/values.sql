@@ -3,6 +3,7 @@
 -- vtq._check_qty: refuses a number of rows that makes no sense.
 --   qty      as given to a verb
 --   raises   22023 with the range
+-- It does not call vtq._check_range, because reads would pay for the second call.
 CREATE OR REPLACE FUNCTION vtq._check_qty(qty integer)
 RETURNS void
 LANGUAGE plpgsql
@@ -15,6 +16,36 @@ BEGIN
             USING ERRCODE = '22023';
     END IF;
 END;
+$$;
+
+-- vtq._check_range: refuses an argument that is null or out of its range.
+--   name             the argument, for the sentence
+--   value            as given
+--   lowest, highest  the range that is allowed
+--   raises   22023 with the range
+CREATE OR REPLACE FUNCTION vtq._check_range(name text, value bigint, lowest bigint, highest bigint)
+RETURNS void
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF value IS NULL OR value NOT BETWEEN lowest AND highest THEN
+        RAISE EXCEPTION '% % is not allowed: it must be from % to %', name, coalesce(value::text, 'null'), lowest, highest
+            USING ERRCODE = '22023';
+    END IF;
+END;
+$$;
+
+-- vtq._is_whole: whether a JSON value is a whole number within a range; false for null.
+CREATE OR REPLACE FUNCTION vtq._is_whole(value jsonb, lowest numeric, highest numeric)
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    -- In an AND, the cast may run before the check. In a CASE it runs after it.
+    SELECT CASE WHEN vtq._broken_number(value, lowest, highest) IS NULL THEN (value #>> '{}')::numeric % 1 = 0 ELSE false END
 $$;
 
 -- vtq._broken_number: says which rule a JSON number breaks.

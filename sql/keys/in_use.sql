@@ -39,9 +39,7 @@ DECLARE
     lanes text[];
 BEGIN
     setting := vtq._setting(queue);
-    IF qty IS NULL OR qty NOT BETWEEN 1 AND 1000 THEN
-        RAISE EXCEPTION 'qty % is not allowed: it must be from 1 to 1000', coalesce(qty::text, 'null') USING ERRCODE = '22023';
-    END IF;
+    PERFORM vtq._check_range('qty', qty, 1, 1000);
     lanes := CASE WHEN one_key IS NULL THEN vtq._busy_lanes(queue, 2 * qty + 50) ELSE ARRAY['g:' || one_key, 'x:' || one_key] END;
     RETURN QUERY EXECUTE format($sql$
         WITH lane AS (

@@ -213,18 +213,14 @@ BEGIN
 
     whole := defaults || options;
     broken := CASE
-        WHEN vtq._broken_number(whole -> 'max_attempts', 1, 32767) IS NOT NULL
-            OR (whole ->> 'max_attempts')::numeric % 1 <> 0
+        WHEN NOT vtq._is_whole(whole -> 'max_attempts', 1, 32767)
             THEN format('max_attempts is %s, but must be a whole number from 1 to 32767: the runs allowed, the first included', whole -> 'max_attempts')
         WHEN NOT (whole -> 'on_ack') IN ('"archive"', '"delete"')
             THEN format('on_ack is %s, but must be "archive" or "delete"', whole -> 'on_ack')
-        WHEN vtq._broken_number(whole -> 'exclusive_limit', 1, 10000) IS NOT NULL
-            OR (whole ->> 'exclusive_limit')::numeric % 1 <> 0
+        WHEN NOT vtq._is_whole(whole -> 'exclusive_limit', 1, 10000)
             THEN format('exclusive_limit is %s, but must be a whole number from 1 to 10000: how many messages of one exclusive_key run at once', whole -> 'exclusive_limit')
-        WHEN jsonb_typeof(whole -> 'max_in_flight') <> 'null' AND (
-            vtq._broken_number(whole -> 'max_in_flight', 1, 1000000) IS NOT NULL
-            OR (whole ->> 'max_in_flight')::numeric % 1 <> 0
-        ) THEN format('max_in_flight is %s, but must be null or a whole number from 1 to 1000000: how many messages of the queue run at once, over all workers', whole -> 'max_in_flight')
+        WHEN whole -> 'max_in_flight' <> 'null' AND NOT vtq._is_whole(whole -> 'max_in_flight', 1, 1000000)
+            THEN format('max_in_flight is %s, but must be null or a whole number from 1 to 1000000: how many messages of the queue run at once, over all workers', whole -> 'max_in_flight')
         WHEN NOT vtq._is_rate(whole -> 'rate')
             THEN format('rate is %s, but must be null or {"limit": from 1 to 1000000, "interval": a length from 1 ms to 365 days}', whole -> 'rate')
         WHEN NOT vtq._is_rate(whole -> 'key_rate')
@@ -268,15 +264,8 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT jsonb_typeof(value) = 'array'
-        AND jsonb_array_length(value) BETWEEN 1 AND 16
-        AND (
-            SELECT count(DISTINCT level) = count(*)
-                AND bool_and(vtq._broken_number(level, -32768, 32767) IS NULL)
-                -- In an AND, the cast may run before the check. In a CASE it runs after it.
-                AND bool_and(CASE WHEN jsonb_typeof(level) = 'number' THEN (level #>> '{}')::numeric % 1 = 0 END)
-            FROM jsonb_array_elements(CASE WHEN jsonb_typeof(value) = 'array' THEN value ELSE '[]' END) AS level
-        )
+    SELECT count(*) BETWEEN 1 AND 16 AND count(DISTINCT level) = count(*) AND bool_and(vtq._is_whole(level, -32768, 32767))
+    FROM jsonb_array_elements(CASE WHEN jsonb_typeof(value) = 'array' THEN value ELSE '[]' END) AS level
 $$;
 
 -- vtq._is_rate: whether an option is a rate: null, or {"limit", "interval"}.
@@ -295,7 +284,7 @@ BEGIN
     IF jsonb_typeof(rate) <> 'object' OR NOT rate ?& '{limit,interval}' OR rate - '{limit,interval}'::text[] <> '{}' THEN
         RETURN false;
     END IF;
-    IF vtq._broken_number(rate -> 'limit', 1, 1000000) IS NOT NULL OR (rate ->> 'limit')::numeric % 1 <> 0 THEN
+    IF NOT vtq._is_whole(rate -> 'limit', 1, 1000000) THEN
         RETURN false;
     END IF;
     RETURN vtq._seconds('interval', rate -> 'interval', '1 ms', '365 days') IS NOT NULL;

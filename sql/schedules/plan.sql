@@ -47,10 +47,7 @@ BEGIN
         RAISE EXCEPTION 'missed % is not allowed: it must be skip, once or all', coalesce('"' || left(missed, 80) || '"', 'null')
             USING ERRCODE = '22023';
     END IF;
-    IF missed_cap IS NULL OR missed_cap NOT BETWEEN 1 AND 1000 THEN
-        RAISE EXCEPTION 'missed_cap % is not allowed: it must be from 1 to 1000', coalesce(missed_cap::text, 'null')
-            USING ERRCODE = '22023';
-    END IF;
+    PERFORM vtq._check_range('missed_cap', missed_cap, 1, 1000);
     IF grace IS NULL THEN
         RAISE EXCEPTION 'grace null is not allowed: it must be from 1 s to 36500 days' USING ERRCODE = '22023';
     END IF;
