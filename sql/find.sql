@@ -283,9 +283,10 @@ IMMUTABLE
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
-    SELECT CASE WHEN bool_and(vtq._broken_number(n, 1, 9223372036854775807) IS NULL AND (n #>> '{}')::numeric % 1 = 0)
-        THEN array_agg((n #>> '{}')::numeric::bigint) END
+    -- The aggregates run before the CASE, so the FILTER has to keep what is no id away from the cast.
+    SELECT CASE WHEN bool_and(w.is_id) THEN array_agg((n #>> '{}')::numeric::bigint) FILTER (WHERE w.is_id) END
     FROM jsonb_array_elements(CASE jsonb_typeof(value) WHEN 'array' THEN value ELSE jsonb_build_array(value) END) AS n
+    CROSS JOIN LATERAL vtq._is_whole(n, 1, 9223372036854775807) AS w (is_id)
 $$;
 
 -- vtq._filter_instant: reads an instant from a filter.

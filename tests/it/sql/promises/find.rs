@@ -164,6 +164,15 @@ async fn filter_that_cannot_be_meant_is_refused() {
             r#"'{"msg_id": []}'"#,
             "filter key \"msg_id\" is [], and must be the number of a message, or an array of them".into(),
         ),
+        (
+            r#"'{"msg_id": "q/7"}'"#,
+            "filter key \"msg_id\" is \"q/7\", and must be the number of a message, or an array of them".into(),
+        ),
+        (
+            r#"'{"msg_id": [1, 9223372036854775808]}'"#,
+            "filter key \"msg_id\" is [1, 9223372036854775808], and must be the number of a message, or an array of them"
+                .into(),
+        ),
         (r#"'{"group_key": 7}'"#, "filter key \"group_key\" is 7, and must be a string".into()),
         (r#"'{"is_due": "no"}'"#, "filter key \"is_due\" is \"no\", and must be true or false".into()),
         (r#"'{"sent_after": "soon"}'"#, "filter key \"sent_after\" is \"soon\", which is not an instant".into()),
