@@ -143,30 +143,33 @@ SET intervalstyle = 'postgres'
 AS $$
 DECLARE
     needed CONSTANT text[] := '{msg_id,dead_lettered_at,enqueued_at,read_ct,refunded_ct,priority,headers,message}';
+    letter jsonb;
     wrong text;
 BEGIN
     IF letters IS NULL THEN
         RAISE EXCEPTION 'letters is null: give an array' USING ERRCODE = '22023';
     END IF;
     FOR place IN 1..cardinality(letters) LOOP
+        letter := letters[place];
         wrong := CASE
-            WHEN letters[place] IS NULL OR jsonb_typeof(letters[place]) <> 'object' THEN 'is no JSON object'
-            WHEN NOT letters[place] ?& needed THEN 'is no whole dead letter, for it has no ' || (
-                SELECT k FROM unnest(needed) WITH ORDINALITY AS n (k, nth) WHERE NOT letters[place] ? k ORDER BY nth LIMIT 1
+            WHEN letter IS NULL OR jsonb_typeof(letter) <> 'object' THEN 'is no JSON object'
+            WHEN NOT letter ?& needed THEN 'is no whole dead letter, for it has no ' || (
+                SELECT k FROM unnest(needed) WITH ORDINALITY AS n (k, nth) WHERE NOT letter ? k ORDER BY nth LIMIT 1
             ) || ': vtq.dlq_export writes them whole'
-            WHEN EXISTS (SELECT FROM unnest(needed) AS n (k) WHERE k <> 'message' AND letters[place] -> k = 'null') THEN 'has a null where a value must be'
-            WHEN jsonb_typeof(letters[place] -> 'headers') <> 'object' THEN 'has headers that are no object'
-            WHEN jsonb_typeof(coalesce(letters[place] -> 'history', '[]')) <> 'array' THEN 'has a history that is no array'
-            WHEN vtq._broken_number(letters[place] -> 'msg_id', 1, 9007199254740991) IS NOT NULL THEN 'has a msg_id that is no id'
+            WHEN EXISTS (SELECT FROM unnest(needed) AS n (k) WHERE k <> 'message' AND letter -> k = 'null') THEN 'has a null where a value must be'
+            WHEN jsonb_typeof(letter -> 'headers') <> 'object' THEN 'has headers that are no object'
+            WHEN jsonb_typeof(coalesce(letter -> 'history', '[]')) <> 'array' THEN 'has a history that is no array'
+            WHEN vtq._broken_number(letter -> 'msg_id', 1, 9007199254740991) IS NOT NULL THEN 'has a msg_id that is no id'
         END;
         IF wrong IS NULL THEN
             BEGIN
-                EXECUTE format(
-                    'SELECT concat(jsonb_populate_record(NULL::vtq.%I, $1), (
-                        SELECT count(a) FROM jsonb_populate_recordset(NULL::vtq.%I, coalesce($1 -> ''history'', ''[]'')) AS a
-                        WHERE a.read_ct IS NOT NULL AND a.attempt IS NOT NULL AND a.outcome IS NOT NULL AND a.ended_at IS NOT NULL
-                    ))', queue || '_dlq', queue || '_attempts'
-                ) USING letters[place];
+                -- Reading the letter as a row raises an error for a value of the wrong type.
+                EXECUTE format('SELECT jsonb_populate_record(NULL::vtq.%I, $1)', queue || '_dlq') USING letter;
+                EXECUTE format($sql$
+                    SELECT 'has a delivery in its history that lacks read_ct, attempt, outcome or ended_at'
+                    FROM jsonb_populate_recordset(NULL::vtq.%I, $1 -> 'history') AS a
+                    WHERE num_nulls(a.read_ct, a.attempt, a.outcome, a.ended_at) > 0
+                $sql$, queue || '_attempts') INTO wrong USING letter;
             EXCEPTION WHEN data_exception OR datatype_mismatch THEN
                 wrong := 'has a value that does not fit: ' || SQLERRM;
             END;

@@ -70,6 +70,11 @@ async fn one_that_is_none_keeps_all_out() {
         (changed(r#"{"read_ct": "x"}"#), "22023 letter 3 has a value that does not fit"),
         (changed(r#"{"read_ct": null}"#), "22023 letter 3 has a null where a value must be"),
         (changed(r#"{"headers": []}"#), "22023 letter 3 has headers that are no object"),
+        (changed(r#"{"history": [{"read_ct": "x"}]}"#), "22023 letter 3 has a value that does not fit"),
+        (
+            changed(r#"{"history": [{"read_ct": 1}]}"#),
+            "22023 letter 3 has a delivery in its history that lacks read_ct, attempt, outcome or ended_at",
+        ),
         (
             changed(r#"{"enqueued_at": "2020-01-01"}"#),
             "VT007 letter 3: another message of queue \"q\" has the id 1",
