@@ -80,32 +80,6 @@ $$;
 COMMENT ON FUNCTION vtq.redrive_with(text, jsonb, jsonb, jsonb, text, interval, integer, bigint)
     IS 'Moves up to qty dead letters back with a change: vtq.redrive_with(''orders'', ''{"msg_id": 17}'', patch => ''{"customer": {"id": 7}}''). vtq.undo takes it back.';
 
--- vtq._amend: gives dead letters another body, and keeps them as they were.
---   queue    queue name
---   msg_ids  the dead letters, locked by the caller
---   change   {"patch": a JSON merge patch}, or {"message": a body in place of the old one}
---   act, filter   as in vtq._keep
---   writes   vtq.<queue>_dlq, vtq._<queue>_removed
---   index    primary key
---   raises   22023, VT004
-CREATE OR REPLACE FUNCTION vtq._amend(queue text, msg_ids bigint[], change jsonb, act bigint, filter jsonb)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-BEGIN
-    PERFORM vtq._keep(queue, 'patch', msg_ids, act, filter);
-    EXECUTE format($sql$
-        UPDATE vtq.%I AS d
-        SET message = CASE WHEN $2 ? 'patch' THEN vtq._merge_patch(d.message, $2 -> 'patch') ELSE $2 -> 'message' END,
-            headers = d.headers || jsonb_build_object('vtq_patched', $3)
-        WHERE d.msg_id = ANY ($1)
-    $sql$, queue || '_dlq') USING msg_ids, change, format('%s/%s', queue, act);
-END;
-$$;
-
 -- vtq._merge_patch: applies a JSON merge patch: https://www.rfc-editor.org/rfc/rfc7396#section-2
 --   target   what is patched; null where there is nothing yet
 --   patch    an object's keys replace those of the target, or remove them where they are null; anything else replaces it whole

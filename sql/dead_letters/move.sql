@@ -138,12 +138,13 @@ BEGIN
                 'error_class', e.error_class,
                 'error_code', e.error_code,
                 'error_message', vtq._cut(e.error_message, 1000),
-                'backtrace', vtq._backtrace(e.error_detail),
+                -- The first 10 lines of the error's detail.
+                'backtrace', vtq._cut(array_to_string((string_to_array(e.error_detail, chr(10)))[1:10], chr(10)), 2000),
                 'error_attempt', e.attempt,
                 'error_recorded_at', vtq._iso(e.ended_at),
                 'worker', e.worker
-            )))
-            , r.message
+            ))),
+            r.message
         FROM removed AS r
         LEFT JOIN LATERAL (
             -- The last delivery that left an error, which need not be the last delivery. Those before a redrive are
@@ -251,18 +252,6 @@ BEGIN
     END LOOP;
     RETURN msg_ids;
 END;
-$$;
-
--- vtq._backtrace: what a dead letter's block keeps of an error's detail.
---   detail   the detail; null passes
---   returns  its first 10 lines, at most 2000 characters
-CREATE OR REPLACE FUNCTION vtq._backtrace(detail text)
-RETURNS text
-LANGUAGE sql
-IMMUTABLE
-SET search_path = pg_catalog
-AS $$
-    SELECT vtq._cut(array_to_string((string_to_array(detail, E'\n'))[1:10], E'\n'), 2000)
 $$;
 
 -- vtq._cause: a fingerprint of why a message died, by which dead letters with the same error are grouped.

@@ -114,7 +114,8 @@ COMMENT ON FUNCTION vtq.redrive_taken(text, jsonb)
 --   queue      the queue whose dead letters they are
 --   to_queue   the queue that they go into; it exists
 --   qty, filter   as in vtq.redrive_all
---   change, act, delay   as in vtq._amend and vtq._redrive; into another queue they go without a delay
+--   change     {"patch": a JSON merge patch}, or {"message": a body in place of the old one}; null: the bodies stay
+--   act, delay   as in vtq._keep and vtq._redrive; into another queue they go without a delay
 --   returns  the msg_id that each of those had which were moved, in no order
 --   writes   vtq.<queue>_dlq, vtq.<to_queue>; vtq._<queue>_removed where there is an act
 --   index    _<queue>_dlq_age
@@ -154,10 +155,14 @@ BEGIN
     LOOP
         BEGIN
             ids := vtq._untaken(queue, to_queue, ids);
+            PERFORM vtq._keep(queue, CASE WHEN change IS NULL THEN 'redrive' ELSE 'patch' END, ids, act, filter);
             IF change IS NOT NULL THEN
-                PERFORM vtq._amend(queue, ids, change, act, filter);
-            ELSE
-                PERFORM vtq._keep(queue, 'redrive', ids, act, filter);
+                EXECUTE format($sql$
+                    UPDATE vtq.%I AS d
+                    SET message = CASE WHEN $2 ? 'patch' THEN vtq._merge_patch(d.message, $2 -> 'patch') ELSE $2 -> 'message' END,
+                        headers = d.headers || jsonb_build_object('vtq_patched', $3)
+                    WHERE d.msg_id = ANY ($1)
+                $sql$, queue || '_dlq') USING ids, change, format('%s/%s', queue, act);
             END IF;
             IF to_queue = queue THEN
                 PERFORM vtq._redrive(queue, ids, delay);

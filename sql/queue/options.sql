@@ -124,8 +124,11 @@ AS $$
 DECLARE
     whole jsonb := vtq._check_options(options);
     forever CONSTANT interval := interval '36500 days';
+    contradiction text := (SELECT l.says FROM vtq._lint_options(options) AS l WHERE l.severity = 'error' LIMIT 1);
 BEGIN
-    PERFORM vtq._refuse_contradiction(queue, options);
+    IF contradiction IS NOT NULL THEN
+        RAISE EXCEPTION 'options of queue "%" contradict each other: %', queue, contradiction USING ERRCODE = '22023';
+    END IF;
     PERFORM vtq._check_on_dead(queue, options -> 'on_dead');
     IF EXISTS (SELECT FROM vtq.shard()) THEN
         PERFORM vtq._refuse_limits(queue, whole);
@@ -319,24 +322,5 @@ BEGIN
     PERFORM vtq._check_backoff(below, policy -> 'backoff');
     PERFORM vtq._seconds('timeout', policy -> 'timeout', interval '1 ms', interval '365 days');
     PERFORM vtq._check_lengths(policy);
-END;
-$$;
-
--- vtq._refuse_contradiction: refuses options of a queue that contradict each other.
---   queue    queue name, for the hint
---   options  what is to be set on the queue, whole
---   raises   22023 naming both options and their values
-CREATE OR REPLACE FUNCTION vtq._refuse_contradiction(queue text, options jsonb)
-RETURNS void
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-AS $$
-DECLARE
-    found text := (SELECT l.says FROM vtq._lint_options(options) AS l WHERE l.severity = 'error' LIMIT 1);
-BEGIN
-    IF found IS NOT NULL THEN
-        RAISE EXCEPTION 'options of queue "%" contradict each other: %', queue, found USING ERRCODE = '22023';
-    END IF;
 END;
 $$;
