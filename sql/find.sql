@@ -86,7 +86,7 @@ BEGIN
         ORDER BY m.msg_id DESC
         LIMIT $9
     $sql$, array_to_string(branches, ' UNION ALL '), vtq._last_error(queue))
-    USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before,
+    USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before,
         coalesce(before_msg_id, 9223372036854775807), qty;
 END;
 $$;
@@ -116,13 +116,13 @@ DECLARE
 BEGIN
     IF wanted.is_live THEN
         EXECUTE format('SELECT count(*) FROM vtq.%I AS m WHERE %s', queue, vtq._live_condition(queue))
-        INTO live_ct USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after,
-            wanted.sent_before;
+        INTO live_ct
+        USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before;
     END IF;
     IF wanted.is_archived THEN
         EXECUTE format('SELECT count(*) FROM vtq.%I AS m WHERE %s', queue || '_archive', vtq._archived_condition(queue))
-        INTO archived_ct USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after,
-            wanted.sent_before;
+        INTO archived_ct
+        USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before;
     END IF;
     RETURN live_ct + archived_ct;
 END;
@@ -134,7 +134,7 @@ COMMENT ON FUNCTION vtq.count(text, jsonb) IS 'Counts the messages that fit a fi
 --   queue    queue name
 --   filter   as given to vtq.find
 --   returns  is_live, is_archived: which tables may hold what fits · states: null for any · at: the instant to judge at ·
---            max_attempts: the queue's · few: see vtq._few · sent_after, sent_before: null for any · rest: the filter
+--            max_attempts: the queue's · few: see vtq._few · sent_after, sent_before: null for any
 --   raises   VT001, 22023
 CREATE OR REPLACE FUNCTION vtq._filter(
     queue text,
@@ -146,8 +146,7 @@ CREATE OR REPLACE FUNCTION vtq._filter(
     OUT max_attempts integer,
     OUT few bigint[],
     OUT sent_after timestamptz,
-    OUT sent_before timestamptz,
-    OUT rest jsonb
+    OUT sent_before timestamptz
 )
 RETURNS record
 LANGUAGE plpgsql
@@ -175,8 +174,7 @@ BEGIN
     is_archived := coalesce(states && archived, false);
     sent_after := vtq._filter_instant(filter, 'sent_after', NULL);
     sent_before := vtq._filter_instant(filter, 'sent_before', NULL);
-    rest := filter;
-    few := vtq._few(queue, rest, states, at);
+    few := vtq._few(queue, filter, states, at);
 END;
 $$;
 
@@ -223,12 +221,13 @@ $$;
 
 -- vtq._few: narrows a selective filter down to a short list of candidate ids, mostly by an index.
 --   queue    queue name
---   rest, states, at   of vtq._filter
+--   filter   as given to vtq.find, checked
+--   states, at   of vtq._filter
 --   returns  ids, among which are those of all live messages that fit; null where nothing knows them, or where they are many
 --   index    _<queue>_unique, _<queue>_freed, _<queue>_lanes, _<queue>_arriving, _<queue>_line
 -- Five messages that are retrying are thus found at once among a million that are ready. Without it they would be looked for
 -- in the order of msg_id, which ends early only where many fit.
-CREATE OR REPLACE FUNCTION vtq._few(queue text, rest jsonb, states text[], at timestamptz)
+CREATE OR REPLACE FUNCTION vtq._few(queue text, filter jsonb, states text[], at timestamptz)
 RETURNS bigint[]
 LANGUAGE plpgsql
 STABLE
@@ -239,25 +238,25 @@ SET jit = off
 AS $$
 DECLARE
     most CONSTANT integer := 5000;
-    lane text := vtq._lane(rest ->> 'group_key', rest ->> 'exclusive_key');
+    lane text := vtq._lane(filter ->> 'group_key', filter ->> 'exclusive_key');
     found text;
     ids bigint[];
 BEGIN
-    IF rest ? 'msg_id' THEN
-        RETURN vtq._filter_ids(rest -> 'msg_id');
+    IF filter ? 'msg_id' THEN
+        RETURN vtq._filter_ids(filter -> 'msg_id');
     ELSIF states && '{done,superseded}' THEN
         RETURN NULL;
-    ELSIF rest ? 'unique_key' THEN
+    ELSIF filter ? 'unique_key' THEN
         found := 'SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND NOT m.is_key_free
             UNION ALL SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND m.is_key_free';
     ELSIF lane IS NOT NULL THEN
         found := 'SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND m.arrives_at IS NULL
             UNION ALL SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND m.arrives_at IS NOT NULL';
-    ELSIF states <@ '{delayed,retrying,waiting}' OR rest -> 'is_due' = 'false' THEN
+    ELSIF states <@ '{delayed,retrying,waiting}' OR filter -> 'is_due' = 'false' THEN
         found := 'SELECT l.msg_id FROM vtq._queue AS q CROSS JOIN unnest(q.priorities) AS p (level) CROSS JOIN LATERAL (
             SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.priority = p.level AND m.ready_at > $3 ORDER BY m.ready_at LIMIT $4
         ) AS l WHERE q.queue = $5';
-    ELSIF rest ?| '{error_class,error_code}'
+    ELSIF filter ?| '{error_class,error_code}'
         AND pg_relation_size(format('vtq.%I', queue || '_attempts')::regclass) <= pg_relation_size(format('vtq.%I', queue)::regclass)
     THEN
         -- No index covers errors, but one scan of the attempts is cheaper than a lookup for each message.
@@ -267,7 +266,7 @@ BEGIN
     END IF;
     EXECUTE format('SELECT ARRAY(SELECT f.msg_id FROM (' || found || ') AS f LIMIT $4)', queue, queue || '_attempts')
     INTO ids
-    USING rest ->> 'unique_key', lane, at, most + 1, queue, rest ->> 'error_class', rest ->> 'error_code';
+    USING filter ->> 'unique_key', lane, at, most + 1, queue, filter ->> 'error_class', filter ->> 'error_code';
     RETURN CASE WHEN cardinality(ids) <= most THEN ids END;
 END;
 $$;
@@ -290,10 +289,10 @@ AS $$
 $$;
 
 -- vtq._filter_instant: reads an instant from a filter.
---   filter     a filter of vtq.redrive_all
+--   filter     an object
 --   key        the key to read
 --   otherwise  the value where the key is absent
---   raises   22023 for a filter that is no object, or a value that is no instant
+--   raises   22023 for a value that is no instant
 CREATE OR REPLACE FUNCTION vtq._filter_instant(filter jsonb, key text, otherwise timestamptz)
 RETURNS timestamptz
 LANGUAGE plpgsql
@@ -301,10 +300,6 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
-        RAISE EXCEPTION 'filter % is not allowed: give an object such as {"reason": "worker_died"}',
-            coalesce(left(filter::text, 80), 'null') USING ERRCODE = '22023';
-    END IF;
     RETURN coalesce((filter ->> key)::timestamptz, otherwise);
 EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
     RAISE EXCEPTION 'filter key "%" is %, which is not an instant', key, left((filter -> key)::text, 80)
@@ -314,8 +309,8 @@ $$;
 
 -- vtq._live_condition: the condition by which live messages fit a filter.
 --   queue    queue name
---   returns  SQL about a row m of the queue, with $1 to $7 for rest, at, max_attempts, states, few, sent_after and sent_before
---            of vtq._filter
+--   returns  SQL about a row m of the queue, with $1 for the filter, and $2 to $7 for at, max_attempts, states, few,
+--            sent_after and sent_before of vtq._filter
 -- What a filter does not ask for costs nothing: the planner knows the values, and leaves it out.
 CREATE OR REPLACE FUNCTION vtq._live_condition(queue text)
 RETURNS text
@@ -324,7 +319,6 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format($sql$%1$s
-                AND ($5 IS NULL OR m.msg_id = ANY ($5))
                 AND ($1 -> 'exclusive_key' IS NULL OR m.exclusive_key = $1 ->> 'exclusive_key')
                 AND ($1 -> 'is_due' IS NULL OR ($1 -> 'is_due')::boolean
                     <> (m.ready_at > $2 AND m.ready_at < 'infinity' OR coalesce(m.arrives_at > $2, false)))
@@ -345,7 +339,6 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format($sql$%1$s
-                AND ($5 IS NULL OR m.msg_id = ANY ($5))
                 AND $1 -> 'exclusive_key' IS NULL AND ($1 -> 'is_due' = 'false') IS NOT TRUE
                 AND CASE WHEN m.superseded_by IS NULL THEN 'done' ELSE 'superseded' END = ANY ($4)
                 AND (NOT $1 ?| '{error_class,error_code}' OR %2$s)$sql$,
@@ -353,7 +346,7 @@ AS $$
 $$;
 
 -- vtq._common_condition: the part of a filter's condition that is the same for live and archived messages.
---   returns  SQL about a row m, with $1, $6 and $7 as in vtq._live_condition
+--   returns  SQL about a row m, with $1 and $5 to $7 as in vtq._live_condition
 CREATE OR REPLACE FUNCTION vtq._common_condition()
 RETURNS text
 LANGUAGE sql
@@ -366,12 +359,13 @@ AS $$
                 AND ($1 -> 'unique_key' IS NULL OR m.unique_key = $1 ->> 'unique_key')
                 AND ($1 -> 'group_key' IS NULL OR m.group_key = $1 ->> 'group_key')
                 AND ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
-                AND ($1 -> 'message' IS NULL OR m.message @> ($1 -> 'message'))$sql$
+                AND ($1 -> 'message' IS NULL OR m.message @> ($1 -> 'message'))
+                AND ($5 IS NULL OR m.msg_id = ANY ($5))$sql$
 $$;
 
 -- vtq._error_condition: whether a message's last error has the class and the code that a filter asks for.
 --   queue    queue name
---   returns  SQL about a row m, with $1 for rest of vtq._filter
+--   returns  SQL about a row m, with $1 for the filter
 CREATE OR REPLACE FUNCTION vtq._error_condition(queue text)
 RETURNS text
 LANGUAGE sql

@@ -235,16 +235,16 @@ BEGIN
             filter -> 'state' USING ERRCODE = '22023';
     END IF;
     EXECUTE format('SELECT ARRAY(%s AND m.msg_id > $8 ORDER BY m.msg_id LIMIT $9)', fitting) INTO found
-    USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before,
+    USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before,
         coalesce(after_msg_id, -9223372036854775808), qty;
     last_msg_id := found[cardinality(found)];
     -- They are looked at once more, since they may have changed before they were locked.
     EXECUTE format('SELECT ARRAY(%s ORDER BY m.msg_id FOR UPDATE SKIP LOCKED)', fitting) INTO msg_ids
-    USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, found, wanted.sent_after, wanted.sent_before;
+    USING filter, wanted.at, wanted.max_attempts, wanted.states, found, wanted.sent_after, wanted.sent_before;
     locked := 0;
     IF cardinality(msg_ids) < cardinality(found) THEN
         EXECUTE format('SELECT count(*) FROM (%s AND m.msg_id <> ALL ($8)) AS f', fitting) INTO locked
-        USING wanted.rest, wanted.at, wanted.max_attempts, wanted.states, found, wanted.sent_after, wanted.sent_before,
+        USING filter, wanted.at, wanted.max_attempts, wanted.states, found, wanted.sent_after, wanted.sent_before,
             msg_ids;
     END IF;
 END;

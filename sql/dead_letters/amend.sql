@@ -37,8 +37,12 @@ SET jit = off
 AS $$
 DECLARE
     target CONSTANT text := coalesce(to_queue, queue);
-    is_changed CONSTANT boolean := patch IS NOT NULL OR message IS NOT NULL;
     store CONSTANT regclass := to_regclass('vtq.' || quote_ident('_' || queue || '_removed'));
+    named_ids CONSTANT bigint[] := vtq._filter_ids(filter -> 'msg_id');
+    change CONSTANT jsonb := CASE
+        WHEN patch IS NOT NULL THEN jsonb_build_object('patch', patch)
+        WHEN message IS NOT NULL THEN jsonb_build_object('message', message)
+    END;
     last_id bigint;
     moved jsonb;
 BEGIN
@@ -54,17 +58,14 @@ BEGIN
         END IF;
         EXECUTE format('SELECT coalesce(max(m.msg_id), 0) FROM vtq.%I AS m', to_queue) INTO last_id;
     END IF;
-    IF cardinality(vtq._filter_ids(filter -> 'msg_id')) = 1 THEN
-        PERFORM vtq._check_untaken(queue, target, (vtq._filter_ids(filter -> 'msg_id'))[1]);
+    IF cardinality(named_ids) = 1 THEN
+        PERFORM vtq._check_untaken(queue, target, named_ids[1]);
     END IF;
     act := CASE
-        WHEN is_changed OR act IS NOT NULL AND has_table_privilege(store, 'INSERT') THEN coalesce(nullif(act, 0), vtq._act())
+        WHEN change IS NOT NULL OR (act IS NOT NULL AND has_table_privilege(store, 'INSERT'))
+            THEN coalesce(nullif(act, 0), vtq._act())
     END;
-    msg_ids := coalesce(vtq._redrive_some(
-        queue, target, qty, filter,
-        CASE WHEN is_changed THEN jsonb_build_object(CASE WHEN patch IS NULL THEN 'message' ELSE 'patch' END, coalesce(patch, message)) END,
-        act, delay
-    ), '{}');
+    msg_ids := coalesce(vtq._redrive_some(queue, target, qty, filter, change, act, delay), '{}');
     taken := CASE WHEN cardinality(msg_ids) < qty THEN vtq._taken_ct(queue, target, filter) ELSE 0 END;
     IF act IS NOT NULL AND to_queue IS NOT NULL THEN
         EXECUTE format($sql$

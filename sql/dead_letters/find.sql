@@ -177,6 +177,10 @@ DECLARE
         unique_key,group_key,exclusive_key}';
     of_block CONSTANT text[] := '{reason,error_class,error_code}';
 BEGIN
+    IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
+        RAISE EXCEPTION 'filter % is not allowed: give an object such as {"reason": "worker_died"}',
+            coalesce(left(filter::text, 80), 'null') USING ERRCODE = '22023';
+    END IF;
     dead_before := vtq._filter_instant(filter, 'dead_before', 'infinity');
     dead_after := vtq._filter_instant(filter, 'dead_after', '-infinity');
     PERFORM vtq._check_filter(filter - of_block, keys);
@@ -184,8 +188,7 @@ BEGIN
         RAISE EXCEPTION 'filter key "cause" is %, and must be one that vtq.dlq_causes tells, such as "3fa9c21b"',
             left((filter -> 'cause')::text, 80) USING ERRCODE = '22023';
     END IF;
-    rest := filter - of_block - '{dead_before,dead_after}'::text[];
-    rest := rest || jsonb_build_object(
+    rest := (filter - of_block - '{dead_before,dead_after}'::text[]) || jsonb_build_object(
         'block', (SELECT coalesce(jsonb_object_agg(f.key, f.value), '{}') FROM jsonb_each(filter) AS f WHERE f.key = ANY (of_block))
     );
 END;
