@@ -163,8 +163,7 @@ BEGIN
                 ready_at, vt, enqueued_at, expires_at, max_attempts, priority, unique_key, unique_until, unique_for,
                 debounce_until, group_key, exclusive_key, lane, arrives_at, retry_until, policy, headers, message
             )
-            SELECT l.ready_at, l.ready_at, m.enqueued_at, m.expires_at, m.max_attempts,
-                CASE WHEN m.priority = ANY ($3) THEN m.priority ELSE $3[array_upper($3, 1)] END,
+            SELECT l.ready_at, l.ready_at, m.enqueued_at, m.expires_at, m.max_attempts, vtq._fit_priority(m.priority, $3),
                 m.unique_key, m.unique_until, m.unique_for, m.debounce_until, m.group_key, m.exclusive_key, m.lane,
                 CASE WHEN m.lane IS NOT NULL THEN greatest(m.arrives_at, $2) END, m.retry_until, m.policy,
                 CASE

@@ -193,7 +193,7 @@ BEGIN
         OVERRIDING SYSTEM VALUE
         SELECT m.msg_id, l.ready_at, l.ready_at, m.enqueued_at, m.last_read_at, m.expires_at, m.read_ct,
             m.refunded_ct + (m.read_ct > 0 AND m.vt <> m.ready_at)::integer, m.started_read_ct, m.unstarted_ct,
-            m.max_attempts, CASE WHEN m.priority = ANY ($3) THEN m.priority ELSE $3[array_upper($3, 1)] END,
+            m.max_attempts, vtq._fit_priority(m.priority, $3),
             m.unique_key, m.unique_until, m.unique_for, m.debounce_until, m.is_key_free, m.group_key, m.exclusive_key,
             m.lane, m.lane_place,
             CASE

@@ -282,6 +282,19 @@ BEGIN
 END;
 $$;
 
+-- vtq._fit_priority: the priority that a message gets when it returns to a queue, or is moved into another one.
+--   priority  the one that it had
+--   levels    the priorities of that queue
+--   returns  the same priority if the queue has such a level, else the level that is served last
+CREATE OR REPLACE FUNCTION vtq._fit_priority(priority smallint, levels smallint[])
+RETURNS smallint
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE WHEN priority = ANY (levels) THEN priority ELSE levels[array_upper(levels, 1)] END
+$$;
+
 -- vtq._iso: an instant as ISO 8601 in UTC, to the microsecond.
 --   at       the instant; null passes
 CREATE OR REPLACE FUNCTION vtq._iso(at timestamptz)

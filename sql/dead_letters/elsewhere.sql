@@ -86,7 +86,7 @@ BEGIN
                 group_key, exclusive_key, lane, arrives_at, retry_until, policy, headers, message
             )
             SELECT l.ready_at, l.ready_at, t.enqueued_at, CASE WHEN t.expires_at > $2 THEN t.expires_at END, t.max_attempts,
-                CASE WHEN t.priority = ANY ($3) THEN t.priority ELSE $3[array_upper($3, 1)] END,
+                vtq._fit_priority(t.priority, $3),
                 t.unique_key, t.unique_until, t.unique_for, t.group_key, t.exclusive_key, l.lane,
                 CASE WHEN l.lane IS NOT NULL THEN $2 END, CASE WHEN t.retry_until > $2 THEN t.retry_until END, t.policy,
                 (t.headers - 'vtq_dead_letter') || jsonb_build_object(

@@ -330,7 +330,7 @@ BEGIN
         SELECT t.msg_id, l.ready_at, l.ready_at, t.enqueued_at, t.last_read_at, CASE WHEN t.expires_at > $2 THEN t.expires_at END,
             t.read_ct, t.read_ct, t.max_attempts,
             -- The queue may have lost this level since the message died.
-            CASE WHEN t.priority = ANY ($3) THEN t.priority ELSE $3[array_upper($3, 1)] END,
+            vtq._fit_priority(t.priority, $3),
             t.unique_key, t.unique_until, t.unique_for, t.group_key, t.exclusive_key, l.lane,
             -- A group that was paused for this dead letter goes on with it.
             CASE WHEN $4 = 'pause' AND t.group_key IS NOT NULL THEN t.msg_id END,
@@ -341,9 +341,7 @@ BEGIN
                 ELSE $2
             END,
             CASE WHEN t.retry_until > $2 THEN t.retry_until END, t.policy,
-            (t.headers - 'vtq_dead_letter') || jsonb_build_object(
-                'vtq_redrives', vtq._redrive_ct(t.headers) + 1
-            ),
+            (t.headers - 'vtq_dead_letter') || jsonb_build_object('vtq_redrives', vtq._redrive_ct(t.headers) + 1),
             t.message
         FROM taken AS t
         CROSS JOIN LATERAL (
