@@ -33,6 +33,7 @@ DECLARE
         ELSE (whole ->> 'max')::double precision
     END;
     jitter jsonb := whole -> 'jitter';
+    fraction double precision := CASE WHEN jsonb_typeof(jitter) = 'number' THEN (jitter #>> '{}')::double precision END;
     source double precision := coalesce(jitter_source, random());
     delay double precision;
 BEGIN
@@ -54,9 +55,7 @@ BEGIN
         WHEN jitter = '"none"' THEN delay
         WHEN jitter = '"equal"' THEN delay / 2 * (1 + source)
         WHEN jitter = '"full"' THEN delay * source
-        ELSE delay * (1 - (jitter #>> '{}')::double precision)
-            + source * (least(ceiling, delay * (1 + (jitter #>> '{}')::double precision))
-                - delay * (1 - (jitter #>> '{}')::double precision))
+        ELSE delay * (1 - fraction) + source * (least(ceiling, delay * (1 + fraction)) - delay * (1 - fraction))
     END;
     RETURN make_interval(secs => least(delay, ceiling));
 END;
@@ -176,9 +175,8 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     summed_to CONSTANT integer := 200;
-    setting vtq._queue;
+    setting vtq._queue := vtq._setting(queue);
 BEGIN
-    setting := vtq._setting(queue);
     SELECT coalesce(sum(b.least * w.times), '0'), coalesce(sum(b.middle * w.times), '0'), coalesce(sum(b.most * w.times), '0')
     INTO waits_least, waits_expected, waits_most
     FROM (
@@ -236,7 +234,7 @@ AS $$
 DECLARE
     key text;
     value jsonb;
-    whole jsonb := below;
+    whole jsonb;
     rule text;
 BEGIN
     IF policy IS NULL THEN

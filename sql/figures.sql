@@ -46,7 +46,7 @@ DECLARE
         CASE WHEN from_at >= at - interval '2 h 1 min' THEN interval '1 min' ELSE interval '1 h' END
     );
 BEGIN
-    PERFORM vtq._these_queues(ARRAY[queue]);
+    PERFORM vtq._setting(queue);
     IF extract(epoch FROM length) % extract(epoch FROM unit) <> 0 THEN
         RAISE EXCEPTION 'step % is not allowed: it must be whole %', step,
             CASE WHEN is_recent THEN 'minutes' ELSE 'hours, for what is over a day ago' END USING ERRCODE = '22023';

@@ -97,23 +97,23 @@ DECLARE
         SELECT vtq._told(q.options -> 'on_dead') FROM vtq._queue AS q WHERE q.queue = _grants.queue
     ), '_nobody');
 BEGIN
-    RETURN QUERY
-    SELECT format('GRANT USAGE ON SCHEMA vtq TO %I;', role), has_schema_privilege(role, 'vtq', 'USAGE'), false
-    WHERE queue IS NULL;
-    RETURN QUERY
-    SELECT format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO %I;', role), NOT EXISTS (
-        SELECT FROM pg_catalog.pg_proc AS p
-        WHERE p.pronamespace = 'vtq'::regnamespace AND NOT has_function_privilege(role, p.oid, 'EXECUTE')
-    ), false
-    WHERE queue IS NULL;
-    RETURN QUERY
-    SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq GRANT EXECUTE ON FUNCTIONS TO %I;', owner_name, role),
-        pg_has_role(role, owner_name, 'USAGE') OR EXISTS (
-            SELECT FROM pg_catalog.pg_default_acl AS d CROSS JOIN LATERAL aclexplode(d.defaclacl) AS a
-            WHERE d.defaclnamespace = 'vtq'::regnamespace AND d.defaclobjtype = 'f'
-                AND d.defaclrole = quote_ident(owner_name)::regrole AND a.grantee = quote_ident(role)::regrole
-        ), true
-    WHERE queue IS NULL;
+    IF queue IS NULL THEN
+        RETURN QUERY
+        SELECT format('GRANT USAGE ON SCHEMA vtq TO %I;', role), has_schema_privilege(role, 'vtq', 'USAGE'), false;
+        RETURN QUERY
+        SELECT format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq TO %I;', role), NOT EXISTS (
+            SELECT FROM pg_catalog.pg_proc AS p
+            WHERE p.pronamespace = 'vtq'::regnamespace AND NOT has_function_privilege(role, p.oid, 'EXECUTE')
+        ), false;
+        RETURN QUERY
+        SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I IN SCHEMA vtq GRANT EXECUTE ON FUNCTIONS TO %I;', owner_name, role),
+            pg_has_role(role, owner_name, 'USAGE') OR EXISTS (
+                SELECT FROM pg_catalog.pg_default_acl AS d CROSS JOIN LATERAL aclexplode(d.defaclacl) AS a
+                WHERE d.defaclnamespace = 'vtq'::regnamespace AND d.defaclobjtype = 'f'
+                    AND d.defaclrole = quote_ident(owner_name)::regrole AND a.grantee = quote_ident(role)::regrole
+            ), true;
+        RETURN;
+    END IF;
     RETURN QUERY
     SELECT format(
             'GRANT %s ON %s%s TO %I;', array_to_string(g.rights, ', '),
@@ -186,7 +186,7 @@ BEGIN
         ('{read}', queue || '_attempts', '{SELECT}')
     ) AS g (purposes, relation, rights)
     JOIN pg_catalog.pg_class AS c ON c.oid = to_regclass(format('vtq.%I', g.relation))
-    WHERE queue IS NOT NULL AND (g.purposes IS NULL OR purpose = ANY (g.purposes));
+    WHERE g.purposes IS NULL OR purpose = ANY (g.purposes);
 END;
 $$;
 

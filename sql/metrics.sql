@@ -40,11 +40,10 @@ SET jit = off
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
-    setting vtq._queue;
+    setting vtq._queue := vtq._setting(queue);
     counted record;
     letters record;
 BEGIN
-    setting := vtq._setting(queue);
     counted := vtq._count_states(queue, setting, exact);
     letters := vtq._count_dead(queue, exact);
     queue_name := queue;
@@ -122,23 +121,18 @@ STABLE
 SET search_path = pg_catalog
 SET lock_timeout = '500ms'
 AS $$
-DECLARE
-    queue text;
-    trouble text;
 BEGIN
-    FOR queue IN SELECT q.queue FROM vtq._queue AS q ORDER BY q.queue COLLATE "C" LOOP
+    FOREACH queue_name IN ARRAY vtq._these_queues(NULL) LOOP
         BEGIN
-            RETURN QUERY SELECT m.* FROM vtq.metrics(queue, exact) AS m;
-            CONTINUE;
+            RETURN QUERY SELECT m.* FROM vtq.metrics(queue_name, exact) AS m;
         EXCEPTION
             WHEN lock_not_available THEN
-                trouble := 'another session has locked it, which vtq.doctor() names';
+                error := 'another session has locked it, which vtq.doctor() names';
+                RETURN NEXT;
             WHEN OTHERS THEN
-                trouble := SQLERRM;
+                error := SQLERRM;
+                RETURN NEXT;
         END;
-        RETURN QUERY SELECT queue, NULL::bigint, NULL::bigint, NULL::bigint, NULL::bigint, NULL::bigint, NULL::bigint,
-            NULL::bigint, NULL::bigint, NULL::interval, NULL::interval, NULL::text, NULL::bigint, NULL::timestamptz,
-            NULL::text, NULL::bigint, NULL::boolean, trouble;
     END LOOP;
 END;
 $$;

@@ -83,7 +83,7 @@ SET jit = off
 SET lock_timeout = '1s'
 AS $$
 BEGIN
-    PERFORM vtq._these_queues(ARRAY[queue]);
+    PERFORM vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT (array_agg(a.error_class ORDER BY a.ended_at DESC))[1], (array_agg(a.error_code ORDER BY a.ended_at DESC))[1],
             (array_agg(a.error_message ORDER BY a.ended_at DESC))[1], count(*)
@@ -139,8 +139,6 @@ DECLARE
 BEGIN
     FOREACH name IN ARRAY vtq._these_queues(queues) LOOP
         queue_name := name;
-        SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL
-        INTO done_ct, last_done_at, run_p50, run_p95, wait_p50, wait_p95, estimated;
         -- The last pages of today, and of yesterday for the minute after midnight.
         SELECT string_agg(format(
             'SELECT a.*, %L::boolean AS is_today FROM %s AS a WHERE a.ctid >= %L AND a.superseded_by IS NULL',
@@ -244,9 +242,8 @@ SET enable_mergejoin = off
 SET jit = off
 AS $$
 DECLARE
-    setting vtq._queue;
+    setting vtq._queue := vtq._setting(queue);
 BEGIN
-    setting := vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT w.msg_id, o.outcome, CASE WHEN o.outcome = 'done' THEN s.archived_at - s.last_read_at END,
             e.error_class, e.error_message
@@ -302,7 +299,7 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 BEGIN
-    PERFORM vtq._these_queues(ARRAY[queue]);
+    PERFORM vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT m.headers, m.message FROM vtq.%I AS m WHERE m.msg_id = $1
         UNION ALL

@@ -220,8 +220,8 @@ DECLARE
 BEGIN
     INSERT INTO vtq._worker AS w (worker_id, host, pid, version, queues, last_claim_at, in_flight, wake_up)
     VALUES (
-        _worker_heartbeat.worker_id, _worker_heartbeat.host, _worker_heartbeat.pid, _worker_heartbeat.version, _worker_heartbeat.queues, at - last_claim, _worker_heartbeat.in_flight,
-        _worker_heartbeat.wake_up
+        _worker_heartbeat.worker_id, _worker_heartbeat.host, _worker_heartbeat.pid, _worker_heartbeat.version,
+        _worker_heartbeat.queues, at - last_claim, _worker_heartbeat.in_flight, _worker_heartbeat.wake_up
     )
     ON CONFLICT (worker_id) DO UPDATE
     SET heartbeat_at = at, last_claim_at = excluded.last_claim_at, in_flight = excluded.in_flight,

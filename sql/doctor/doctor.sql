@@ -21,8 +21,7 @@ DECLARE
     known text[] := '{}';
 BEGIN
     BEGIN
-        known := ARRAY(SELECT q.queue FROM vtq._queue AS q ORDER BY q.queue COLLATE "C");
-        PERFORM vtq._no_queue(n.queue) FROM unnest(queues) AS n (queue) WHERE n.queue IS NULL OR n.queue <> ALL (known);
+        known := vtq._these_queues(queues);
         known := coalesce(queues, known);
     EXCEPTION WHEN insufficient_privilege THEN
         RETURN QUERY SELECT 'warning', format('role %s', current_user),

@@ -23,6 +23,7 @@ DECLARE
     returned_ct bigint;
     is_unlogged boolean;
     triggers text[];
+    newer_columns text;
 BEGIN
     EXECUTE format('SELECT count(*) FROM vtq.%I', own_name || '_dlq') INTO dead_ct;
     IF dead_ct > 0 THEN
@@ -54,18 +55,18 @@ BEGIN
         SELECT t.tgname FROM pg_catalog.pg_trigger AS t WHERE t.tgrelid = old AND NOT t.tgisinternal AND t.tgenabled = 'O'
     );
     PERFORM pg_temp._switch_triggers(old, triggers, 'DISABLE');
+    -- An older PGMQ does not have these columns.
+    SELECT string_agg(', ' || a.attname, '' ORDER BY a.attname) INTO newer_columns
+    FROM pg_catalog.pg_attribute AS a
+    WHERE a.attrelid = old AND a.attname IN ('headers', 'last_read_at');
     EXECUTE format(
         $sql$
             INSERT INTO %1$s (msg_id, read_ct, enqueued_at, vt, message%3$s)
             OVERRIDING SYSTEM VALUE
-            SELECT o.msg_id, o.read_ct, o.enqueued_at, CASE WHEN isfinite(o.vt) THEN o.vt ELSE o.enqueued_at END, o.message%4$s
+            SELECT o.msg_id, o.read_ct, o.enqueued_at, CASE WHEN isfinite(o.vt) THEN o.vt ELSE o.enqueued_at END, o.message%3$s
             FROM vtq.%2$I AS o
             ORDER BY o.msg_id
-        $sql$, old, own_name,
-        (SELECT string_agg(', ' || a.attname, '' ORDER BY a.attname) FROM pg_catalog.pg_attribute AS a
-         WHERE a.attrelid = old AND a.attname IN ('headers', 'last_read_at')),
-        (SELECT string_agg(', o.' || a.attname, '' ORDER BY a.attname) FROM pg_catalog.pg_attribute AS a
-         WHERE a.attrelid = old AND a.attname IN ('headers', 'last_read_at'))
+        $sql$, old, own_name, newer_columns
     );
     PERFORM pg_temp._switch_triggers(old, triggers, 'ENABLE');
     EXECUTE format('SELECT (SELECT count(*) FROM vtq.%I), (SELECT count(*) FROM %s)', own_name, old) INTO live_ct, returned_ct;

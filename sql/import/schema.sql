@@ -45,8 +45,6 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
-DECLARE
-    partman text;
 BEGIN
     IF to_regclass('pgmq_before_vtq.topic_bindings') IS NOT NULL THEN
         INSERT INTO pgmq.topic_bindings (pattern, queue_name, bound_at, compiled_regex)

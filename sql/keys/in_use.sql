@@ -34,11 +34,10 @@ SET jit = off
 SET lock_timeout = '1s'
 AS $$
 DECLARE
-    setting vtq._queue;
+    setting vtq._queue := vtq._setting(queue);
     started timestamptz := clock_timestamp();
     lanes text[];
 BEGIN
-    setting := vtq._setting(queue);
     PERFORM vtq._check_range('qty', qty, 1, 1000);
     lanes := CASE WHEN one_key IS NULL THEN vtq._busy_lanes(queue, 2 * qty + 50) ELSE ARRAY['g:' || one_key, 'x:' || one_key] END;
     RETURN QUERY EXECUTE format($sql$

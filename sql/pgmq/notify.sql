@@ -96,6 +96,7 @@ DECLARE
     END;
     is_due boolean := true;
 BEGIN
+    -- Two IFs, not one AND: a role without the rights must not even plan a statement that names the table.
     IF may_throttle THEN
         IF EXISTS (SELECT FROM pgmq.notify_insert_throttle AS t WHERE t.queue_name = given AND t.throttle_interval_ms > 0) THEN
             UPDATE pgmq.notify_insert_throttle AS t

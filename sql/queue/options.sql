@@ -11,10 +11,8 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    options jsonb;
+    options jsonb := vtq._check_options((vtq._setting(queue)).options);
 BEGIN
-    options := (vtq._setting(queue)).options;
-    options := vtq._check_options(options);
     -- A stored text such as "1M", which vtq._length refuses, is shown as what it means: one minute.
     RETURN options || coalesce((
         SELECT jsonb_object_agg(o.key, vtq._seconds(o.key, o.value, '0', '36500 days')::text)

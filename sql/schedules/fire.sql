@@ -278,17 +278,15 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    place record;
-    block jsonb := jsonb_build_object('name', schedule.name);
-    id bigint;
-BEGIN
-    place := vtq._check_send(
+    place record := vtq._check_send(
         schedule.queue, schedule.delay, NULL, schedule.priority, schedule.max_attempts, schedule.policy, NULL
     );
-    block := block || CASE
-        WHEN tick_at IS NULL THEN jsonb '{"by_hand": true}'
-        ELSE jsonb_build_object('tick', vtq._iso(tick_at))
+    block jsonb := CASE
+        WHEN tick_at IS NULL THEN jsonb_build_object('name', schedule.name, 'by_hand', true)
+        ELSE jsonb_build_object('name', schedule.name, 'tick', vtq._iso(tick_at))
     END;
+    id bigint;
+BEGIN
     EXECUTE format($sql$
         INSERT INTO vtq.%1$I (enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message)
         VALUES ($1, $2, $2, $3, $4, $5, $1 + $6, $7, $8)

@@ -38,8 +38,8 @@ SET search_path = pg_catalog
 AS $$
 #variable_conflict use_variable
 DECLARE
-    was_there boolean;
-    there record;
+    is_new boolean;
+    next_tick timestamptz;
 BEGIN
     PERFORM vtq._check_schedule(name);
     PERFORM vtq._check_cron(cron, timezone);
@@ -74,27 +74,24 @@ BEGIN
         missed, missed_cap, grace
     )
     ON CONFLICT ON CONSTRAINT _schedule_pk DO NOTHING;
-    was_there := NOT FOUND;
-    IF was_there THEN
-        SELECT o.cron, o.timezone, o.next_at INTO there
-        FROM vtq._schedule AS o WHERE o.name = schedule_add.name FOR UPDATE;
+    is_new := FOUND;
+    IF NOT is_new THEN
         -- next_at is kept if cron and timezone are unchanged, so adding the schedule at each start misses no tick.
-        IF (there.cron, there.timezone) IS DISTINCT FROM (cron, timezone) THEN
-            there.next_at := '-infinity';
-        END IF;
+        SELECT CASE WHEN o.cron = cron AND o.timezone = timezone THEN o.next_at ELSE '-infinity' END INTO next_tick
+        FROM vtq._schedule AS o WHERE o.name = schedule_add.name FOR UPDATE;
         UPDATE vtq._schedule AS s
         SET revision = DEFAULT,
             cron = schedule_add.cron, timezone = schedule_add.timezone, queue = schedule_add.queue,
             message = schedule_add.message, headers = schedule_add.headers, delay = schedule_add.delay,
             priority = schedule_add.priority, max_attempts = schedule_add.max_attempts,
             policy = schedule_add.policy, expires_in = schedule_add.expires_in, missed = schedule_add.missed,
-            missed_cap = schedule_add.missed_cap, grace = schedule_add.grace, next_at = there.next_at,
-            due_at = CASE WHEN s.paused_until > clock_timestamp() THEN s.paused_until ELSE there.next_at END,
+            missed_cap = schedule_add.missed_cap, grace = schedule_add.grace, next_at = next_tick,
+            due_at = CASE WHEN s.paused_until > clock_timestamp() THEN s.paused_until ELSE next_tick END,
             error = NULL, error_at = NULL
         WHERE s.name = schedule_add.name;
     END IF;
     PERFORM pg_notify('vtq__schedule', '');
-    RETURN NOT was_there;
+    RETURN is_new;
 END;
 $$;
 
