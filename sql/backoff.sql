@@ -159,8 +159,9 @@ COMMENT ON FUNCTION vtq.simulate_backoff(jsonb, integer, integer, bigint)
 --   returns  waits_least, waits_expected, waits_most: all backoffs together · worst: waits_most and every run as long
 --            as the timeout lets it; null where there is none
 --   raises   VT001
--- Not counted: time in which a message is ready and no worker is free. The waits are summed one by one up to the 200th;
--- the others are taken to be as long as the last one, which the growing kinds are from there on, or a bound for them.
+-- The time in which a message is ready and no worker is free is not counted. The first 200 waits are summed one by one.
+-- Each further wait is taken to be as long as the last one: a growing backoff has usually reached its max by then, and
+-- otherwise this is an upper bound.
 CREATE OR REPLACE FUNCTION vtq.time_to_dlq(
     queue text,
     OUT waits_least interval,

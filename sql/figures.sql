@@ -12,8 +12,9 @@
 --            These lengths are off by 9 % at the most · estimated: whether the figures come from a part of what is kept
 --   index    _figure_pk
 --   raises   VT001, 22023; 55P03 where another session has locked a table for over a second
--- The first step begins with the first whole minute, or hour, after since. Workers that speak SQL count nothing. Where no
--- others have worked, the archive tells what they did: see vtq._archived_figures. There is no row where the queue has none.
+-- The first step begins with the first whole minute, or hour, after since. Workers that speak SQL hand in no figures.
+-- If only such workers have served the queue, the figures come from its archive: see vtq._archived_figures. If that
+-- queue archives nothing, there is no row.
 CREATE OR REPLACE FUNCTION vtq.figures(queue text, since timestamptz DEFAULT NULL, step interval DEFAULT NULL)
 RETURNS TABLE (
     began_at timestamptz,
@@ -93,14 +94,14 @@ $$;
 COMMENT ON FUNCTION vtq.figures(text, timestamptz, interval)
     IS 'What workers got done in a queue, by the minute, hour or day, and how long messages waited and ran: SELECT * FROM vtq.figures(''orders'').';
 
--- vtq._archived_figures: the same from what a queue keeps, where only workers that speak SQL have worked.
+-- vtq._archived_figures: works out vtq.figures from a queue's archive and attempts, where no worker has handed in any.
 --   queue    queue name
 --   from_at, until   the time
 --   length   how long a step is
 --   returns  as vtq.figures
 --   index    _<queue>_attempts_age
--- Of a large archive it reads 2000 pages, wherever they lie, and scales them up; likewise of the attempts, where over
--- 100,000 ended in that time.
+-- Of a large archive it reads a random sample of 2000 pages, and scales the counts up. It does the same with the
+-- attempts if over 100,000 ended in that time.
 CREATE OR REPLACE FUNCTION vtq._archived_figures(queue text, from_at timestamptz, length interval, until timestamptz)
 RETURNS TABLE (
     began_at timestamptz,
@@ -286,10 +287,10 @@ AS $$
     FROM unnest($1, $2) WITH ORDINALITY AS n (a, b, place)
 $$;
 
--- vtq._percentiles: how long the lengths of a histogram are at the most, for half of them, 95 % and 99 %.
+-- vtq._percentiles: the 50th, 95th and 99th percentile of a histogram of lengths of time.
 --   counts   how many there are up to each bound, as in vtq._figure
 --   returns  the three; null when it counts none
--- Each is the middle of its bucket, by ratio: the true one is up to 2 ^ (1 / 8) times as long, or as short.
+-- Each is the geometric middle of its bucket, so the true value differs by a factor of 2 ^ (1 / 8) at the most.
 CREATE OR REPLACE FUNCTION vtq._percentiles(counts bigint[])
 RETURNS interval[]
 LANGUAGE sql

@@ -47,7 +47,7 @@ SET enable_bitmapscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
 SET jit = off
--- A session that only looks does not wait behind a lock.
+-- An inspection gives up after a second instead of waiting for a lock.
 SET lock_timeout = '1s'
 AS $$
 DECLARE
@@ -225,8 +225,8 @@ $$;
 --   states, at   of vtq._filter
 --   returns  ids, among which are those of all live messages that fit; null where nothing knows them, or where they are many
 --   index    _<queue>_unique, _<queue>_freed, _<queue>_lanes, _<queue>_arriving, _<queue>_line
--- Five messages that are retrying are thus found at once among a million that are ready. Without it they would be looked for
--- in the order of msg_id, which ends early only where many fit.
+-- This finds five retrying messages at once among a million ready ones. Without candidates the table is read in the
+-- order of msg_id, and that scan ends early only if many messages fit.
 CREATE OR REPLACE FUNCTION vtq._few(queue text, filter jsonb, states text[], at timestamptz)
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -274,7 +274,8 @@ $$;
 -- vtq._filter_ids: reads the msg_id of a filter.
 --   value    a number, or an array of numbers
 --   returns  them; null for anything else
--- A statement that names a function that is not PARALLEL SAFE runs on one core, even where it never calls it.
+-- It is PARALLEL SAFE because vtq._dlq_condition names it. A statement that names any other kind of function runs on
+-- one core, even if it never calls it.
 CREATE OR REPLACE FUNCTION vtq._filter_ids(value jsonb)
 RETURNS bigint[]
 LANGUAGE sql
@@ -311,7 +312,7 @@ $$;
 --   queue    queue name
 --   returns  SQL about a row m of the queue, with $1 for the filter, and $2 to $7 for at, max_attempts, states, few,
 --            sent_after and sent_before of vtq._filter
--- What a filter does not ask for costs nothing: the planner knows the values, and leaves it out.
+-- A key that the filter does not have costs nothing: the planner knows the parameters, and removes its condition.
 CREATE OR REPLACE FUNCTION vtq._live_condition(queue text)
 RETURNS text
 LANGUAGE sql

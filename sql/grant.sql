@@ -25,8 +25,8 @@ COMMENT ON FUNCTION vtq.grant(text, text, text, boolean)
 -- vtq._grant: gives a role what it needs for its part in queues; see vtq.grant.
 --   queues   names of queues
 --   role, purpose, dry_run, returns, raises   as in vtq.grant
--- What all queues need is looked at only once: that look goes through every function, and each queue has some of its
--- own.
+-- The rights that all queues share are checked only once, under the name null: that check reads the rights on every
+-- function, and each queue has functions of its own.
 CREATE OR REPLACE FUNCTION vtq._grant(queues text[], role text, purpose text, dry_run boolean)
 RETURNS SETOF text
 LANGUAGE plpgsql
@@ -195,7 +195,7 @@ $$;
 --   role     name of a role that exists
 --   purpose  one of those of vtq.grant
 --   returns  the statements, one after the other; null when it has all of them
--- To plan vtq._grants anew for each queue would cost three times what the answer does.
+-- The generic plan is forced because planning vtq._grants for each queue would cost three times as much as running it.
 CREATE OR REPLACE FUNCTION vtq._missing_grants(queue text, role text, purpose text)
 RETURNS text
 LANGUAGE sql
@@ -277,7 +277,7 @@ DECLARE
                 SELECT FROM pg_catalog.pg_trigger AS t WHERE t.tgrelid = to_regclass(format('vtq.%I', queue)) AND t.tgfoid = p.oid
             )
     );
-    -- These tables are only read. But policies and functions in indexes run then, too.
+    -- These tables are only read, but a read can run code too: that of policies, and of functions in indexes.
     others regclass[] := ARRAY[to_regclass(format('vtq.%I', queue || '_dlq')), to_regclass(format('vtq.%I', queue || '_archive'))];
     obstacle text;
 BEGIN

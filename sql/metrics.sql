@@ -73,12 +73,12 @@ BEGIN
         ) AS f
     $sql$, queue, vtq._state_of('m', '$3', '$2')) INTO oldest_ready_age USING setting.priorities, at, setting.max_attempts::integer;
     EXECUTE format(
-        -- Never the error's text, which may quote a message: this shows in lists.
+        -- The error's text is left out: it may quote a message's body, and this column shows in lists of queues.
         'SELECT coalesce(a.error_class, a.error_code, a.outcome)'
         ' FROM (SELECT r.* FROM vtq.%I AS r ORDER BY r.ended_at DESC LIMIT 100) AS a'
         ' WHERE coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL LIMIT 1', queue || '_attempts'
     ) INTO last_error_class;
-    -- A worker's role has no need to read it.
+    -- A worker's role is not granted SELECT on the sequence.
     IF has_sequence_privilege(format('vtq.%I', '_' || queue || '_seq'), 'SELECT') THEN
         EXECUTE format(
             'SELECT CASE WHEN is_called THEN last_value - vtq._id_base() ELSE 0 END FROM vtq.%I', '_' || queue || '_seq'
@@ -145,9 +145,9 @@ COMMENT ON FUNCTION vtq.metrics_all(boolean) IS 'vtq.metrics of every queue; one
 --   is_exact     count every row, however many
 --   returns  counts {"ready", "in_flight", ...}, absent where 0 · is_estimated
 --   index    _<queue>_line
--- A table of up to 500 pages is counted in one pass, which is quicker than a walk of its line. Of a larger one:
--- up to 5000 rows due and 5000 not yet due are counted one by one. For the side that has more, 300 pages are sampled at
--- random and scaled up: the cost stays the same at five million rows.
+-- A table of up to 500 pages is counted in one pass, which is quicker than reading its index. In a larger one the rows
+-- are taken in two sides, those that are due and those that are not, and up to 5000 of each are counted. A side that
+-- has more is estimated from a random sample of 300 pages, so the cost stays the same at five million rows.
 CREATE OR REPLACE FUNCTION vtq._count_states(
     queue text,
     setting vtq._queue,
@@ -221,7 +221,7 @@ BEGIN
     USING setting.priorities, at, setting.max_attempts::integer,
         CASE WHEN is_estimated THEN pages / pages_sampled ELSE 1 END,
         least(100, 100 * pages_sampled / greatest(pages, 1));
-    -- A side that was counted whole is exact; the sample speaks for the other.
+    -- A side that was counted whole keeps its exact counts. The other side gets those of the sample.
     SELECT coalesce(jsonb_object_agg(c.state, c.ct), '{}') INTO counts
     FROM (
         SELECT s.key AS state, s.value AS ct FROM jsonb_each(sampled) AS s

@@ -31,7 +31,7 @@ $$;
 COMMENT ON FUNCTION vtq.failures(text[], timestamptz)
     IS 'How many deliveries failed, and how many messages died of it, in each minute of the last hour.';
 
--- vtq._failures: the same for one queue, step by step.
+-- vtq._failures: counts the failed deliveries of one queue, in steps of any length.
 --   queue, since     as in vtq.failures
 --   length, origin   how long a step is, and an instant at which one begins
 --   share            how much of the attempts to read and scale up; 1: all since that instant are counted
@@ -65,7 +65,7 @@ BEGIN
 END;
 $$;
 
--- vtq.errors: what the deliveries failed with that ended within a time, what most failed with first.
+-- vtq.errors: the errors of the deliveries that ended within a time, the most frequent first.
 --   queue    queue name
 --   since, until   the time; default: the last hour
 --   returns  one row per error. error_class, error_code, error_message: of the last delivery that failed so · delivery_ct:
@@ -109,9 +109,10 @@ COMMENT ON FUNCTION vtq.errors(text, timestamptz, timestamptz)
 --            run_p95: how long half of them ran at the most, and 95 % · wait_p50, wait_p95: from the sending, or from when
 --            it was due for a delayed one, to the last read · estimated: whether done_ct is worked out from a shorter time
 --   raises   VT001 for a queue that is named. One that the role may not read, or that is locked, is left out
--- What is done is appended to the archive's partition of the day, so its last pages are the last to be done: 100 of them
--- are read, however large the archive is. Of a queue that deletes what is done, the workers' own figures tell, of the last
--- minute that is over: see vtq.figures. All is null where none has handed in any, as those do not that speak SQL.
+-- A message that is done is appended to the archive's partition of the day, so the last pages hold the newest ones.
+-- Only the last 100 pages are read, however large the archive is. For a queue that archives nothing, the numbers are
+-- the workers' figures of the last whole minute: see vtq.figures. They are null if no worker has handed in any; workers
+-- that speak SQL never do.
 CREATE OR REPLACE FUNCTION vtq.throughput(queues text[] DEFAULT NULL)
 RETURNS TABLE (
     queue_name text,
@@ -160,7 +161,7 @@ BEGIN
             IF tails IS NOT NULL THEN
                 EXECUTE format($sql$
                     SELECT
-                        -- Where the pages do not go back a minute, the rate of the time that they cover stands for it.
+                        -- If the pages cover less than a minute, their count is scaled up to a minute.
                         CASE WHEN c.is_short
                             THEN round(t.today_ct * 60 / greatest(extract(epoch FROM $1 - t.first_at), 0.001))::bigint
                             ELSE t.last_minute_ct
@@ -198,7 +199,7 @@ $$;
 COMMENT ON FUNCTION vtq.throughput(text[])
     IS 'How many messages were done within the last minute, and how long they waited and ran.';
 
--- vtq._these_queues: the queues that a caller means.
+-- vtq._these_queues: checks that the named queues exist, or lists all queues.
 --   queues   their names; null: all
 --   returns  the names, in order
 --   raises   VT001
@@ -230,7 +231,7 @@ $$;
 --            that is done lasted · error_class, error_message: of the last delivery that failed
 --   index    primary keys
 --   raises   VT001
--- A queue that deletes what is done keeps nothing that tells done from cancelled: both are done.
+-- In a queue that archives nothing, a cancelled message cannot be told from one that is done. Both show as done.
 CREATE OR REPLACE FUNCTION vtq.outcomes(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
 LANGUAGE plpgsql

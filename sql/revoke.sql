@@ -6,8 +6,8 @@
 --   dry_run  only say what would be revoked
 --   returns  the statements, in the order in which they ran; none when the role was granted nothing there
 --   raises   VT001, 22023; 42501 when the caller may not revoke it
--- With its last queue go the rights on what all queues share, so that the role can be dropped. A queue that is told of
--- this one's dead letters is another queue.
+-- When a role loses its last queue, its rights on the schema, the functions and the catalogue are revoked too, so that
+-- it can be dropped. Its rights in the queue that on_dead names stay: revoke that queue by itself.
 CREATE OR REPLACE FUNCTION vtq.revoke(queue text, role text, dry_run boolean DEFAULT false)
 RETURNS SETOF text
 LANGUAGE plpgsql
@@ -87,7 +87,7 @@ BEGIN
         )
         ORDER BY q.queue, c.relname
     LOOP
-        -- What belongs to no queue comes last, and stays while the role needs it for another one.
+        -- The catalogue's tables have no queue, and are sorted last. Rights on them stay if the role has another queue.
         IF granted.queue <> ALL (queues) THEN
             has_others := true;
         ELSIF granted.queue = ANY (queues) OR (granted.queue IS NULL AND NOT has_others) THEN

@@ -124,9 +124,9 @@ COMMENT ON FUNCTION vtq.run_now_all(text, jsonb, integer, bigint)
 --   writes   vtq.<queue>, vtq.<to_queue>, vtq._<queue>_removed; the insert wakes sleeping workers
 --   index    primary key; see vtq._few
 --   raises   VT001, 22023, VT004
--- A message gets a new msg_id, a whole budget of attempts, and the header vtq_moved_from, which says which one it was. It keeps
--- its keys, its deadlines and the time at which it is due. One that has its place in a lane arrives at once, also if it waits
--- for a retry: else the others of its group would pass it.
+-- A message gets a new msg_id, a whole budget of attempts, and the header vtq_moved_from with its old queue and id. It
+-- keeps its keys, its deadlines and the time at which it is due. But a message that was admitted to its lane is due at
+-- once, even if it waited for a retry, or the other messages of its group would overtake it.
 CREATE OR REPLACE FUNCTION vtq.move_all(
     queue text,
     to_queue text,
@@ -203,8 +203,8 @@ COMMENT ON FUNCTION vtq.move_all(text, text, jsonb, integer, bigint, bigint)
 --   queue .. after_msg_id   as in vtq.cancel_all
 --   returns  msg_ids: those that are locked · locked, last_msg_id: as in vtq.cancel_all
 --   raises   VT001, 22023
--- A transaction that works on a message may have it locked for as long as its handler runs. The others do not wait for
--- that one: it is passed over, and counted.
+-- A transaction that works on a message may lock its row for as long as the handler runs. Such a row is skipped and
+-- counted, so that the rest of the batch does not wait for it.
 CREATE OR REPLACE FUNCTION vtq._lock_batch(
     queue text,
     filter jsonb,
@@ -237,7 +237,7 @@ BEGIN
     USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before,
         coalesce(after_msg_id, -9223372036854775808), qty;
     last_msg_id := found[cardinality(found)];
-    -- They are looked at once more, since they may have changed before they were locked.
+    -- The filter is applied again, since a message may have changed before it was locked.
     EXECUTE format('SELECT ARRAY(%s ORDER BY m.msg_id FOR UPDATE SKIP LOCKED)', fitting) INTO msg_ids
     USING filter, wanted.at, wanted.max_attempts, wanted.states, found, wanted.sent_after, wanted.sent_before;
     locked := 0;
@@ -293,7 +293,7 @@ $$;
 --   returns  how many were changed
 --   writes   vtq.<queue>; wakes sleeping workers
 --   index    primary key
--- One with a group_key or an exclusive_key is due when it arrives, and then waits for its turn like any other.
+-- For a message that is not admitted to its lane yet, arrives_at is moved to now. It then waits for its turn there.
 CREATE OR REPLACE FUNCTION vtq._run_now(queue text, msg_ids bigint[])
 RETURNS bigint
 LANGUAGE plpgsql

@@ -105,7 +105,8 @@ BEGIN
             restored := CASE verb WHEN 'cancel' THEN vtq._undo_cancel(queue, act, ids) ELSE vtq._undo_purge(queue, act, ids) END;
             EXIT;
         EXCEPTION WHEN unique_violation THEN
-            -- A sender took a key meanwhile, and has committed: that message stays away, the others come back.
+            -- A sender took a unique key meanwhile, and has committed. The next pass leaves out the message with that
+            -- key.
             PERFORM vtq._look_again(queue);
         END;
     END LOOP;
@@ -249,7 +250,7 @@ BEGIN
 END;
 $$;
 
--- vtq._put_letters: puts dead letters among those of a queue, each as it was.
+-- vtq._put_letters: inserts rows that were saved as JSON into a queue's dead letters, unchanged.
 --   queue    queue name
 --   letters  their rows, as JSON; no other dead letter has their ids
 --   returns  how many they are

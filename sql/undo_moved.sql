@@ -49,7 +49,8 @@ BEGIN
         RETURN 0;
     END IF;
     IF batch.target = queue THEN
-        -- The fence only rises, so that a worker that held the message meanwhile settles nothing later.
+        -- The restored dead letter keeps the highest read_ct that the message has reached, so that the lease of a
+        -- worker that held it meanwhile stays stale. refunded_ct rises by as much, so the attempts stay as they were.
         EXECUTE format($sql$
             UPDATE vtq.%I AS r
             SET content = r.content || jsonb_build_object(
@@ -58,7 +59,8 @@ BEGIN
             )
             WHERE r.act = $1 AND r.msg_id = ANY ($2) AND (r.content -> 'read_ct')::integer <> $3[array_position($2, r.msg_id)]
         $sql$, store) USING act, gone, batch.read_cts;
-        -- A group that pauses for a dead letter must not go on, as it would if its first message were cancelled.
+        -- These groups must pause again for their dead letters. vtq._cancel would let their next messages run, so their
+        -- rows are deleted before it.
         IF (SELECT q.group_on_dead FROM vtq._queue AS q WHERE q.queue = _undo_moved.queue) = 'pause' THEN
             EXECUTE format('DELETE FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND m.group_key IS NOT NULL', queue) USING gone;
         END IF;
@@ -89,8 +91,9 @@ $$;
 --            now, paired by position. Null arrays for none
 --   index    primary keys
 -- A message that runs at the moment stays, and so does one that is done: it would run a second time.
--- Live messages return in the order in which they were sent, which is that of their groups. Of dead letters the last come first,
--- so that no batch but the last has to walk past those that are done.
+-- Live messages return in ascending order of msg_id, which keeps their groups in order. Dead letters return in
+-- descending order: the first ones were redriven first and may be done, and so only the last batch has to read past
+-- them.
 CREATE OR REPLACE FUNCTION vtq._lock_moved(
     queue text,
     act bigint,

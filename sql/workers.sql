@@ -38,8 +38,8 @@ $$;
 
 COMMENT ON FUNCTION vtq.workers() IS 'The worker processes: who they are, what they serve, and their last signs of life and of work.';
 
--- vtq._silence: after how long without a sign of life a worker counts as gone, and without a claim as stalled.
--- An idle one gives a sign every minute, and asks for messages every 40 s.
+-- vtq._silence: how long a worker may give no sign of life before it counts as gone, or not claim before it counts as
+-- stalled. An idle worker gives a sign of life every minute, and asks for messages every 40 s.
 CREATE OR REPLACE FUNCTION vtq._silence()
 RETURNS interval
 LANGUAGE sql
@@ -68,7 +68,7 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     longest CONSTANT interval := '30 s';
-    -- A message that is due and was not read is locked, or came this moment.
+    -- The wait when a message is due though the read did not get it: its row is locked, or it was sent just now.
     shortest CONSTANT interval := '100 ms';
     statement text := extract(epoch FROM statement_timestamp())::text;
     session text := 'session ' || pg_backend_pid();
@@ -245,7 +245,7 @@ $$;
 -- The commit does not wait for the disk: a read or a heartbeat that a crash undoes is only done again. Where there is a
 -- synchronous standby it waits as any other does. So a primary that its standbys have left hands out nothing, and the
 -- standby that takes over knows every lease.
--- The verbs do not call this themselves: it would hold for the rest of their caller's transaction.
+-- The verbs do not call this themselves, because the settings would last for the rest of their caller's transaction.
 CREATE OR REPLACE FUNCTION vtq._as_worker(holder integer, lock_timeout text)
 RETURNS integer
 LANGUAGE plpgsql
@@ -411,7 +411,7 @@ $$;
 -- vtq._wake: the trigger of a queue's table: notifies the workers that have asked for it, if there are any.
 --   writes   nothing; NOTIFY vtq_<queue> without a payload, at most once a transaction
 --   index    primary key of vtq._sleeper
--- Workers of a busy queue do not ask for it: each NOTIFY takes a lock at commit that all of the cluster shares.
+-- Workers of a busy queue do not ask for notifications: each NOTIFY takes a cluster-wide lock at commit.
 -- A worker that has asked looks afterwards for transactions that were writing already
 -- (vtq._worker_sleeps), so a sender that has not seen the announcement is not missed. Under REPEATABLE READ a sender
 -- may never see it, and so notifies always.
@@ -425,7 +425,7 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF (
-            -- A name has the collation "C", with which the index would be of no use.
+            -- TG_TABLE_NAME has the collation "C", with which the index could not be used.
             EXISTS (
                 SELECT FROM vtq._sleeper AS s WHERE s.queue = TG_TABLE_NAME::text COLLATE "default" AND s.until > statement_timestamp()
             )

@@ -1,4 +1,4 @@
--- Dead letters go back, as they are or with a change. What they were is kept, and vtq.undo returns it.
+-- Dead letters are redriven with a change. A copy of each is kept as it was, so that vtq.undo can restore it.
 
 -- vtq.redrive_with: moves dead letters back into their queue with a change, the oldest first, up to a number: another body, another
 -- queue, a delay.

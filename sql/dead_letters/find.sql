@@ -93,10 +93,11 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off
--- The planner cannot know that few letters fit, and would walk past a million others on one core.
+-- These two settings ask for a parallel plan. The planner cannot know that few letters fit the filter, and would read a
+-- million others on one core.
 SET parallel_setup_cost = 0
 SET parallel_tuple_cost = 0
--- A session that only looks does not wait behind a lock.
+-- An inspection gives up after a second instead of waiting for a lock.
 SET lock_timeout = '1s'
 AS $$
 DECLARE
@@ -105,7 +106,7 @@ BEGIN
     PERFORM vtq._check_dlq(queue);
     PERFORM vtq._check_qty(qty);
     IF filter ? 'msg_id' OR filter - '{dead_before,dead_after}'::text[] = '{}' THEN
-        -- An index finds these by itself, sooner than another process could start.
+        -- An index answers these filters in less time than it takes to start a parallel worker.
         PERFORM set_config('parallel_setup_cost', '1000000', true);
     END IF;
     RETURN QUERY EXECUTE format($sql$

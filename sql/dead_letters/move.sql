@@ -49,7 +49,7 @@ COMMENT ON FUNCTION vtq.dead_letter(text, bigint, integer, text, jsonb, integer)
 -- in crates/vtq/src/failure/reason.rs.
 --   returns  reason: as in the dead letter's block · outcome: how the delivery ended, as in vtq.<queue>_attempts; several
 --            reasons may share one · source: who decided
--- What vtq finds out by itself, such as attempts_exhausted, stands where it does so: vtq.fail, vtq.defer and vtq.sweep.
+-- Reasons that vtq decides by itself, such as attempts_exhausted, are written in vtq.fail, vtq.defer and vtq.sweep.
 CREATE OR REPLACE FUNCTION vtq._reasons()
 RETURNS TABLE (reason text, outcome text, source text)
 LANGUAGE sql
@@ -68,8 +68,8 @@ $$;
 --   msg_ids, reasons paired by position; the caller holds the rows' locks and has recorded the last delivery
 --   source           worker · sweep · operator
 --   writes   vtq.<queue>, vtq.<queue>_dlq, in one statement
---   says     in a NOTICE what a sweep has moved, for no run has ended that would tell. Workers read its fields (see
---            crates/vtq/src/worker/notice.rs): the first 100 ids for each reason
+--   says     in a NOTICE what a sweep has moved: the first 100 ids for each reason. No run ends in a sweep, so workers
+--            learn of these dead letters only from its fields (see crates/vtq/src/worker/notice.rs)
 --   index    primary keys
 --   raises   VT004 when vtq.<queue>_dlq is missing or refuses the row, for a reason that lasts: the messages stay where
 --            they are

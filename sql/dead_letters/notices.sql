@@ -1,11 +1,11 @@
 -- The option on_dead: a notice of each new dead letter is sent to another queue, in the same transaction.
 
--- vtq._tell_of_deaths: sends a notice of dead letters to the queue that is to be told.
+-- vtq._tell_of_deaths: sends notices of new dead letters to the queue that on_dead names.
 --   queue    queue name
 --   msg_ids  the dead letters, which have just been written
 --   on_dead  the option on_dead of the queue, not null; see vtq._check_on_dead
---   writes   the queue that is told
--- A notice must never keep a message from dying: where it cannot be sent, a WARNING says why.
+--   writes   the queue that on_dead names
+-- A message must reach the dead letters even if its notice cannot be sent, so a failure here is only a WARNING.
 CREATE OR REPLACE FUNCTION vtq._tell_of_deaths(queue text, msg_ids bigint[], on_dead jsonb)
 RETURNS void
 LANGUAGE plpgsql
@@ -103,7 +103,7 @@ AS $$
     SELECT coalesce(on_dead ->> 'queue', on_dead #>> '{}')
 $$;
 
--- vtq._teller: a queue that tells this one of its dead letters; null when none does.
+-- vtq._teller: the first queue whose option on_dead names this queue; null if there is none.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._teller(queue text)
 RETURNS text

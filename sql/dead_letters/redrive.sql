@@ -171,7 +171,8 @@ BEGIN
             END IF;
             RETURN ids;
         EXCEPTION WHEN unique_violation THEN
-            -- A sender took a key meanwhile, and has committed: that letter stays, the others go.
+            -- A sender took a unique key meanwhile, and has committed. The next pass leaves out the letter with that
+            -- key.
             PERFORM vtq._look_again(to_queue);
         END;
     END LOOP;
@@ -293,9 +294,9 @@ $$;
 --   returns  how many were moved
 --   writes   vtq.<queue>_dlq, vtq.<queue>, in one statement; the insert wakes sleeping workers
 --   index    primary keys
--- refunded_ct = read_ct gives the budget back, while read_ct, the fence, keeps rising. The block is removed, and the
--- header vtq_redrives counts the redrives. An expires_at or retry_until that is past is dropped: whoever redrives wants
--- a run.
+-- Setting refunded_ct to read_ct gives all attempts back. read_ct itself is never lowered, so old leases stay stale.
+-- The block is removed, and the header vtq_redrives counts the redrives. An expires_at or retry_until that is past is
+-- dropped, or the message would die again without a run.
 CREATE OR REPLACE FUNCTION vtq._redrive(queue text, msg_ids bigint[], delay interval)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -336,7 +337,7 @@ BEGIN
             CASE WHEN $4 = 'pause' AND t.group_key IS NOT NULL THEN t.msg_id END,
             CASE
                 WHEN l.lane IS NULL THEN NULL
-                -- It goes before messages that came later and have not been admitted yet.
+                -- With its old enqueued_at it is admitted before later messages of its group that are not admitted yet.
                 WHEN $4 = 'pause' AND t.group_key IS NOT NULL AND $2 <= clock_timestamp() THEN t.enqueued_at
                 ELSE $2
             END,

@@ -50,7 +50,7 @@ $$;
 COMMENT ON FUNCTION vtq.doctor(text[])
     IS 'What is wrong with the server, the workers and the queues, and the statement that mends it; no row when all is well. Start here when something is odd: SELECT * FROM vtq.doctor().';
 
--- vtq._doctor_look: lets one part of vtq.doctor look, and says so where it cannot.
+-- vtq._doctor_look: runs one vtq._doctor_<part>, and turns an error of it into a finding.
 --   part     server · changes · isolation · locks · vacuum · workers · schedules · grants, which look at all queues;
 --            tables · ids · messages · storage · settings, which look at one
 --   queues   names of queues
@@ -80,7 +80,7 @@ EXCEPTION
     -- The part that looks for missing tables has reported this already.
     WHEN undefined_table OR SQLSTATE 'VT004' THEN
         RETURN;
-    -- A caller that may not see a queue's ids may not see its messages either, and that is reported once.
+    -- The part ids fails on the same locks and missing rights as the part messages, which alone reports them.
     WHEN lock_not_available THEN
         RETURN QUERY SELECT 'warning', subject, 'another session holds an exclusive lock on it, so it could not be looked at', NULL
         WHERE part <> 'ids';
@@ -131,7 +131,7 @@ BEGIN
     FROM (VALUES
         ('default_transaction_read_only', 'on', 'off', 'error',
             'it is on, so sessions that do not ask for READ WRITE can neither send nor read; some hosts turn it on when the disk is full: make room first'),
-        -- Some hosts have storage of their own that needs neither.
+        -- Some hosted servers have storage that is safe without fsync and full_page_writes.
         ('fsync', 'off', 'on', CASE WHEN may_set THEN 'error' ELSE 'warning' END,
             'it is off: unless the host keeps what is written by other means, a crash of the machine may lose any message, and leave a database that does not start'),
         ('full_page_writes', 'off', 'on', 'warning',
@@ -217,7 +217,7 @@ BEGIN
 END;
 $$;
 
--- vtq._doctor_grants: roles that have a part in a queue, and lack some of the rights that go with it.
+-- vtq._doctor_grants: roles that have some of the rights of a purpose of vtq.grant in a queue, and lack others.
 --   queues   names of queues
 --   returns  as vtq.doctor; one row for each such role, and one for each queue where it lacks more
 -- This happens after a table was built anew, or when an upgrade has brought functions that no role was granted. The
@@ -249,7 +249,8 @@ AS $$
         -- A role that was given only single columns to read is left out: it is meant to see no more.
         WHERE may.sends OR may.settles OR has_table_privilege(r.role, r.live, 'SELECT')
     ),
-    -- Once for each role: this looks at every function, and each queue has some of its own.
+    -- The rights that all queues share are checked once for each role, not for each queue: the check reads the rights
+    -- on every function, and each queue has functions of its own.
     common AS (
         SELECT p.role, p.does_more, string_agg(g.statement, ' ') AS remedy
         FROM (SELECT k.role, bool_or(k.sends OR k.settles) AS does_more FROM part AS k GROUP BY k.role) AS p

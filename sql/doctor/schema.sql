@@ -3,8 +3,8 @@
 -- vtq._doctor_changes: changes of others to vtq's tables: security advisors, migration tools, restores, replication.
 --   queues   names of queues; none: all tables of the schema
 --   returns  as vtq.doctor
--- It reads the server's catalogue alone, and so waits for no lock. Each WITH part is a kind of change; what vtq itself
--- builds is told from it by its name.
+-- It reads only the server's catalogue, and so waits for no lock. Each WITH part finds one kind of change. Objects that
+-- vtq has built are recognised by their names.
 CREATE OR REPLACE FUNCTION vtq._doctor_changes(queues text[])
 RETURNS TABLE (severity text, object text, says text, remedy text)
 LANGUAGE sql
@@ -37,7 +37,7 @@ AS $$
         FROM ours AS o
         JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = o.oid
         WHERE NOT t.tgisinternal AND t.tgenabled <> 'D' AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._wake')
-            -- It notifies PGMQ's clients.
+            -- The trigger that notifies PGMQ's clients is vtq's own, too.
             AND NOT EXISTS (
                 SELECT FROM pg_catalog.pg_proc AS p
                 WHERE p.oid = t.tgfoid AND p.pronamespace = to_regnamespace('pgmq') AND p.proname = 'notify_queue_listeners'
@@ -71,8 +71,8 @@ AS $$
         JOIN pg_catalog.pg_constraint AS k ON k.confrelid = o.oid
         WHERE k.contype = 'f' AND k.conparentid = 0
     ),
-    -- The columns in VALUES have a default in every version. The others, in the list at the end, are always given a
-    -- value.
+    -- This finds NOT NULL columns without a default that vtq's inserts do not fill. The columns in VALUES have a
+    -- default in every version of vtq. Those in the list at the end need none, because vtq always gives them a value.
     required AS (
         SELECT 6, 'error', o.name,
             CASE
@@ -152,7 +152,7 @@ AS $$
         JOIN pg_catalog.pg_proc AS p ON p.oid = to_regproc('vtq._archive_ahead')
         WHERE o.part = '_archive' AND NOT pg_has_role(p.proowner, o.relowner, 'USAGE')
     ),
-    -- Every read changes these columns, and must touch no index for it.
+    -- Every read updates these columns. That update touches no index (it is HOT) only while none of them is indexed.
     indexed AS (
         SELECT 13, 'warning', o.name,
             format('index %s of others holds a column that every read changes: each message then costs several times what it does', x.indexrelid::regclass),

@@ -47,7 +47,8 @@ BEGIN
             format('SELECT vtq.resume(%L);', queue)
         ),
         (
-            -- A consumer with SQL, or a worker with --once, holds nothing between two reads.
+            -- For the first minute this is only a note: a reader with SQL, or a worker with --once, holds no message
+            -- between two reads, and so does not show.
             m.ready > 0 AND NOT is_paused AND NOT is_served,
             CASE WHEN m.oldest_ready_age > interval '1 min' THEN 'error' ELSE 'note' END,
             CASE
@@ -101,7 +102,7 @@ BEGIN
             '%s%s died in the last hour, mostly of %s; it has %s in all. Once the cause is mended, they can go back to the queue',
             CASE WHEN died.ct >= 1000 THEN 'at least ' ELSE '' END, vtq._number(died.ct, 'message'),
             coalesce(died.cause, 'no known cause'),
-            -- Beyond 5000 the metrics have what the last ANALYZE saw.
+            -- Beyond 5000, vtq.metrics has only the count of the last ANALYZE. The statistics may be newer.
             vtq._number(greatest(m.dead, pg_stat_get_live_tuples(to_regclass(format('vtq.%I', queue || '_dlq')))), 'dead letter')
         ),
         format('SELECT * FROM vtq.dlq_causes(%L);', queue)
@@ -182,7 +183,7 @@ $$;
 -- vtq._doctor_storage: tables of a queue that grow: no retention, no maintenance, no vacuum.
 --   queue    queue name
 --   returns  as vtq.doctor
--- The numbers of rows are those that PostgreSQL keeps by itself.
+-- Rows are not counted: their numbers come from PostgreSQL's statistics.
 CREATE OR REPLACE FUNCTION vtq._doctor_storage(queue text)
 RETURNS TABLE (severity text, object text, says text, remedy text)
 LANGUAGE plpgsql

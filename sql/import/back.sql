@@ -1,7 +1,7 @@
 -- The way back from `vtq import pgmq`: PGMQ gets its schema again, and what its queues have now. By then schema pgmq is its
 -- own, and what vtq had there lies in schema pgmq_of_vtq, locked.
 
--- pg_temp._give_back_queue: has a queue be one of PGMQ, with its messages.
+-- pg_temp._give_back_queue: moves a queue from vtq back to PGMQ, with its messages.
 --   given    the name as PGMQ's clients call it
 --   returns  how many live messages it has
 --   writes   PGMQ's tables; the queue of vtq is removed
@@ -50,7 +50,7 @@ BEGIN
         $sql$, archive_name, own_name || '_archive'
     );
     EXECUTE format('TRUNCATE %s', old);
-    -- A message that returns is not a new one.
+    -- The table's triggers are disabled for the copy, because these messages are not new.
     triggers := ARRAY(
         SELECT t.tgname FROM pg_catalog.pg_trigger AS t WHERE t.tgrelid = old AND NOT t.tgisinternal AND t.tgenabled = 'O'
     );
@@ -76,13 +76,14 @@ BEGIN
     PERFORM pg_temp._copy_id(format('vtq.%I', '_' || own_name || '_seq'), pg_get_serial_sequence(old::text, 'msg_id'));
     EXECUTE format('ALTER TABLE vtq.%I NO INHERIT pgmq_of_vtq.%I', own_name, live_name);
     EXECUTE format('DROP VIEW pgmq_of_vtq.%I; DROP TABLE pgmq_of_vtq.%I', live_name || '_msg_id_seq', live_name);
-    -- A call that waits for this to end finds no table, and says so. It must not send where nobody reads.
+    -- The queue is dropped, so that a send that waits for this transaction fails. Otherwise its message would go into a
+    -- queue that no client reads.
     PERFORM vtq.drop_queue(own_name);
     RETURN returned_ct;
 END;
 $$;
 
--- pg_temp._switch_triggers: has triggers of a table not fire, or fire again.
+-- pg_temp._switch_triggers: disables or enables triggers of a table.
 --   names   which
 --   word    DISABLE, ENABLE
 CREATE OR REPLACE FUNCTION pg_temp._switch_triggers(relation regclass, names text[], word text)
@@ -99,7 +100,8 @@ BEGIN
 END;
 $$;
 
--- pg_temp._give_back_settings: has PGMQ know what was said of queues since: which were dropped, topics, notifications.
+-- pg_temp._give_back_settings: repeats in PGMQ what has changed since the import: dropped queues, topics,
+-- notifications.
 CREATE OR REPLACE FUNCTION pg_temp._give_back_settings()
 RETURNS void
 LANGUAGE plpgsql

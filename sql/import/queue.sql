@@ -60,7 +60,7 @@ AS $$
     SELECT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = $1 AND q.pause_reason = 'vtq import pgmq has not come to its end')
 $$;
 
--- pg_temp._copy_batch: copies the next messages of a queue, by their ids, behind what is copied.
+-- pg_temp._copy_batch: copies the next messages of a queue: those after the highest msg_id that is copied already.
 --   qty      how many at the most
 --   returns  how many there were
 CREATE OR REPLACE FUNCTION pg_temp._copy_batch(given text, qty integer)
@@ -117,7 +117,7 @@ AS $$
     )
 $$;
 
--- pg_temp._take_queue: has a queue of PGMQ be one of vtq, with its messages.
+-- pg_temp._take_queue: moves a queue from PGMQ to vtq, with its messages.
 --   given    the name as PGMQ lists it
 --   returns  how many live messages it has
 --   writes   the queue, see pgmq.create; the archive moves to schema pgmq as it is, and needs no time for that
@@ -204,7 +204,8 @@ BEGIN
 END;
 $$;
 
--- pg_temp._leave_extension: has a table not go with the extension. Those of PGMQ before 1.5 belong to it.
+-- pg_temp._leave_extension: takes a table out of the extension pgmq, so that DROP EXTENSION does not drop it. The
+-- tables of PGMQ before 1.5 belong to the extension.
 CREATE OR REPLACE FUNCTION pg_temp._leave_extension(relation regclass)
 RETURNS void
 LANGUAGE plpgsql
@@ -231,7 +232,7 @@ AS $$
     END
 $$;
 
--- pg_temp._copy_id: has a sequence go on where another one is.
+-- pg_temp._copy_id: advances a sequence to the value of another one.
 --   source, target   their names, quoted; a target that is further on stays
 CREATE OR REPLACE FUNCTION pg_temp._copy_id(source text, target text)
 RETURNS void

@@ -2,7 +2,7 @@
 -- tables. What else hangs on the old tables moves along, or is told.
 
 -- pg_temp._copy_schema_rights: gives the roles of schema pgmq_before_vtq the same in schema pgmq.
--- What PGMQ's grants stand for takes two more in schema vtq: see docs/pgmq.md, Rights.
+-- A role with USAGE on schema pgmq also needs two grants in schema vtq: see docs/pgmq.md, Rights.
 CREATE OR REPLACE FUNCTION pg_temp._copy_schema_rights()
 RETURNS void
 LANGUAGE plpgsql
@@ -85,8 +85,8 @@ AS $$
     SELECT CASE WHEN $1 = 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid($1)) END
 $$;
 
--- pg_temp._copy_triggers: has the triggers that somebody put on a queue's table fire for messages of vtq too.
--- Those of PGMQ itself call functions of its schema. The layer has its own for what they do.
+-- pg_temp._copy_triggers: copies an application's triggers from PGMQ's table of a queue to vtq's.
+-- PGMQ's own triggers, which call functions of its schema, are left out: vtq's schema pgmq has its own in their place.
 CREATE OR REPLACE FUNCTION pg_temp._copy_triggers(old regclass, new regclass)
 RETURNS void
 LANGUAGE plpgsql

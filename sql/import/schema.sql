@@ -36,9 +36,9 @@ BEGIN
 END;
 $$;
 
--- pg_temp._take_settings: takes over what is said of queues elsewhere: topics, notifications, pg_partman.
+-- pg_temp._take_settings: takes over the topics, the notifications and the pg_partman settings of the queues.
 --   writes   pgmq.topic_bindings, pgmq.notify_insert_throttle and its triggers
--- The tables came with versions of PGMQ. Before them a queue notified each time.
+-- An older PGMQ lacks these tables. Without notify_insert_throttle, a queue notified on every send.
 CREATE OR REPLACE FUNCTION pg_temp._take_settings()
 RETURNS void
 LANGUAGE plpgsql
@@ -69,7 +69,8 @@ $$;
 -- pg_temp._rename_for_partman: tells pg_partman, where it is, in which schema the partitioned tables of live messages are.
 --   source, target   the schema before, and now
 --   maintenance      on, off: whether it is to look after them
--- It knows them by name, and stops at the first that is missing or not partitioned. Archives keep their names.
+-- pg_partman knows tables by name, and its maintenance stops at the first one that is missing or not partitioned. The
+-- archives keep their schema and name, so their rows stay as they are.
 CREATE OR REPLACE FUNCTION pg_temp._rename_for_partman(source text, target text, maintenance text)
 RETURNS void
 LANGUAGE plpgsql

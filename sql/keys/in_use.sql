@@ -30,7 +30,7 @@ SET enable_seqscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
 SET jit = off
--- A session that only looks does not wait behind a lock.
+-- An inspection gives up after a second instead of waiting for a lock.
 SET lock_timeout = '1s'
 AS $$
 DECLARE
@@ -52,7 +52,7 @@ BEGIN
                         SELECT FROM vtq.%1$I AS m WHERE m.lane = l.lane AND m.arrives_at <= $3 LIMIT 10000
                     ) AS c) AS arriving
             ) AS w
-            -- Those that have the key stand at the front of its lane.
+            -- The messages that hold the key are the first ones in its lane.
             LEFT JOIN LATERAL (
                 SELECT (array_agg(f.msg_id))[1] AS msg_id, count(*) AS holder_ct, (array_agg(f.state))[1] AS state,
                     (array_agg(f.since))[1] AS since

@@ -9,7 +9,7 @@
 --   strategy   group: from the first group as many as there are, then from the next · round: from each group the first one,
 --              then from each the second one · head: from each group the first one, and no more
 --   returns  the messages in that order
--- The first message of a group is locked for the group. Another reader passes it by, and the group with it.
+-- The lock on a group's first message stands for the whole group: another reader skips that row, and so the group.
 CREATE OR REPLACE FUNCTION pgmq._read_grouped(queue_name text, vt integer, qty integer, strategy text)
 RETURNS SETOF pgmq.message_record
 LANGUAGE plpgsql

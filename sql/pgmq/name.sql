@@ -25,8 +25,8 @@ $$;
 -- pgmq._create_own: creates the queue of vtq, or what it lacks.
 --   queue_name    as in pgmq.create
 --   is_unlogged   as in pgmq._create
--- PGMQ gives a message to readers for ever, and some clients count its reads themselves. So a queue made here gives up a
--- message as late as vtq can.
+-- PGMQ has no limit on deliveries, and some clients count the reads themselves. So a queue that is created here gets
+-- the highest max_attempts that vtq allows.
 CREATE OR REPLACE FUNCTION pgmq._create_own(queue_name text, is_unlogged boolean)
 RETURNS void
 LANGUAGE plpgsql

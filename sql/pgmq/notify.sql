@@ -80,8 +80,8 @@ COMMENT ON FUNCTION pgmq.list_notify_insert_throttles() IS 'The queues that noti
 -- pgmq.notify_queue_listeners: the trigger pgmq_notify: notifies PGMQ's clients of new messages.
 --   TG_ARGV[0]   the queue's name as given
 --   writes   pgmq.notify_insert_throttle.last_notified_at, where the queue has an interval
--- Senders do not wait for each other: whoever finds the row locked leaves the notification to the one that has it. A
--- sender of vtq need have no right in schema pgmq, and then notifies each time.
+-- Senders do not wait for each other: a session that finds the row locked leaves the notification to the session that
+-- holds the lock. A role that sends with vtq.send may have no rights in schema pgmq, and then notifies each time.
 CREATE OR REPLACE FUNCTION pgmq.notify_queue_listeners()
 RETURNS trigger
 LANGUAGE plpgsql

@@ -1,8 +1,8 @@
 -- What each queue of PGMQ's clients has in schema pgmq, beside the queue of vtq that it is.
 --
--- Clients do more than call functions: they select from pgmq.q_orders, insert there, secure it and set its fillfactor. So
--- it is a table, without rows of its own, and vtq.orders inherits from it: whoever reads, changes or deletes there has
--- the rows of vtq.orders in hand.
+-- Clients do more than call functions: they select from pgmq.q_orders, insert into it, give it policies and set its
+-- fillfactor. So it is a real table. It has no rows of its own, but vtq.orders inherits from it, so a SELECT, UPDATE or
+-- DELETE on it reaches the rows of vtq.orders.
 
 -- pgmq._attach: builds what a queue has in schema pgmq, or what is missing of it.
 --   queue_name   the name as given; the queue of vtq is there
@@ -47,7 +47,7 @@ BEGIN
         EXECUTE format('ALTER TABLE %s INHERIT %s', live, parent);
     END IF;
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite AS r WHERE r.ev_class = parent::regclass) THEN
-        -- The subquery keeps what a client inserts from being worked out twice: for the look at policies and for the row.
+        -- Without the subquery a client's expressions would be evaluated twice: for pgmq._admits, and for the row.
         EXECUTE format(
             $sql$
                 CREATE RULE send AS ON INSERT TO %1$s DO INSTEAD
@@ -176,8 +176,8 @@ $$;
 
 -- pgmq._is_bound: whether the caller has to go through a queue's table in schema pgmq.
 --   relation   that table
--- So it is where policies bind the caller, which hold for that table and not for vtq's; and where the caller has
--- the grants that PGMQ needs, and not those that every purpose of vtq.grant has.
+-- It has to in two cases. Policies apply to the caller: they are on that table, and not on vtq's. Or the caller has
+-- only the grants that PGMQ needs, and lacks those that every purpose of vtq.grant gives.
 -- A plain SQL expression without SET, so that the planner folds it into what uses it.
 CREATE OR REPLACE FUNCTION pgmq._is_bound(relation regclass)
 RETURNS boolean
@@ -196,8 +196,8 @@ $$;
 --   added      the row
 --   returns  true
 --   raises   428C9 for a row with a msg_id; 42501 where a policy forbids it
--- The rule on the table writes to vtq's with the rights of the owner, whom no policy binds. So those of the caller are
--- looked at here.
+-- The rule on the table inserts into vtq's table with the owner's rights, to which no policy applies. So the caller's
+-- policies are checked here.
 CREATE OR REPLACE FUNCTION pgmq._admits(relation regclass, added pgmq.message_record)
 RETURNS boolean
 LANGUAGE plpgsql

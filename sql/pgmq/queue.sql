@@ -122,7 +122,7 @@ $$;
 COMMENT ON FUNCTION pgmq.drop_queue(text) IS 'Removes a queue with everything in it; false when there is none of that name.';
 
 -- pgmq.drop_queue: the same, for older clients that say whether the queue is partitioned.
---   returns  true, also when there was no such queue: so they know it
+--   returns  true, also when there was no such queue, as those clients expect
 CREATE OR REPLACE FUNCTION pgmq.drop_queue(queue_name text, partitioned boolean)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -217,7 +217,7 @@ DECLARE
 BEGIN
     PERFORM pgmq.validate_queue_name(queue_name);
     PERFORM pgmq.acquire_queue_lock(queue_name);
-    -- One that PGMQ itself was creating while `vtq import pgmq` ended is listed, and that is all.
+    -- A queue that PGMQ itself was creating while `vtq import pgmq` ended is listed in pgmq.meta, but has no table.
     IF pgmq._is_listed(queue_name) AND to_regclass(format('pgmq.%I', pgmq.format_table_name(queue_name, 'q'))) IS NOT NULL THEN
         RETURN;
     END IF;
@@ -230,7 +230,7 @@ END;
 $$;
 
 -- pgmq._check_known: refuses a queue that PGMQ's clients do not have.
---   raises   P0001: what is said of a queue, and not done with its table, is refused so
+--   raises   P0001, as topics and notifications do. Functions that use the queue's table raise 42P01: see pgmq._table
 CREATE OR REPLACE FUNCTION pgmq._check_known(queue_name text)
 RETURNS void
 LANGUAGE plpgsql

@@ -7,7 +7,8 @@
 --   returns  the messages, the one that has been ready longest first
 --   writes   as vtq.read
 --   raises   42P01
--- What vtq.read takes goes to the queue's own read. It is planned once, and works for batches at the same price.
+-- A call within the limits of vtq.read goes to the queue's own read, which a session plans once and which costs no more
+-- for a batch. Any other call picks the messages and then leases them.
 CREATE OR REPLACE FUNCTION pgmq.read(queue_name text, vt integer, qty integer, conditional jsonb DEFAULT '{}')
 RETURNS SETOF pgmq.message_record
 LANGUAGE plpgsql
@@ -85,7 +86,8 @@ COMMENT ON FUNCTION pgmq.pop(text, integer) IS 'Deletes up to qty messages, and 
 --   qty          how many at the most; null: all
 --   filter       only messages that contain this JSON; null: any
 --   returns  their msg_ids
--- A role that has to go through the table sees there when a message is visible, and no limit, pause or expiry of vtq.
+-- For a role that has to go through the table (see pgmq._is_bound), only vt counts: vtq's limits, pause and expiry do
+-- not apply.
 CREATE OR REPLACE FUNCTION pgmq._pick(relation regclass, queue_name text, qty integer, filter jsonb)
 RETURNS bigint[]
 LANGUAGE plpgsql

@@ -1,4 +1,5 @@
--- PGMQ's clients end messages, put them off, and empty queues. Who knows a msg_id may do so, whoever holds the message.
+-- PGMQ's clients delete, archive and postpone messages, and empty queues. A msg_id is enough for that: no lease is
+-- checked.
 
 -- pgmq.delete: deletes a message.
 --   returns  whether it was there

@@ -11,13 +11,14 @@
 --              remove(msg_ids)          deletes messages, whoever holds them, and returns the msg_ids that were there
 --              archive(msg_ids)         the same, and keeps them in pgmq.a_<queue>
 --              hide(msg_ids, until)     moves the instant from which messages are visible
--- PGMQ has no leases: who knows a msg_id may end the message. Its holder, if it is a worker of vtq, is then told that
--- its lease is stale.
--- From the start of the line, a read walks past all that is in flight, and past the dead rows that an old transaction keeps.
--- A client of PGMQ cannot say where it has been, so a setting of its session does: the next read goes on from there. It
--- begins at the start again when nothing is left behind that place, and each time that a hundred times as long has passed as
--- such a read took. What has become visible again waits until then. Up to 1 MB, some thousand messages, every read begins at
--- the start.
+-- PGMQ has no leases: any caller may remove a message by its msg_id. If a worker of vtq holds that message, it is then
+-- told that its lease is stale.
+-- A read from the start of the line has to skip all messages in flight, and the dead rows that an old transaction
+-- keeps. A client of PGMQ cannot pass a read position, so the position is kept in a setting of its session, and the
+-- next read goes on from there. A read begins at the start again when nothing is left after the position, or after a
+-- hundred times as long as the last read from the start took, 10 s at the most. Messages that have become visible again
+-- before the position wait until then. In a table of up to 1 MB, some thousand messages, every read begins at the
+-- start.
 CREATE OR REPLACE FUNCTION pgmq._create_verbs(queue_name text)
 RETURNS void
 LANGUAGE plpgsql
@@ -205,8 +206,8 @@ BEGIN
         BEGIN
             RETURN QUERY
             WITH changed AS (
-                -- What is held keeps its place in the line. What is not is due at that instant, and what waits for its
-                -- turn in a lane takes its place there then.
+                -- A message that is held keeps its ready_at, and so its place in the line. Any other message is due at
+                -- that instant. One that is not admitted to its lane yet arrives there at that instant.
                 UPDATE {queue} AS m
                 SET ready_at = CASE
                         WHEN m.ready_at = 'infinity' OR m.read_ct > 0 AND m.vt <> m.ready_at THEN m.ready_at
@@ -217,11 +218,11 @@ BEGIN
                 WHERE m.msg_id = ANY (ids)
                 RETURNING {record}
             )
-            -- Many clients cannot read the infinity of what waits for its turn.
+            -- A message that waits in a lane has a vt of infinity, which many clients cannot read.
             SELECT c.msg_id, c.read_ct, c.enqueued_at, c.last_read_at, least(c.vt, until), c.message, c.headers
             FROM changed AS c
             ORDER BY c.msg_id;
-            -- A sleeping worker has worked out when to wake.
+            -- A sleeping worker has planned its waking by the old instants, and must plan again.
             PERFORM vtq._notify({name});
         END;
         $body$;

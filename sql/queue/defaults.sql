@@ -1,4 +1,4 @@
--- Options for all queues: they lie between those that are built in and a queue's own.
+-- Options for all queues. They override the built-in values, and a queue's own options override them.
 
 -- vtq.set_defaults: changes options for all queues. They hold at once in every queue that has no value of its own.
 --   options  the options to change; the others stay. A JSON null means the same as in vtq.set_queue, and "default" gives the value

@@ -49,7 +49,7 @@ $$;
 COMMENT ON FUNCTION vtq.lint(text, interval, interval)
     IS 'What is contradictory or doubtful in the settings of a queue: SELECT * FROM vtq.lint(''orders'').';
 
--- vtq._lint_options: what the options of a queue say against each other.
+-- vtq._lint_options: finds options of a queue that contradict each other, or are doubtful together.
 --   options  what is set on the queue, as in vtq._queue.options; checked one by one already
 --   returns  severity 'error' for two that contradict each other, which create_queue and set_queue refuse, 'warning'
 --            for what is allowed and doubtful, or 'note' · the setting · a sentence that names both and their values

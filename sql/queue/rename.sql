@@ -8,7 +8,7 @@
 --   writes   the catalogue, and the names of the queue's tables, indexes, sequences and functions
 --   raises   VT001, 22023, VT004; VT005 when there is a queue of that name, or PGMQ's clients know the queue; 55P03 when a
 --            transaction has had one of its tables for over 3 s
--- The blocks of dead letters, headers and attempts go on naming the queue as it was called then.
+-- The old name stays in the headers of messages, in the blocks of dead letters and in attempts.
 CREATE OR REPLACE FUNCTION vtq.rename_queue(queue text, new_name text)
 RETURNS void
 LANGUAGE plpgsql
@@ -138,7 +138,7 @@ BEGIN
 END;
 $$;
 
--- vtq._is_known_to_pgmq: whether PGMQ's clients know a queue, where `vtq migrate --pgmq` has installed what stands in for it.
+-- vtq._is_known_to_pgmq: whether a queue is listed in the schema pgmq that `vtq migrate --pgmq` installs.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._is_known_to_pgmq(queue text)
 RETURNS boolean

@@ -117,8 +117,8 @@ $$;
 --   writes   vtq.<queue>, vtq._tick, vtq._schedule
 --   index    primary keys
 --   raises   as vtq.send and vtq._fire_as_owner
--- The session that locks the schedule's row fires it, and what was fired is in the row when the lock ends. Each tick is
--- looked for in vtq._tick all the same: the plan may have been set back, by a clock or by hand.
+-- Only the session that locks the schedule's row fires it, and the row has the new next_at when the lock ends. Each
+-- tick is still looked up in vtq._tick, because next_at may have been set back, by a clock or by hand.
 -- A role that may write to all of these tables does so itself. For other roles that may work in the queue,
 -- vtq._fire_as_owner does it.
 CREATE OR REPLACE FUNCTION vtq._fire(
@@ -195,8 +195,9 @@ $$;
 --   name .. skipped_ct   as in vtq._fire
 --   returns, writes   as vtq._fire
 --   raises   as vtq._check_worker and vtq._lock_own; 22023 for ticks that no schedule can have
--- The database knows no cron, and cannot tell whether the ticks are right. But they are whole seconds that have come,
--- the plan never goes back, and a tick before next_at is never sent again: a schedule sends once a second at the most.
+-- The database cannot parse cron, so it cannot tell whether the ticks are right. It checks that they are whole seconds
+-- that are past, that next_at never goes back, and that no tick lies before the old next_at. So a worker can make a
+-- schedule send once a second at the most.
 CREATE OR REPLACE FUNCTION vtq._fire_as_owner(
     name text,
     revision bigint,

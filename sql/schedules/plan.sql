@@ -64,7 +64,7 @@ BEGIN
         RAISE EXCEPTION 'message is null: send the JSON ''null'' if that is what you mean' USING ERRCODE = '22023';
     END IF;
 
-    -- A row of the same name that another session is adding is waited for by the insert.
+    -- If another session is adding a schedule of the same name, the insert waits for its transaction.
     INSERT INTO vtq._schedule AS s (
         name, cron, timezone, queue, message, headers, delay, priority, max_attempts, policy, expires_in,
         missed, missed_cap, grace
@@ -305,8 +305,8 @@ $$;
 --   cron      the expression
 --   timezone  the time zone
 --   raises    22023
--- Whether every field makes sense is for a worker to say: it shows in vtq.schedule_list. The library and the program
--- check all of it before they call.
+-- Only a worker parses the fields, and an error that it finds shows in vtq.schedule_list. The library and the program
+-- parse the expression before they call.
 CREATE OR REPLACE FUNCTION vtq._check_cron(cron text, timezone text)
 RETURNS void
 LANGUAGE plpgsql

@@ -25,7 +25,8 @@ BEGIN
     END IF;
     FOR name IN SELECT q.queue FROM vtq._queue AS q ORDER BY q.queue LOOP
         PERFORM vtq._check_own_ids(name, shard), vtq._refuse_limits(name, vtq.queue_options(name));
-        -- The senders of such messages would be refused from now on.
+        -- A shard refuses a message whose two keys have different tags. If there are such messages, their senders would
+        -- fail from now on.
         EXECUTE format($sql$
             SELECT vtq._check_tags(array_agg(m.unique_key), array_agg(m.group_key), array_agg(m.exclusive_key))
             FROM (SELECT * FROM vtq.%I AS l WHERE l.unique_key IS NOT NULL AND l.lane IS NOT NULL LIMIT 10000) AS m

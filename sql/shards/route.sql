@@ -22,7 +22,7 @@ BEGIN
     END IF;
     LOCK TABLE vtq._shard IN ACCESS SHARE MODE;
     RETURN QUERY SELECT s.shard, s.id, s.members, s.is_open FROM vtq._shard AS s;
-    -- vtq._pin_keys truncates the table, so that an older snapshot finds no row rather than one that holds no more.
+    -- vtq._pin_keys truncates the table, so that an older snapshot finds no row instead of an outdated one.
     IF NOT FOUND AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         RAISE EXCEPTION 'keys have moved between shards since this transaction began' USING ERRCODE = '40001';
     END IF;
@@ -190,8 +190,8 @@ END;
 $$;
 
 -- vtq._id_base: the number after which this database's msg_ids begin: its shard times 2^45.
--- So an id tells its shard, the first shard keeps the ids that it had, and those of 256 shards stay below 2^53, up to which
--- every reader of JSON is exact.
+-- So the shard of a message can be read from its id, and the first shard keeps the ids that it had. The ids of 256
+-- shards stay below 2^53, up to which every JSON parser reads numbers exactly.
 CREATE OR REPLACE FUNCTION vtq._id_base()
 RETURNS bigint
 LANGUAGE plpgsql
