@@ -286,7 +286,7 @@ AS $$
     -- The aggregates run before the CASE, so the FILTER has to keep what is no id away from the cast.
     SELECT CASE WHEN bool_and(w.is_id) THEN array_agg((n #>> '{}')::numeric::bigint) FILTER (WHERE w.is_id) END
     FROM jsonb_array_elements(CASE jsonb_typeof(value) WHEN 'array' THEN value ELSE jsonb_build_array(value) END) AS n
-    CROSS JOIN LATERAL vtq._is_whole(n, 1, 9223372036854775807) AS w (is_id)
+    CROSS JOIN LATERAL vtq._is_integer(n, 1, 9223372036854775807) AS w (is_id)
 $$;
 
 -- vtq._filter_instant: reads an instant from a filter.

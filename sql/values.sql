@@ -37,8 +37,8 @@ BEGIN
 END;
 $$;
 
--- vtq._is_whole: whether a JSON value is a whole number within a range; false for null.
-CREATE OR REPLACE FUNCTION vtq._is_whole(value jsonb, lowest numeric, highest numeric)
+-- vtq._is_integer: whether a JSON value is a whole number within a range; false for null.
+CREATE OR REPLACE FUNCTION vtq._is_integer(value jsonb, lowest numeric, highest numeric)
 RETURNS boolean
 LANGUAGE sql
 IMMUTABLE

@@ -214,13 +214,13 @@ BEGIN
 
     whole := defaults || options;
     broken := CASE
-        WHEN NOT vtq._is_whole(whole -> 'max_attempts', 1, 32767)
+        WHEN NOT vtq._is_integer(whole -> 'max_attempts', 1, 32767)
             THEN format('max_attempts is %s, but must be a whole number from 1 to 32767: the runs allowed, the first included', whole -> 'max_attempts')
         WHEN NOT (whole -> 'on_ack') IN ('"archive"', '"delete"')
             THEN format('on_ack is %s, but must be "archive" or "delete"', whole -> 'on_ack')
-        WHEN NOT vtq._is_whole(whole -> 'exclusive_limit', 1, 10000)
+        WHEN NOT vtq._is_integer(whole -> 'exclusive_limit', 1, 10000)
             THEN format('exclusive_limit is %s, but must be a whole number from 1 to 10000: how many messages of one exclusive_key run at once', whole -> 'exclusive_limit')
-        WHEN whole -> 'max_in_flight' <> 'null' AND NOT vtq._is_whole(whole -> 'max_in_flight', 1, 1000000)
+        WHEN whole -> 'max_in_flight' <> 'null' AND NOT vtq._is_integer(whole -> 'max_in_flight', 1, 1000000)
             THEN format('max_in_flight is %s, but must be null or a whole number from 1 to 1000000: how many messages of the queue run at once, over all workers', whole -> 'max_in_flight')
         WHEN NOT vtq._is_rate(whole -> 'rate')
             THEN format('rate is %s, but must be null or {"limit": from 1 to 1000000, "interval": a length from 1 ms to 365 days}', whole -> 'rate')
@@ -265,7 +265,7 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT count(*) BETWEEN 1 AND 16 AND count(DISTINCT level) = count(*) AND bool_and(vtq._is_whole(level, -32768, 32767))
+    SELECT count(*) BETWEEN 1 AND 16 AND count(DISTINCT level) = count(*) AND bool_and(vtq._is_integer(level, -32768, 32767))
     FROM jsonb_array_elements(CASE WHEN jsonb_typeof(value) = 'array' THEN value ELSE '[]' END) AS level
 $$;
 
@@ -285,7 +285,7 @@ BEGIN
     IF jsonb_typeof(rate) <> 'object' OR NOT rate ?& '{limit,interval}' OR rate - '{limit,interval}'::text[] <> '{}' THEN
         RETURN false;
     END IF;
-    IF NOT vtq._is_whole(rate -> 'limit', 1, 1000000) THEN
+    IF NOT vtq._is_integer(rate -> 'limit', 1, 1000000) THEN
         RETURN false;
     END IF;
     RETURN vtq._seconds('interval', rate -> 'interval', '1 ms', '365 days') IS NOT NULL;
