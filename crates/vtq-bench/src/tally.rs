@@ -1,5 +1,6 @@
 //! What consumers count: messages, and how long each was under way.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -55,6 +56,13 @@ pub(crate) struct Handler {
     tally: Arc<Tally>,
     takes: Duration,
     hook: Option<Arc<Hook>>,
+}
+
+/// Graphile Worker asks for this of what its jobs share.
+impl fmt::Debug for Handler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handler").field("takes", &self.takes).finish_non_exhaustive()
+    }
 }
 
 impl Handler {
