@@ -90,7 +90,7 @@ BEGIN
     IF m.state = 'in_flight' AND NOT waits_for_dlq THEN
         answer := answer || jsonb_build_object('holder', vtq._holder(m.holder, m.last_read_at, m.vt, at));
     ELSIF m.state = 'ready' THEN
-        answer := answer || jsonb_build_object('ahead', vtq._count_ahead(queue, setting, m.priority, m.ready_at, msg_id, at));
+        answer := answer || jsonb_build_object('ahead', vtq._count_ahead(queue, m.priority, m.ready_at, msg_id, at));
     END IF;
     RETURN jsonb_strip_nulls(answer) || jsonb_build_object('attempts', history);
 END;
@@ -279,14 +279,13 @@ AS $$
     LEFT JOIN vtq._worker AS w ON w.worker_no = h.worker_no
 $$;
 
--- vtq._count_ahead: how many messages stand before a ready one in its level, in flight or ready, counted up to 1000.
---   queue, setting      the queue and its row of the catalogue
+-- vtq._count_ahead: how many messages wait before a ready one in its level, counted up to 1000. Those in flight do not count.
+--   queue               queue name
 --   priority .. msg_id  the message's place
 --   at                  the instant to judge at
 --   index    _<queue>_line
 CREATE OR REPLACE FUNCTION vtq._count_ahead(
     queue text,
-    setting vtq._queue,
     priority smallint,
     ready_at timestamptz,
     msg_id bigint,

@@ -52,10 +52,9 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, timeout).await,
         Err(panic) => Returned::Panic(panic),
     };
+    let outcome = judge(shared, returned, cancel.cause(), timeout);
     // What a handler returns after it has settled the message itself changes nothing.
-    let outcome =
-        if cancel.is_settled() { Outcome::Done } else { judge(shared, returned, cancel.cause(), timeout) };
-    let (name, class) = outcome.name_and_class();
+    let (name, class) = if cancel.is_settled() { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
     shared.report_run(Ended::new(queue, lease, attempt, started.elapsed(), outcome));
 }
