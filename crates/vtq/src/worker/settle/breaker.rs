@@ -16,6 +16,8 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
     match &ended.outcome {
         // Whatever has become of its lease.
         Outcome::Done => on_success(shared, ended.queue),
+        // The handler had committed its success before it returned this.
+        _ if shared.flights().is_settled(ended.queue, ended.lease) => on_success(shared, ended.queue),
         Outcome::Failed(failure) if ended.attempt == 1 && !ended.is_late && !failure.is_permanent() => {
             if let Some(began) = Instant::now().checked_sub(ended.ran) {
                 lock(&shared.queues[ended.queue].breaker).failed_first(began);
