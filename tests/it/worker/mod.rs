@@ -79,11 +79,12 @@ impl Fixture {
         let capsule = vtq::Capsule::new(["q"], handler).concurrency(concurrency);
         let builder = Worker::builder(&self.vtq).capsule(capsule).on_event(move |event| seen.push(event));
         let worker = setup(builder).build().unwrap();
+        let health = worker.health();
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(worker.run(async move {
             let _ = stopped.await;
         }));
-        Running { task, stop: Some(stop), events }
+        Running { task, stop: Some(stop), events, health }
     }
 
     /// Lets the lease of a message lapse and reads it, in one transaction: a heartbeat in between would renew the lease.
@@ -135,6 +136,7 @@ pub(crate) struct Running {
     task: JoinHandle<vtq::Result<Stopped>>,
     stop: Option<oneshot::Sender<()>>,
     pub(crate) events: Events,
+    health: vtq::WorkerHealth,
 }
 
 impl Running {

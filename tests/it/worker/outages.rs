@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use vtq::{Capsule, ConnectOptions, Message, QueueOptions, Worker, WorkerEvent, handler_fn};
+use vtq::{Capsule, ConnectOptions, Message, QueueOptions, WakeUp, Worker, WorkerEvent, handler_fn};
 
 use super::{Fixture, until};
 
@@ -149,6 +149,45 @@ async fn worker_waits_for_a_pooler_that_refuses_for_the_moment() {
     let stopped = worker.run(std::future::pending()).await.unwrap();
 
     assert_eq!(stopped.done, 1);
+}
+
+/// Lets clients in, and leaves their LISTEN unanswered, as a pooler does that has no server free.
+async fn pooler_that_sits_on_listen(port: i32) -> u16 {
+    let gate = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let own = gate.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        loop {
+            let (mut from_client, mut to_client) = gate.accept().await.unwrap().0.into_split();
+            let server = TcpStream::connect(("127.0.0.1", u16::try_from(port).unwrap())).await.unwrap();
+            let (mut from_server, mut to_server) = server.into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+            tokio::spawn(async move {
+                let mut bytes = [0; 8192];
+                while let Ok(length @ 1..) = from_client.read(&mut bytes).await {
+                    if !bytes[..length].windows(6).any(|word| word == b"LISTEN") {
+                        to_server.write_all(&bytes[..length]).await.unwrap();
+                    }
+                }
+            });
+        }
+    });
+    own
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listener_whose_listen_gets_no_answer_says_that_it_is_deaf() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let port: i32 = fixture.client.query_one("SELECT inet_server_port()", &[]).await.unwrap().get(0);
+    let gate = pooler_that_sits_on_listen(port).await;
+    let url = fixture.db.url().replace(&format!(":{port}/"), &format!(":{gate}/"));
+    let pooler = ConnectOptions::from_url(&url).unwrap().param("sslmode", "disable").unwrap().lazy().unwrap();
+
+    let worker =
+        fixture.start(handler_fn(|_, _| async {}), |builder| builder.wake_up(WakeUp::ListenAt(pooler)));
+
+    let is_told = |event: &WorkerEvent| matches!(event, WorkerEvent::ListenerDeaf { reason } if reason == "listen: no answer within 5s");
+    until("the listener to give up", async || worker.events.count(is_told) == 1).await;
+    worker.stop().await;
 }
 
 /// What administrators set for web requests, and what would keep a worker from its work or a lane from moving.

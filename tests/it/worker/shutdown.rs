@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{ErrorKind, QueueOptions, Vtq, Worker, WorkerEvent, handler_fn};
+use vtq::{Condition, ErrorKind, QueueOptions, Vtq, WakeUp, Worker, WorkerEvent, handler_fn};
 use vtq_tests::TestDb;
 
 use super::{Fixture, gated, until};
@@ -134,4 +134,29 @@ fn nonsense_is_refused_when_it_is_built() {
         refusal(Worker::builder(&vtq).capsule(capsule()).capsule(capsule())),
         "queue `q` is given twice"
     );
+}
+
+/// A claim that was dropped might commit all the same, and hide its messages for a whole visibility timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn claim_that_is_under_way_in_an_idle_worker_is_waited_for() {
+    let fixture = with_messages(0).await;
+    let hold_claims = "CREATE FUNCTION public.hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            WHILE NOT pg_try_advisory_xact_lock(1) LOOP PERFORM pg_sleep(0.01); END LOOP; RETURN NEW; END $$;
+        CREATE TRIGGER hold BEFORE UPDATE OF read_ct ON vtq.q FOR EACH ROW EXECUTE FUNCTION hold();
+        SELECT pg_advisory_lock(1)";
+    fixture.client.batch_execute(hold_claims).await.unwrap();
+    let mut worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.wake_up(WakeUp::Poll));
+    let events = worker.events.clone();
+    until("the worker to sleep", async || events.count(|e| matches!(e, WorkerEvent::Asleep)) > 0).await;
+    fixture.queue.send(&1).await.unwrap();
+    let claiming =
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
+    until("the claim to be under way", async || fixture.number(claiming).await == 1).await;
+
+    worker.begin_stop();
+    until("the stop to begin", async || worker.health.condition() == Condition::Stopping).await;
+    fixture.client.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
+
+    assert_eq!(worker.ended().await.given_back, 1);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1 AND vt = ready_at").await, 1);
 }
