@@ -3,6 +3,7 @@
 use tokio_postgres::{Client, NoTls};
 
 use crate::server::Server;
+use crate::template::Template;
 
 /// A database that nobody else uses; dropped, some time later, when this is dropped.
 #[derive(Debug)]
@@ -17,7 +18,15 @@ impl TestDb {
     /// # Panics
     /// If there is no server to make it on.
     pub async fn new() -> Self {
-        Self::create(false).await
+        Self::create(Template::Installed).await
+    }
+
+    /// Makes a database with vtq and a queue `q` that has the default options.
+    ///
+    /// # Panics
+    /// If there is no server to make it on.
+    pub async fn with_queue() -> Self {
+        Self::create(Template::WithQueue).await
     }
 
     /// Makes an empty database, for tests that install vtq themselves.
@@ -25,12 +34,12 @@ impl TestDb {
     /// # Panics
     /// If there is no server to make it on.
     pub async fn empty() -> Self {
-        Self::create(true).await
+        Self::create(Template::Empty).await
     }
 
-    async fn create(is_empty: bool) -> Self {
+    async fn create(template: Template) -> Self {
         let server = Server::get();
-        let name = server.create_database(is_empty).await;
+        let name = server.create_database(template).await;
         let url = server.url_for(&name);
         Self { name, url }
     }

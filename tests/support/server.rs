@@ -14,7 +14,7 @@ use tokio_postgres::{Client, Config, NoTls};
 use vtq_dev::Cluster;
 
 use crate::signal::let_children_be_interrupted;
-use crate::template;
+use crate::template::{self, Template};
 
 /// Started by the first test that asks; the others wait for it. A failure is kept, so that it is tried only once.
 static SERVER: OnceLock<Result<Server, String>> = OnceLock::new();
@@ -40,9 +40,9 @@ impl Server {
         }
     }
 
-    /// Makes a database, empty or a clone of the template, and returns its name.
-    pub(crate) async fn create_database(&self, is_empty: bool) -> String {
-        let template = if is_empty { "template0" } else { &self.template };
+    /// Makes a clone of a template, and returns its name.
+    pub(crate) async fn create_database(&self, template: Template) -> String {
+        let template = template.name(&self.template);
         let admin = self.admin.lock().await;
         loop {
             let number = COUNTER.fetch_add(1, Ordering::Relaxed);

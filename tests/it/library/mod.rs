@@ -15,8 +15,7 @@ use vtq_tests::TestDb;
 
 /// A database with a queue `q` that has the default options.
 async fn queue() -> (TestDb, Queue) {
-    let db = TestDb::new().await;
+    let db = TestDb::with_queue().await;
     let queue = Vtq::connect(db.url()).await.unwrap().queue("q").unwrap();
-    queue.create(&QueueOptions::new()).await.unwrap();
     (db, queue)
 }

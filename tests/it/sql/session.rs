@@ -23,8 +23,16 @@ impl Session {
 
     /// A session in a database with queue `q`.
     pub(crate) async fn with_queue(options: &str) -> Self {
-        let session = Self::new().await;
-        session.client.execute("SELECT vtq.create_queue('q', $1::text::jsonb)", &[&options]).await.unwrap();
+        let session = Self::of(TestDb::with_queue().await).await;
+        // The template's queue will not do if it is to be unlogged, or if its archive was made on an earlier day.
+        let is_old =
+            session.value("SELECT archive_until <= now() + interval '168 hours' FROM vtq._queue").await;
+        let statement = if is_old || options.contains("unlogged") {
+            "SELECT vtq.drop_queue('q'), vtq.create_queue('q', $1::text::jsonb)"
+        } else {
+            "SELECT vtq.set_queue('q', $1::text::jsonb) WHERE $1 <> '{}'"
+        };
+        session.client.execute(statement, &[&options]).await.unwrap();
         session
     }
 

@@ -50,10 +50,10 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) async fn new(options: QueueOptions) -> Self {
-        let db = TestDb::new().await;
+        let db = TestDb::with_queue().await;
         let vtq = Vtq::connect(db.url()).await.unwrap();
         let queue = vtq.queue("q").unwrap();
-        queue.create(&options).await.unwrap();
+        queue.set(&options).await.unwrap();
         let client = db.client().await;
         Self { db, vtq, queue, client }
     }
