@@ -36,7 +36,7 @@ fn texts(mut arguments: &str) -> Option<Vec<String>> {
     loop {
         let inner = arguments.strip_prefix('\'')?;
         let end = (0..inner.len()).find(|&at| {
-            let quotes = inner[..at].bytes().rev().take_while(|byte| *byte == b'\'').count();
+            let quotes = inner.as_bytes()[..at].iter().rev().take_while(|byte| **byte == b'\'').count();
             inner.as_bytes()[at] == b'\'' && quotes % 2 == 0 && inner.as_bytes().get(at + 1) != Some(&b'\'')
         })?;
         found.push(inner[..end].replace("''", "'"));
@@ -70,6 +70,7 @@ mod tests {
             ("SELECT vtq.maintain('orders');", "vtq maintain orders"),
             ("SELECT * FROM vtq.dlq_causes('orders');", "vtq dlq causes orders"),
             ("SELECT vtq.schedule_run('it''s nightly');", r"vtq schedule run 'it'\''s nightly'"),
+            ("SELECT vtq.schedule_run('täglich');", "vtq schedule run 'täglich'"),
             ("SELECT vtq.grant('orders', 'ann', 'read');", "vtq grant ann --to read --queue orders"),
             (
                 r#"SELECT vtq.set_queue('orders', '{"dlq_retention": "90 days"}');"#,
