@@ -79,6 +79,7 @@ async fn a_command_of_any_kind_is_interrupted_with_its_statement() {
         ("orders", &["retry", "orders", "--all"]),
         ("orders_dlq", &["dlq", "purge", "orders", "--all", "--yes"]),
         ("orders_dlq", &["dlq", "retry-all", "orders"]),
+        ("orders_dlq", &["dlq", "export", "orders"]),
     ] {
         let output = interrupted(&cli, table, args, Signal::SIGINT).await;
 

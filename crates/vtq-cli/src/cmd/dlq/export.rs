@@ -30,7 +30,9 @@ pub(super) async fn run(
     let bar = output.progress("exported", None);
     let (mut last, mut number) = (None, 0);
     loop {
-        let Some(page) = interrupt.with_grace(queue.dlq_export(&filter, BATCH, last)).await else { break };
+        let Some(page) = interrupt.with_grace(queue.dlq_export(&filter, BATCH, last)).await else {
+            return Ok(interrupted(output, number));
+        };
         let page = page?;
         target.write(&page)?;
         number += page.len() as u64;
@@ -40,8 +42,7 @@ pub(super) async fn run(
             break;
         }
         if interrupt.is_requested() {
-            output.remark(&format!("interrupted after {}", letters(number)));
-            return Ok(Exit::Interrupted);
+            return Ok(interrupted(output, number));
         }
     }
     bar.finish();
@@ -52,6 +53,12 @@ pub(super) async fn run(
     target.finish()?;
     output.remark(&format!("{} exported", letters(number)));
     Ok(Exit::Done)
+}
+
+/// Reports an export that a signal has ended. Its incomplete file is removed when the [`Target`] is dropped.
+fn interrupted(output: Output, number: u64) -> Exit {
+    output.remark(&format!("interrupted after {}", letters(number)));
+    Exit::Interrupted
 }
 
 /// Where the letters go.
