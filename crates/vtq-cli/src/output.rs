@@ -137,6 +137,13 @@ impl Output {
         }
     }
 
+    /// Makes a remark that only people need, such as the command to type next. It is left out with `--json`.
+    pub(crate) fn advise(self, text: &str) {
+        if !self.is_json {
+            self.remark(text);
+        }
+    }
+
     /// Starts to show progress, if there is a terminal to show it on.
     pub(crate) fn progress(self, what: &'static str, total: Option<u64>) -> Progress {
         Progress::start(what, total, self.shows_progress())

@@ -5,7 +5,7 @@ use vtq::{Finding, Severity, TimeToDeadLetter};
 
 use crate::args::Global;
 use crate::args::lint::LintArgs;
-use crate::cmd::per_queue::{NO_QUEUES, queue_names};
+use crate::cmd::per_queue::{NO_QUEUES, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, Tone, brief, millis};
 
@@ -28,12 +28,11 @@ struct Linted {
 
 pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let names = queue_names(&vtq, &args.queues).await?;
     let mut linted = Vec::new();
-    for name in names {
-        let queue = vtq.queue(&name)?;
+    for queue in queues(&vtq, &args.queues).await? {
         let findings = queue.lint(args.drain, args.deadline).await?;
-        linted.push(Linted { queue: name, time: queue.time_to_dead_letter().await?, findings });
+        let time = queue.time_to_dead_letter().await?;
+        linted.push(Linted { queue: queue.name().to_string(), time, findings });
     }
     if output.is_json() {
         output.json(&linted.iter().map(document).collect::<Vec<_>>())?;

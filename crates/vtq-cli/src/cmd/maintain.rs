@@ -3,18 +3,19 @@
 use serde_json::{Map, Value};
 
 use crate::args::{Global, MaintainArgs};
-use crate::cmd::per_queue::{NO_QUEUES, QueueErrors, queue_names};
+use crate::cmd::per_queue::{NO_QUEUES, QueueErrors, queues};
 use crate::exit::Exit;
 use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect_for_slow_statements().await?;
-    let names = queue_names(&vtq, &args.queues).await?;
+    let queues = queues(&vtq, &args.queues).await?;
     let mut documents = Vec::new();
     let mut printed = Ok(());
-    let mut errors = QueueErrors::new(names.len());
-    for name in &names {
-        let mut done = match vtq.queue(name)?.maintain().await {
+    let mut errors = QueueErrors::new(queues.len());
+    for queue in &queues {
+        let name = queue.name().as_str();
+        let mut done = match queue.maintain().await {
             Ok(done) => done,
             Err(error) => {
                 errors.keep(error)?;
@@ -25,12 +26,12 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
             // A broken pipe is returned last, so that the remaining queues are still maintained.
             printed = printed.and(output.line(&sentence(name, &done)));
         }
-        done.insert("queue".into(), name.as_str().into());
+        done.insert("queue".into(), name.into());
         documents.push(done);
     }
     if output.is_json() {
         output.json(&documents)?;
-    } else if names.is_empty() {
+    } else if queues.is_empty() {
         output.remark(NO_QUEUES);
     }
     let trouble = errors.report(global).await;

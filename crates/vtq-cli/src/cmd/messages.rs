@@ -30,8 +30,8 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
         });
         return Ok(Exit::Nothing);
     };
-    if found.len() == usize::from(args.limit) && !output.is_json() {
-        output.remark(&format!("there may be more: --before {}", last.id));
+    if found.len() == usize::from(args.limit) {
+        output.advise(&format!("there may be more: --before {}", last.id));
     }
     Ok(Exit::Done)
 }

@@ -3,10 +3,11 @@
 use anyhow::Context;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::{Value, json};
-use vtq::{Exact, Metrics, Queue, QueueName, Vtq};
+use vtq::{Metrics, Vtq};
 
 use crate::args::Global;
 use crate::args::queue::{PauseArgs, PauseOptions, ResumeArgs};
+use crate::cmd::per_queue::queues_where;
 use crate::exit::Exit;
 use crate::output::{Output, brief, instant};
 
@@ -14,7 +15,7 @@ pub(super) async fn pause(global: &Global, output: Output, args: PauseArgs) -> a
     let vtq = global.connect().await?;
     let until = pause_end(&vtq, &args.pause).await?;
     let mut results = Vec::new();
-    for queue in queues(&vtq, args.name.as_ref(), |metrics| !metrics.is_paused).await? {
+    for queue in queues_where(&vtq, args.name.as_slice(), |metrics| !metrics.is_paused).await? {
         let was_running = queue.pause(args.pause.reason.as_deref(), until).await?;
         results.push(describe_pause("queue", queue.name().as_str(), &args.pause, until, was_running));
     }
@@ -27,7 +28,7 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
         metrics.is_paused && (args.reason.is_none() || metrics.pause_reason == args.reason)
     };
     let mut results = Vec::new();
-    for queue in queues(&vtq, args.name.as_ref(), is_meant).await? {
+    for queue in queues_where(&vtq, args.name.as_slice(), is_meant).await? {
         let was_paused = queue.resume().await?;
         let name = queue.name();
         let document = json!({"queue": name.as_str(), "paused": false, "was_paused": was_paused});
@@ -39,21 +40,6 @@ pub(super) async fn resume(global: &Global, output: Output, args: ResumeArgs) ->
         results.push((format!("queue `{name}` is running again"), document));
     }
     print(output, args.all, &results, "no such queue is paused")
-}
-
-/// The queue that was named, or all that are meant.
-async fn queues(
-    vtq: &Vtq,
-    name: Option<&QueueName>,
-    is_meant: impl Fn(&Metrics) -> bool,
-) -> vtq::Result<Vec<Queue>> {
-    match name {
-        Some(name) => Ok(vec![vtq.queue(name)?]),
-        None => {
-            let all = vtq.metrics_all(Exact::No).await?;
-            all.iter().filter(|metrics| is_meant(metrics)).map(|metrics| vtq.queue(&metrics.queue)).collect()
-        }
-    }
 }
 
 /// Says what was done to each queue: in JSON an object, or an array of them where `--all` was asked for.

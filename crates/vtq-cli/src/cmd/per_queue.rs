@@ -1,7 +1,7 @@
 //! Support for commands that work on several queues and continue when one of them fails.
 
 use serde::Serialize;
-use vtq::{Error, ErrorKind, Exact, Queue, QueueName, Vtq};
+use vtq::{Error, ErrorKind, Exact, Metrics, Queue, QueueName, Vtq};
 
 use crate::args::Global;
 use crate::exit::Exit;
@@ -70,18 +70,35 @@ fn concerns_one_queue(error: &Error) -> bool {
     matches!(error.kind(), Database | PermissionDenied | QueueNotFound | TableMissing)
 }
 
-/// The queue that was named, or all.
-pub(super) async fn queues(vtq: &Vtq, name: Option<&QueueName>) -> vtq::Result<Vec<Queue>> {
-    if let Some(name) = name {
-        return Ok(vec![vtq.queue(name)?]);
-    }
-    vtq.metrics_all(Exact::No).await?.iter().map(|metrics| vtq.queue(&metrics.queue)).collect()
+/// Returns the queues that were named, or all queues if none was.
+pub(super) async fn queues(vtq: &Vtq, names: &[QueueName]) -> vtq::Result<Vec<Queue>> {
+    queues_where(vtq, names, |_| true).await
 }
 
-/// Returns the names that were given, or those of all queues if none was.
-pub(super) async fn queue_names(vtq: &Vtq, given: &[QueueName]) -> vtq::Result<Vec<String>> {
-    if !given.is_empty() {
-        return Ok(given.iter().map(ToString::to_string).collect());
+/// Returns the queues that were named. If none was, returns all queues whose metrics pass `is_meant`.
+pub(super) async fn queues_where(
+    vtq: &Vtq,
+    names: &[QueueName],
+    is_meant: impl Fn(&Metrics) -> bool,
+) -> vtq::Result<Vec<Queue>> {
+    if !names.is_empty() {
+        return names.iter().map(|name| vtq.queue(name)).collect();
     }
-    Ok(vtq.metrics_all(Exact::No).await?.into_iter().map(|metrics| metrics.queue).collect())
+    let all = vtq.metrics_all(Exact::No).await?;
+    all.into_iter().filter(is_meant).map(|metrics| vtq.queue(&metrics.queue)).collect()
+}
+
+/// Fetches a list from each queue, and returns all items with the name of their queue, and the queues' errors.
+pub(super) async fn from_each<T>(
+    queues: &[Queue],
+    fetch: impl AsyncFn(&Queue) -> vtq::Result<Vec<T>>,
+) -> vtq::Result<(Vec<(QueueName, T)>, QueueErrors)> {
+    let (mut found, mut errors) = (Vec::new(), QueueErrors::new(queues.len()));
+    for queue in queues {
+        match fetch(queue).await {
+            Ok(items) => found.extend(items.into_iter().map(|item| (queue.name().clone(), item))),
+            Err(error) => errors.keep(error)?,
+        }
+    }
+    Ok((found, errors))
 }

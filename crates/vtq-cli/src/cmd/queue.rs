@@ -86,8 +86,8 @@ async fn rename(global: &Global, output: Output, args: &RenameArgs) -> anyhow::R
         &format!("queue `{old}` is called `{new}` now"),
         &json!({"queue": new.as_str(), "was": old.as_str(), "workers": workers}),
     )?;
-    if !workers.is_empty() && !output.is_json() {
-        output.remark(&format!(
+    if !workers.is_empty() {
+        output.advise(&format!(
             "{} still by the old name, and must be started anew with the new one: {}",
             if workers.len() == 1 { "a worker serves it" } else { "workers serve it" },
             workers.join(", ")
@@ -170,15 +170,12 @@ async fn list(global: &Global, output: Output) -> anyhow::Result<Exit> {
         ]);
         documents.push(document(&metrics.queue, &options, metrics.is_paused));
     }
-    let is_empty = documents.is_empty();
-    if output.is_json() {
-        output.json(&documents)?;
-    } else if is_empty {
-        output.remark(NO_QUEUES);
-    } else {
-        output.table(table)?;
+    output.list(&documents, || table)?;
+    if documents.is_empty() {
+        output.advise(NO_QUEUES);
+        return Ok(Exit::Nothing);
     }
-    Ok(if is_empty { Exit::Nothing } else { Exit::Done })
+    Ok(Exit::Done)
 }
 
 async fn show(global: &Global, output: Output, args: ShowArgs) -> anyhow::Result<Exit> {

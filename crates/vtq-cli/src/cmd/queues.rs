@@ -47,12 +47,9 @@ pub(super) async fn run(
     }
     let mut errors = QueueErrors::new(args.queues.len());
     let queues = fetch(&vtq, args, &mut errors).await?;
-    if output.is_json() {
-        output.json(&queues.iter().map(document).collect::<Vec<_>>())?;
-    } else if !queues.is_empty() {
-        output.table(table::of(&queues))?;
-    } else if args.queues.is_empty() {
-        output.remark(NO_QUEUES);
+    output.list(queues.iter().map(document), || table::of(&queues))?;
+    if queues.is_empty() && args.queues.is_empty() {
+        output.advise(NO_QUEUES);
     }
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);

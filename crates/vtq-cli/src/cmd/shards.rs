@@ -61,9 +61,6 @@ async fn list(output: Output, vtq: &Vtq) -> anyhow::Result<Exit> {
         table.row([Cell::number(place), Cell::text(shard.redacted()), Cell::text(text)]);
         documents.push(json!({"shard": place, "database": shard.redacted(), "state": state, "error": error}));
     }
-    match output.is_json() {
-        true => output.json(&documents)?,
-        false => output.table(table)?,
-    }
+    output.list(&documents, || table)?;
     Ok(if documents.iter().all(|one| one["state"] == "joined") { Exit::Done } else { Exit::Nothing })
 }

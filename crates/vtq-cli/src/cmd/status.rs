@@ -41,14 +41,9 @@ pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> a
     workers.retain(|worker| {
         args.queues.is_empty() || args.queues.iter().any(|name| worker.serves(name.as_str()))
     });
-    if output.is_json() {
-        output.json(&workers.iter().map(document).collect::<Vec<_>>())?;
-    } else if workers.is_empty() {
-        output.remark("no worker is running: start one with: vtq start --queues QUEUE --exec COMMAND");
-    } else {
-        output.table(table(&workers))?;
-    }
+    output.list(workers.iter().map(document), || table(&workers))?;
     if workers.is_empty() {
+        output.advise("no worker is running: start one with: vtq start --queues QUEUE --exec COMMAND");
         return Ok(Exit::Nothing);
     }
     Ok(if args.check { check(output, args, &workers) } else { Exit::Done })

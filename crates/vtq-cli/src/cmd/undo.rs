@@ -7,7 +7,7 @@ use chrono::DateTime;
 use serde_json::{Value, json};
 use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
 
-use super::per_queue::{QueueErrors, WithQueue, queues};
+use super::per_queue::{WithQueue, from_each, queues};
 use super::summary::print_summary;
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
@@ -34,7 +34,7 @@ pub(super) async fn run(
             take_back(output, &queue, act, interrupt).await
         }
         _ if args.show => bail!("--show is for one act: give it as the list names it, QUEUE/ACT"),
-        word => list(global, output, word.map(QueueName::new).transpose()?.as_ref()).await,
+        word => list(global, output, word.map(QueueName::new).transpose()?.as_slice()).await,
     }
 }
 
@@ -42,9 +42,8 @@ pub(super) async fn run(
 pub(super) fn hint(output: Output, queue: &QueueName, undo: Undo, number: u64) {
     if let Undo::Together(began_at) = undo
         && number > 0
-        && !output.is_json()
     {
-        output.remark(&format!(
+        output.advise(&format!(
             "for a day, this takes it back: vtq undo {queue}/{}",
             began_at.timestamp_micros()
         ));
@@ -110,25 +109,14 @@ async fn take_back(output: Output, queue: &Queue, act: i64, interrupt: &Interrup
     print_summary(output, interrupt, number, false, &text, &document)
 }
 
-async fn list(global: &Global, output: Output, name: Option<&QueueName>) -> anyhow::Result<Exit> {
+async fn list(global: &Global, output: Output, names: &[QueueName]) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let queues = queues(&vtq, name).await?;
-    let mut errors = QueueErrors::new(queues.len());
-    let mut acts: Vec<(QueueName, Act)> = Vec::new();
-    for queue in &queues {
-        match queue.acts().await {
-            Ok(found) => acts.extend(found.into_iter().map(|act| (queue.name().clone(), act))),
-            Err(error) => errors.keep(error)?,
-        }
-    }
+    let (mut acts, errors) = from_each(&queues(&vtq, names).await?, Queue::acts).await?;
     acts.sort_by_key(|(_, act)| Reverse(act.id));
-    if output.is_json() {
-        let documents = acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item });
-        output.json(&documents.collect::<Vec<_>>())?;
-    } else if !acts.is_empty() {
-        output.table(table(&acts))?;
-        let (queue, act) = &acts[0];
-        output.remark(&format!("take one back with: vtq undo {queue}/{}", act.id));
+    output
+        .list(acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || table(&acts))?;
+    if let Some((queue, act)) = acts.first() {
+        output.advise(&format!("take one back with: vtq undo {queue}/{}", act.id));
     }
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);

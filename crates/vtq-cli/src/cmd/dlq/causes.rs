@@ -3,31 +3,27 @@
 use std::cmp::Reverse;
 
 use chrono::{DateTime, Utc};
-use vtq::{Cause, Reason};
+use vtq::{Cause, QueueName, Reason};
 
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
-use crate::cmd::per_queue::{QueueErrors, WithQueue, queues};
+use crate::cmd::per_queue::{WithQueue, from_each, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
 
 pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let queues = queues(&vtq, args.queue.as_ref()).await?;
+    let queues = queues(&vtq, args.queue.as_slice()).await?;
     let now = vtq.now().await?;
     let filter = args.filter.at(now)?;
-    let mut errors = QueueErrors::new(queues.len());
-    let mut found: Vec<(String, Cause)> = Vec::new();
-    for queue in &queues {
-        match queue.dlq_causes(&filter, args.limit).await {
-            Ok(causes) => found.extend(causes.into_iter().map(|cause| (queue.name().to_string(), cause))),
-            Err(error) => errors.keep(error)?,
-        }
-    }
+    let (mut found, errors) =
+        from_each(&queues, async |queue| queue.dlq_causes(&filter, args.limit).await).await?;
     found.sort_by_key(|(_, cause)| Reverse((cause.letters, cause.last_dead_at)));
     found.truncate(args.limit.into());
 
-    output.list(found.iter().map(|(queue, item)| WithQueue { queue, item }), || table(&found, now))?;
+    output.list(found.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
+        table(&found, now)
+    })?;
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
@@ -35,15 +31,12 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
         output.remark(args.filter.no_match());
         return Ok(Exit::Nothing);
     };
-    if output.is_json() {
-        return Ok(Exit::Done);
-    }
     if found.len() == usize::from(args.limit) {
-        output.remark(&format!("there may be more causes: -n {}", u32::from(args.limit) * 5));
+        output.advise(&format!("there may be more causes: -n {}", u32::from(args.limit) * 5));
     }
     // The suggested command would not include the user's filter.
     if !args.filter.is_given() {
-        output.remark(&match found.iter().find(|(_, cause)| !Reason::may_die_again(&cause.reason)) {
+        output.advise(&match found.iter().find(|(_, cause)| !Reason::may_die_again(&cause.reason)) {
             Some((queue, cause)) => {
                 let few = cause.letters.min(5);
                 let tried = letters(few);
@@ -58,7 +51,7 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     Ok(Exit::Done)
 }
 
-fn table(found: &[(String, Cause)], now: DateTime<Utc>) -> Table {
+fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
     let mut table = Table::new([
         "queue",
         "cause",

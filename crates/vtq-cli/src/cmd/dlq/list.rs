@@ -11,7 +11,7 @@ use vtq::{DeadLetter, MessageId, Queue, QueueName, RedriveFilter};
 
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
-use crate::cmd::per_queue::{QueueErrors, queues};
+use crate::cmd::per_queue::{from_each, queues};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, instant, letters, truncate};
 
@@ -38,21 +38,18 @@ type Listed = (Cursor, DeadLetter);
 pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyhow::Result<Exit> {
     let before = args.before.as_deref().map(Cursor::parse).transpose()?;
     let vtq = global.connect().await?;
-    let queues = queues(&vtq, args.queue.as_ref()).await?;
+    let queues = queues(&vtq, args.queue.as_slice()).await?;
     let filter = args.filter.at(vtq.now().await?)?;
     if args.count {
         return count(output, &queues, &filter).await;
     }
-    let mut listed: Vec<Listed> = Vec::new();
-    let mut errors = QueueErrors::new(queues.len());
-    for queue in &queues {
-        let name = queue.name();
-        let place = before.as_ref().map(|cursor| cursor.place_in(name));
-        match queue.dlq_find(&filter, args.limit, place).await {
-            Ok(page) => listed.extend(page.into_iter().map(|letter| (Cursor::of(name, &letter), letter))),
-            Err(error) => errors.keep(error)?,
-        }
-    }
+    let (found, errors) = from_each(&queues, async |queue| {
+        let place = before.as_ref().map(|cursor| cursor.place_in(queue.name()));
+        queue.dlq_find(&filter, args.limit, place).await
+    })
+    .await?;
+    let mut listed: Vec<Listed> =
+        found.into_iter().map(|(queue, letter)| (Cursor::of(&queue, &letter), letter)).collect();
     listed.sort_by_cached_key(|(cursor, _)| cursor.rank());
     let has_more = listed.len() >= usize::from(args.limit);
     listed.truncate(args.limit.into());
@@ -61,15 +58,12 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
-    match listed.last() {
-        None => {
-            output.remark(args.filter.no_match());
-            return Ok(Exit::Nothing);
-        }
-        Some((cursor, _)) if has_more && !output.is_json() => {
-            output.remark(&format!("there may be more: --before {cursor}"));
-        }
-        Some(_) => {}
+    let Some((last, _)) = listed.last() else {
+        output.remark(args.filter.no_match());
+        return Ok(Exit::Nothing);
+    };
+    if has_more {
+        output.advise(&format!("there may be more: --before {last}"));
     }
     Ok(Exit::Done)
 }

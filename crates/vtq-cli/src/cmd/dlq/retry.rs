@@ -104,7 +104,7 @@ pub(super) async fn all(
     let mut total = 0;
     let mut taken = 0;
     let (mut documents, mut changed_in) = (Vec::new(), Vec::new());
-    let queues = queues(&vtq, args.queue.as_ref()).await?;
+    let queues = queues(&vtq, args.queue.as_slice()).await?;
     let mut errors = QueueErrors::new(queues.len());
     let bar = output.progress("sent back", None);
     let mut pacer = args.rate.map(Pacer::new);

@@ -43,14 +43,12 @@ struct Payload<'a> {
 
 pub(super) async fn run(global: &Global, output: Output, args: &ListArgs) -> anyhow::Result<Exit> {
     let schedules = global.connect().await?.schedules().await?;
-    if output.is_json() {
-        output.json(&schedules.iter().map(|info| document(info, args.payload)).collect::<Vec<_>>())?;
-    } else if schedules.is_empty() {
-        output.remark("there are no schedules: add one with: vtq schedule add NAME");
-    } else {
-        output.table(table(&schedules))?;
+    output.list(schedules.iter().map(|info| document(info, args.payload)), || table(&schedules))?;
+    if schedules.is_empty() {
+        output.advise("there are no schedules: add one with: vtq schedule add NAME");
+        return Ok(Exit::Nothing);
     }
-    Ok(if schedules.is_empty() { Exit::Nothing } else { Exit::Done })
+    Ok(Exit::Done)
 }
 
 fn table(schedules: &[ScheduleInfo]) -> Table {
