@@ -4,6 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 
@@ -16,11 +18,12 @@ use crate::sql::wire::{Interval, RawJson};
 
 /// A schedule, and how far it has come.
 ///
-/// `Debug` shows neither the message nor its headers.
-#[derive(derive_more::Debug, Clone)]
+/// Neither `Debug` nor `Serialize` shows the message or its headers.
+#[derive(derive_more::Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct ScheduleInfo {
     /// Its name.
+    #[serde(rename = "schedule")]
     pub name: String,
     /// Whether it sends, and if not, why.
     pub state: ScheduleState,
@@ -37,14 +40,19 @@ pub struct ScheduleInfo {
     /// When it last sent, by a tick or by hand.
     pub last_sent_at: Option<DateTime<Utc>>,
     /// The message that it sent then.
+    #[serde(rename = "last_msg_id")]
     pub last_id: Option<MessageId>,
     /// How many messages it has sent.
+    #[serde(rename = "sent")]
     pub sent_total: u64,
     /// How many ticks were missed and not made up for.
+    #[serde(rename = "skipped")]
     pub skipped_total: u64,
     /// What becomes of ticks that nobody sent in time.
+    #[serde(flatten, serialize_with = "as_word_and_cap")]
     pub missed: Missed,
     /// How late a tick may be sent that does not count as missed.
+    #[serde(rename = "grace_ms", serialize_with = "as_millis")]
     pub grace: Duration,
     /// When its pause ends, if it ends by itself.
     pub paused_until: Option<DateTime<Utc>>,
@@ -57,14 +65,29 @@ pub struct ScheduleInfo {
     pub error_at: Option<DateTime<Utc>>,
     /// The headers of its messages, as JSON text; `null` where it has none.
     #[debug(skip)]
+    #[serde(skip)]
     pub headers: Box<RawValue>,
     /// Its message, as JSON text.
     #[debug(skip)]
+    #[serde(skip)]
     pub body: Box<RawValue>,
 }
 
+fn as_word_and_cap<S: Serializer>(missed: &Missed, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    let (word, cap) = missed.to_sql();
+    let mut fields = serializer.serialize_map(Some(2))?;
+    fields.serialize_entry("missed", word)?;
+    fields.serialize_entry("missed_cap", &matches!(missed, Missed::All { .. }).then_some(cap))?;
+    fields.end()
+}
+
+fn as_millis<S: Serializer>(length: &Duration, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    u64::try_from(length.as_millis()).unwrap_or(u64::MAX).serialize(serializer)
+}
+
 /// Whether a schedule sends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum ScheduleState {
     /// It does.

@@ -1,36 +1,19 @@
 //! `vtq schedule list`: the schedules, and how far each has come.
 
-use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use vtq::{Missed, ScheduleInfo, ScheduleState};
+use vtq::{ScheduleInfo, ScheduleState};
 
 use crate::args::Global;
 use crate::args::schedule::ListArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, Tone, instant, millis};
+use crate::output::{Cell, Output, Table, Tone, instant};
 
 /// A schedule, in JSON.
 #[derive(Serialize)]
 struct Document<'a> {
-    schedule: &'a str,
-    state: String,
-    cron: &'a str,
-    timezone: &'a str,
-    queue: &'a str,
-    next_at: Option<DateTime<Utc>>,
-    last_tick_at: Option<DateTime<Utc>>,
-    last_sent_at: Option<DateTime<Utc>>,
-    last_msg_id: Option<i64>,
-    sent: u64,
-    skipped: u64,
-    missed: &'static str,
-    missed_cap: Option<u16>,
-    grace_ms: u64,
-    paused_until: Option<DateTime<Utc>>,
-    pause_reason: Option<&'a str>,
-    error: Option<&'a str>,
-    error_at: Option<DateTime<Utc>>,
+    #[serde(flatten)]
+    info: &'a ScheduleInfo,
     #[serde(flatten)]
     payload: Option<Payload<'a>>,
 }
@@ -93,30 +76,5 @@ fn why(info: &ScheduleInfo) -> String {
 }
 
 fn document(info: &ScheduleInfo, has_payload: bool) -> Document<'_> {
-    let (missed, missed_cap) = match info.missed {
-        Missed::Skip => ("skip", None),
-        Missed::Once => ("once", None),
-        Missed::All { cap } => ("all", Some(cap)),
-    };
-    Document {
-        schedule: &info.name,
-        state: info.state.to_string(),
-        cron: &info.cron,
-        timezone: &info.timezone,
-        queue: &info.queue,
-        next_at: info.next_at,
-        last_tick_at: info.last_tick_at,
-        last_sent_at: info.last_sent_at,
-        last_msg_id: info.last_id,
-        sent: info.sent_total,
-        skipped: info.skipped_total,
-        missed,
-        missed_cap,
-        grace_ms: millis(info.grace),
-        paused_until: info.paused_until,
-        pause_reason: info.pause_reason.as_deref(),
-        error: info.error.as_deref(),
-        error_at: info.error_at,
-        payload: has_payload.then_some(Payload { headers: &info.headers, message: &info.body }),
-    }
+    Document { info, payload: has_payload.then_some(Payload { headers: &info.headers, message: &info.body }) }
 }
