@@ -2,8 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+use chrono::{DateTime, Utc};
 use serde_json::{Value, json};
-use vtq::{Failure, Fate, Lease, MessageId, QueueName, Reason};
+use vtq::{Failure, Fate, Lease, MessageId, Queue, QueueName, Reason};
 
 use crate::args::Global;
 use crate::args::message::{AckArgs, DeferArgs, ExtendArgs, FailArgs, LeaseArgs, ReleaseArgs};
@@ -11,86 +12,93 @@ use crate::args::name;
 use crate::exit::Exit;
 use crate::output::{Output, instant};
 
+/// How many leases are settled in one transaction. Each commit waits for the disk, and ten thousand of them would take
+/// longer than the leases are held.
+const BATCH: usize = 500;
+/// The outcome of a lease that is no longer held.
+const STALE: &str = "stale";
+
 pub(super) async fn ack(global: &Global, output: Output, args: AckArgs) -> anyhow::Result<Exit> {
-    let mut report = Report::new("acked");
-    let leases = name::leases(&args.leases.words)?;
-    let vtq = global.connect().await?;
-    for (queue, leases) in leases {
-        let settled = vtq.queue(&queue)?.ack_batch(&leases).await?;
-        report.add_all(&queue, &leases, &settled);
-    }
-    report.print(output)
+    settle_by_ids(global, output, &args.leases, "acked", async |queue, leases| queue.ack_batch(leases).await)
+        .await
 }
 
 pub(super) async fn extend(global: &Global, output: Output, args: ExtendArgs) -> anyhow::Result<Exit> {
-    let mut report = Report::new("extended");
-    let leases = name::leases(&args.leases.words)?;
-    let vtq = global.connect().await?;
-    for (queue, leases) in leases {
-        let held = vtq.queue(&queue)?.extend(&leases, args.vt).await?;
-        report.add_all(&queue, &leases, &held);
-    }
-    report.print(output)
+    let extend = async |queue: &Queue, leases: &[Lease]| queue.extend(leases, args.vt).await;
+    settle_by_ids(global, output, &args.leases, "extended", extend).await
 }
 
 pub(super) async fn release(global: &Global, output: Output, args: ReleaseArgs) -> anyhow::Result<Exit> {
-    let mut report = Report::new("released");
-    let leases = name::leases(&args.leases.words)?;
-    let vtq = global.connect().await?;
-    for (queue, leases) in leases {
-        let released = vtq.queue(&queue)?.release(&leases, args.reason.as_deref()).await?;
-        report.add_all(&queue, &leases, &released);
-    }
-    report.print(output)
+    let release = async |queue: &Queue, leases: &[Lease]| queue.release(leases, args.reason.as_deref()).await;
+    settle_by_ids(global, output, &args.leases, "released", release).await
 }
 
 pub(super) async fn fail(global: &Global, output: Output, args: FailArgs) -> anyhow::Result<Exit> {
-    let failure = failure(&args);
-    let reason = args.permanent.then_some(Reason::PermanentFailure);
-    each(global, output, &args.leases, "retrying", async |queue, leases| {
-        queue.fail_batch(leases, &failure, reason).await
-    })
-    .await
-}
-
-pub(super) async fn defer(global: &Global, output: Output, args: DeferArgs) -> anyhow::Result<Exit> {
-    each(global, output, &args.leases, "deferred", async |queue, leases| {
-        queue.defer_batch(leases, args.delay, args.reason.as_deref()).await
-    })
-    .await
-}
-
-fn failure(args: &FailArgs) -> Failure {
     let mut failure = Failure::new(args.error.as_deref().unwrap_or("failed by vtq fail"));
     if let Some(class) = &args.class {
         failure = failure.class(class);
     }
-    match args.retry_after {
-        Some(wait) => failure.retry_after(wait),
-        None => failure,
+    if let Some(wait) = args.retry_after {
+        failure = failure.retry_after(wait);
     }
+    let reason = args.permanent.then_some(Reason::PermanentFailure);
+    let fail = async |queue: &Queue, leases: &[Lease]| queue.fail_batch(leases, &failure, reason).await;
+    settle_by_fates(global, output, &args.leases, "retrying", fail).await
 }
 
-/// How many leases are settled in one transaction. Each commit waits for the disk, and ten thousand of them would take
-/// longer than the leases are held.
-const BATCH: usize = 500;
+pub(super) async fn defer(global: &Global, output: Output, args: DeferArgs) -> anyhow::Result<Exit> {
+    let reason = args.reason.as_deref();
+    let defer = async |queue: &Queue, leases: &[Lease]| queue.defer_batch(leases, args.delay, reason).await;
+    settle_by_fates(global, output, &args.leases, "deferred", defer).await
+}
 
-/// Settles batch by batch, for the verbs that answer what became of each message.
-async fn each(
+/// Runs a verb that returns the ids of the messages whose leases were held. Those are reported as `outcome`.
+async fn settle_by_ids(
     global: &Global,
     output: Output,
     args: &LeaseArgs,
-    again: &'static str,
-    settle: impl AsyncFn(&vtq::Queue, &[Lease]) -> vtq::Result<Vec<Fate>>,
+    outcome: &str,
+    verb: impl AsyncFn(&Queue, &[Lease]) -> vtq::Result<Vec<MessageId>>,
 ) -> anyhow::Result<Exit> {
-    let mut report = Report::new(again);
     let leases = name::leases(&args.words)?;
     let vtq = global.connect().await?;
+    let mut report = Report::default();
+    for (name, leases) in leases {
+        let settled: HashSet<MessageId> = verb(&vtq.queue(&name)?, &leases).await?.into_iter().collect();
+        // Of two leases on one message, only the later one can have been held.
+        let mut latest: HashMap<MessageId, i32> = HashMap::new();
+        for lease in &leases {
+            latest.entry(lease.id).and_modify(|ct| *ct = lease.read_ct.max(*ct)).or_insert(lease.read_ct);
+        }
+        for lease in leases {
+            let was_held = settled.contains(&lease.id) && latest[&lease.id] == lease.read_ct;
+            report.add(&name, lease, if was_held { outcome } else { STALE }, None);
+        }
+    }
+    report.print(output)
+}
+
+/// Runs a verb that returns the fate of each message, in batches. A message that will run again is reported as `again`.
+async fn settle_by_fates(
+    global: &Global,
+    output: Output,
+    args: &LeaseArgs,
+    again: &str,
+    verb: impl AsyncFn(&Queue, &[Lease]) -> vtq::Result<Vec<Fate>>,
+) -> anyhow::Result<Exit> {
+    let leases = name::leases(&args.words)?;
+    let vtq = global.connect().await?;
+    let mut report = Report::default();
     for (name, leases) in leases {
         let queue = vtq.queue(&name)?;
-        for part in leases.chunks(BATCH) {
-            for (lease, fate) in part.iter().zip(settle(&queue, part).await?) {
-                report.add(&name, *lease, fate);
+        for batch in leases.chunks(BATCH) {
+            for (&lease, fate) in batch.iter().zip(verb(&queue, batch).await?) {
+                match fate {
+                    Fate::Again { visible_at } => report.add(&name, lease, again, Some(visible_at)),
+                    Fate::Dead => report.add(&name, lease, "dead", None),
+                    Fate::Superseded => report.add(&name, lease, "superseded", None),
+                    Fate::LeaseLost => report.add(&name, lease, STALE, None),
+                }
             }
         }
     }
@@ -98,60 +106,27 @@ async fn each(
 }
 
 /// What became of the leases of a command.
+#[derive(Default)]
 struct Report {
-    /// The label for a successful call, such as `acked`.
-    usual: &'static str,
     lines: Vec<String>,
     documents: Vec<Value>,
     lost: Vec<String>,
 }
 
 impl Report {
-    fn new(usual: &'static str) -> Self {
-        Self { usual, lines: Vec::new(), documents: Vec::new(), lost: Vec::new() }
-    }
-
-    fn add_all(&mut self, queue: &QueueName, leases: &[Lease], settled: &[MessageId]) {
-        let settled: HashSet<MessageId> = settled.iter().copied().collect();
-        let mut latest: HashMap<MessageId, i32> = HashMap::new();
-        for lease in leases {
-            latest.entry(lease.id).and_modify(|ct| *ct = lease.read_ct.max(*ct)).or_insert(lease.read_ct);
-        }
-        for lease in leases {
-            // The answer names messages. Of two leases on one message only the later can have been held.
-            match settled.contains(&lease.id) && latest[&lease.id] == lease.read_ct {
-                true => self.note(queue, *lease, self.usual, true, json!({})),
-                false => self.note(queue, *lease, "stale", false, json!({})),
-            }
-        }
-    }
-
-    fn add(&mut self, queue: &QueueName, lease: Lease, fate: Fate) {
-        match fate {
-            Fate::Again { visible_at } => {
-                self.note(queue, lease, self.usual, true, json!({"visible_at": visible_at}));
-                if let Some(line) = self.lines.last_mut() {
-                    line.push_str(&format!(", due again at {}", instant(visible_at)));
-                }
-            }
-            Fate::Dead => self.note(queue, lease, "dead", true, json!({})),
-            Fate::Superseded => self.note(queue, lease, "superseded", true, json!({})),
-            Fate::LeaseLost => self.note(queue, lease, "stale", false, json!({})),
-        }
-    }
-
-    fn note(&mut self, queue: &QueueName, lease: Lease, outcome: &str, is_held: bool, mut more: Value) {
+    fn add(&mut self, queue: &QueueName, lease: Lease, outcome: &str, due_at: Option<DateTime<Utc>>) {
         let Lease { id, read_ct } = lease;
-        if is_held {
-            self.lines.push(format!("{queue}/{id} {outcome}"));
-        } else {
+        let mut document =
+            json!({"queue": queue.as_str(), "msg_id": id, "read_ct": read_ct, "outcome": outcome});
+        if outcome == STALE {
             self.lost.push(format!("{queue}/{id}:{read_ct}"));
+        } else if let Some(at) = due_at {
+            self.lines.push(format!("{queue}/{id} {outcome}, due again at {}", instant(at)));
+            document["visible_at"] = json!(at);
+        } else {
+            self.lines.push(format!("{queue}/{id} {outcome}"));
         }
-        more["queue"] = json!(queue.as_str());
-        more["msg_id"] = json!(id);
-        more["read_ct"] = json!(read_ct);
-        more["outcome"] = json!(outcome);
-        self.documents.push(more);
+        self.documents.push(document);
     }
 
     fn print(self, output: Output) -> anyhow::Result<Exit> {
