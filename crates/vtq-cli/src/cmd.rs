@@ -3,6 +3,7 @@
 mod attempts;
 mod backoff;
 mod bench;
+mod bulk;
 mod by_filter;
 mod by_id;
 mod cancel;
@@ -34,7 +35,6 @@ mod settle;
 mod shards;
 mod start;
 mod status;
-mod summary;
 mod undo;
 
 use opentelemetry_0_33::trace::FutureExt;

@@ -5,17 +5,13 @@ use chrono::{DateTime, Utc};
 use serde_json::json;
 use vtq::{BatchReport, MessageFilter, MessageId, Queue, QueueName, Undo};
 
-use super::summary::print_summary;
-use super::undo::hint;
+use super::bulk::{BATCH, at_most, print_summary, undo_hint};
 use crate::args::Global;
 use crate::args::filter::MessageFilterArgs;
 use crate::args::message::ManyArgs;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, messages};
-
-/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
-const BATCH: u16 = 1000;
 
 /// What a command does to messages.
 #[derive(Clone, Copy)]
@@ -143,17 +139,15 @@ pub(super) async fn run(
         }
     }
     let exit = print_summary(output, interrupt, sum.done, false, &text, &document)?;
-    hint(output, &name, undo, sum.done);
+    undo_hint(output, &name, undo, sum.done);
     Ok(exit)
 }
 
 async fn confirm(queue: &Queue, filter: &MessageFilter) -> anyhow::Result<bool> {
     let number = queue.count(filter).await?;
     let all = format!("all live messages of queue `{}`, {number},", queue.name());
-    match ask(&format!("cancel {all} whoever holds them?"))? {
-        Some(answer) => Ok(answer),
-        None => bail!("{all} would be cancelled: say --yes if that is what you want"),
-    }
+    ask(&format!("cancel {all} whoever holds them?"))?
+        .with_context(|| format!("{all} would be cancelled: say --yes if that is what you want"))
 }
 
 /// Runs batches until done, at the limit, or interrupted.
@@ -188,9 +182,4 @@ async fn work(
     }
     bar.finish();
     Ok(sum)
-}
-
-/// The size of the next batch, where only `left` more may be done.
-pub(super) fn at_most(batch: u16, left: u64) -> u16 {
-    u16::try_from(left).map_or(batch, |left| left.min(batch))
 }

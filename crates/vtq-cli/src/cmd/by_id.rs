@@ -1,6 +1,6 @@
 //! Applies a command to messages that are named by id, and reports those that it did not match.
 
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use vtq::{MessageId, Queue, Vtq};
 
 use super::locate::is_at;
@@ -51,10 +51,7 @@ pub(super) async fn each_of(
             (if is_done { &mut done } else { &mut not }).push(format!("{name}/{id}"));
         }
     }
-    let document = Map::from_iter([
-        (words.done.replace(' ', "_"), Value::from(done.clone())),
-        ("unmatched".to_owned(), json!(not)),
-    ]);
+    let document = json!({words.done.replace(' ', "_"): done, "unmatched": not});
     if output.is_json() || !done.is_empty() {
         let lines: Vec<String> = done.iter().map(|name| format!("{name} {}", words.done)).collect();
         output.done(&lines.join("\n"), &document)?;

@@ -3,10 +3,10 @@
 use anyhow::bail;
 use vtq::{MessageFilter, MessageId, Queue, Undo};
 
+use super::bulk::is_undo_unavailable;
 use super::by_filter::{self, Request, Verb};
 use super::by_id::{Wording, each};
 use super::locate;
-use super::undo::is_undo_unavailable;
 use crate::args::Global;
 use crate::args::filter::MessageFilterArgs;
 use crate::args::message::{CancelArgs, ManyArgs, MoveArgs, NameArgs, RetryArgs};
@@ -25,8 +25,7 @@ pub(super) async fn cancel(
         let request = Request { verb: Verb::Cancel, is_confirmed: args.yes, no_undo: args.no_undo };
         return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
-    check_single(&args.names, &args.many)?;
+    check_single(global, &args.names, &args.many).await?;
     let words = Wording {
         done: "cancelled",
         not: "not there, so not cancelled",
@@ -71,8 +70,7 @@ pub(super) async fn retry(
         let request = Request { verb: Verb::RunNow, is_confirmed: true, no_undo: true };
         return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
-    check_single(&args.names, &args.many)?;
+    check_single(global, &args.names, &args.many).await?;
     let words = Wording {
         done: "due now",
         not: "neither delayed nor retrying, so left as is",
@@ -92,8 +90,7 @@ pub(super) async fn move_to(
         let request = Request { verb: Verb::Move(&args.to), is_confirmed: true, no_undo: args.no_undo };
         return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
     }
-    locate::reject_bare_id(global, &args.names.words, locate::LIVE).await?;
-    check_single(&args.names, &args.many)?;
+    check_single(global, &args.names, &args.many).await?;
     let words = Wording {
         done: "moved",
         not: "not there, in flight, or with a unique key that is taken, so not moved",
@@ -107,8 +104,9 @@ pub(super) async fn move_to(
     .await
 }
 
-/// Rejects flags that need a filter, and a queue name without ids.
-fn check_single(names: &NameArgs, many: &ManyArgs) -> anyhow::Result<()> {
+/// Rejects an id without its queue, flags that need a filter, and a queue name without ids.
+async fn check_single(global: &Global, names: &NameArgs, many: &ManyArgs) -> anyhow::Result<()> {
+    locate::reject_bare_id(global, &names.words, locate::LIVE).await?;
     if many.dry_run || many.limit.is_some() {
         bail!("--dry-run and --limit go with --all or a filter such as --state");
     }

@@ -3,16 +3,16 @@
 mod figures;
 mod options;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use serde_json::{Map, Value, json};
 use vtq::{Created, ErrorKind, Exact, Queue, QueueOptions, WorkerInfo, WorkerState};
 
 use crate::args::Global;
 use crate::args::queue::{ChangeArgs, DropArgs, QueueCommand, RenameArgs, SetArgs, ShowArgs};
+use crate::cmd::bulk::is_undo_unavailable;
 use crate::cmd::cancel;
 use crate::cmd::metrics::live_count;
 use crate::cmd::per_queue::NO_QUEUES;
-use crate::cmd::undo::is_undo_unavailable;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, Tone, ask, instant};
@@ -103,13 +103,10 @@ async fn drop_queue(global: &Global, output: Output, args: DropArgs) -> anyhow::
         && let Some(held) = held(&queue).await?
     {
         let question = format!("queue `{name}` holds {held}");
-        match ask(&format!("{question}: drop it with all of that?"))? {
-            Some(true) => {}
-            Some(false) => {
-                output.remark(&format!("queue `{name}` was not dropped"));
-                return Ok(Exit::Nothing);
-            }
-            None => bail!("{question}: say --yes to drop it with all of that"),
+        let answer = ask(&format!("{question}: drop it with all of that?"))?;
+        if !answer.with_context(|| format!("{question}: say --yes to drop it with all of that"))? {
+            output.remark(&format!("queue `{name}` was not dropped"));
+            return Ok(Exit::Nothing);
         }
     }
     let is_dropped = queue.drop_queue().await?;

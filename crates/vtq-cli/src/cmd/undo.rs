@@ -5,18 +5,15 @@ use std::cmp::Reverse;
 use anyhow::{Context, bail};
 use chrono::DateTime;
 use serde_json::{Value, json};
-use vtq::{Act, ErrorKind, Queue, QueueName, Undo};
+use vtq::{Act, Queue, QueueName};
 
+use super::bulk::{BATCH, print_summary};
 use super::per_queue::{WithQueue, from_each, queues};
-use super::summary::print_summary;
 use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, instant, messages};
-
-/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
-const BATCH: u16 = 1000;
 
 pub(super) async fn run(
     global: &Global,
@@ -35,18 +32,6 @@ pub(super) async fn run(
         }
         _ if args.show => bail!("--show is for one act: give it as the list names it, QUEUE/ACT"),
         word => list(global, output, word.map(QueueName::new).transpose()?.as_slice()).await,
-    }
-}
-
-/// Says how an act is taken back, once it has removed something.
-pub(super) fn hint(output: Output, queue: &QueueName, undo: Undo, number: u64) {
-    if let Undo::Together(began_at) = undo
-        && number > 0
-    {
-        output.advise(&format!(
-            "for a day, this takes it back: vtq undo {queue}/{}",
-            began_at.timestamp_micros()
-        ));
     }
 }
 
@@ -152,9 +137,4 @@ fn chosen_by(act: &Act) -> String {
         !(["sent_before", "dead_before"].contains(&key.as_str()) && at.is_some_and(|at| at == act.began_at))
     });
     if filter.is_empty() { "all".into() } else { Value::Object(filter).to_string() }
-}
-
-/// Tells whether the undo table is missing, or this role may not use it.
-pub(super) fn is_undo_unavailable(error: &vtq::Error) -> bool {
-    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::TableMissing)
 }

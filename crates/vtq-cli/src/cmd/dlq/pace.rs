@@ -5,10 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::args::limits::Pace;
+use crate::cmd::bulk::BATCH;
 use crate::interrupt::Interrupt;
-
-/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
-pub(super) const BATCH: u16 = 1000;
 
 /// A step is at least this long, so that a high rate is not one transaction for each message.
 const STEP: Duration = Duration::from_millis(100);
@@ -40,10 +38,7 @@ impl Pacer {
             self.count();
         }
         // A timer may be a little early.
-        let whole = self.allowed.max(1.0).min(f64::from(BATCH));
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let whole = whole as u16;
-        whole
+        self.allowed.clamp(1.0, f64::from(BATCH)) as u16
     }
 
     /// Consumes tokens.

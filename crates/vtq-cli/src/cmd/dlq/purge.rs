@@ -6,12 +6,10 @@ use vtq::{Exact, Purge, Queue, QueueName, RedriveFilter, Undo};
 
 use crate::args::Global;
 use crate::args::dlq::PurgeArgs;
-use crate::cmd::by_filter::at_most;
+use crate::cmd::bulk::{at_most, is_undo_unavailable, print_summary, undo_hint};
 use crate::cmd::by_id::{Wording, each};
 use crate::cmd::locate;
 use crate::cmd::metrics::EXACT_COUNT_LIMIT;
-use crate::cmd::summary::print_summary;
-use crate::cmd::undo::{hint, is_undo_unavailable};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, ask, letters};
@@ -25,18 +23,13 @@ pub(super) async fn run(
     args: &PurgeArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    let takes_many = args.all || args.filter.is_given();
-    match takes_many {
-        true => many(global, output, args, interrupt).await,
-        false if args.dry_run => bail!("--dry-run goes with --all, --older-than or a filter such as --cause"),
-        false if args.limit.is_some() => {
-            bail!("--limit goes with --all, --older-than or a filter such as --cause")
-        }
-        false => some(global, output, args).await,
+    if args.all || args.filter.is_given() {
+        return many(global, output, args, interrupt).await;
     }
-}
-
-async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Result<Exit> {
+    if args.dry_run || args.limit.is_some() {
+        let flag = if args.dry_run { "--dry-run" } else { "--limit" };
+        bail!("{flag} goes with --all, --older-than or a filter such as --cause");
+    }
     locate::reject_bare_id(global, &args.names.words, locate::DEAD).await?;
     if let [word] = args.names.words.as_slice()
         && !word.contains('/')
@@ -52,16 +45,15 @@ async fn some(global: &Global, output: Output, args: &PurgeArgs) -> anyhow::Resu
         instead: "a live message is removed with `vtq cancel {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| {
-        let kept = match args.no_undo {
-            true => None,
-            false => Some(queue.dlq_purge_all(&RedriveFilter::new().ids(&[id]), 1, Undo::Alone).await),
-        };
-        match kept {
-            Some(Ok(1)) => Ok(true),
-            Some(Err(error)) if !is_undo_unavailable(&error) => Err(error),
-            // Fall back to a plain purge if undo is unavailable, or if the row was skipped because it is locked.
-            _ => Ok(queue.dlq_purge(Purge::One(id), 1).await? > 0),
+        if !args.no_undo {
+            match queue.dlq_purge_all(&RedriveFilter::new().ids(&[id]), 1, Undo::Alone).await {
+                Ok(1) => return Ok(true),
+                Err(error) if !is_undo_unavailable(&error) => return Err(error),
+                // Fall back to a plain purge if undo is unavailable, or if the row was skipped because it is locked.
+                _ => {}
+            }
         }
+        Ok(queue.dlq_purge(Purge::One(id), 1).await? > 0)
     })
     .await
 }
@@ -96,7 +88,7 @@ async fn many(
     let text = format!("{} purged", letters(number));
     let document = json!({"queue": name.as_str(), "purged": number});
     let exit = print_summary(output, interrupt, number, false, &text, &document)?;
-    hint(output, &name, undo, number);
+    undo_hint(output, &name, undo, number);
     Ok(exit)
 }
 
@@ -106,10 +98,8 @@ async fn confirm(queue: &Queue, no_undo: bool) -> anyhow::Result<bool> {
     let or_more = if metrics.is_estimated && number > EXACT_COUNT_LIMIT { " or more" } else { "" };
     let what = format!("all dead letters of queue `{}`, {number}{or_more},", queue.name());
     let end = if no_undo { " for good" } else { "" };
-    match ask(&format!("purge {what}{end}?"))? {
-        Some(answer) => Ok(answer),
-        None => bail!("{what} would be purged{end}: say --yes if that is what you want"),
-    }
+    ask(&format!("purge {what}{end}?"))?
+        .with_context(|| format!("{what} would be purged{end}: say --yes if that is what you want"))
 }
 
 /// Purges in batches until done, at the limit, or interrupted. Returns the count.

@@ -7,16 +7,14 @@ use anyhow::Context;
 use serde_json::json;
 use vtq::{Queue, QueueName, RedriveFilter, RedriveOptions, Undo};
 
-use super::pace::{BATCH, Pacer};
+use super::pace::Pacer;
 use super::trial;
 use crate::args::dlq::{PatchArgs, RetryAllArgs, RetryArgs};
 use crate::args::{Global, name};
-use crate::cmd::by_filter::at_most;
+use crate::cmd::bulk::{BATCH, at_most, print_summary, undo_hint};
 use crate::cmd::by_id::{Wording, each_of};
 use crate::cmd::locate;
 use crate::cmd::per_queue::{QueueErrors, queues};
-use crate::cmd::summary::print_summary;
-use crate::cmd::undo::hint;
 use crate::exit::Exit;
 use crate::input::file;
 use crate::interrupt::Interrupt;
@@ -33,12 +31,12 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let names = name::messages(&args.names.words)?;
     let body = args.body.as_deref().map(file::value).transpose()?;
     let vtq = global.connect().await?;
-    if args.to.is_none() && args.patch.patch.is_none() && body.is_none() {
+    let is_changed = args.patch.patch.is_some() || body.is_some();
+    if args.to.is_none() && !is_changed {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;
         return each_of(&vtq, output, names, words, plain).await;
     }
     let now = vtq.now().await?;
-    let is_changed = args.patch.patch.is_some() || body.is_some();
     let mut options = changed(&args.patch, args.to.as_ref()).together(now);
     if let Some(body) = body {
         options = options.message(body);
@@ -50,23 +48,19 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let exit = each_of(&vtq, output, names, words, async |queue, id| {
         let is_gone =
             !queue.redrive_with(1, &RedriveFilter::new().ids(&[id]), &options).await?.ids.is_empty();
-        *gone.borrow_mut().entry(queue.name().to_string()).or_insert(0) += u64::from(is_gone);
+        *gone.borrow_mut().entry(queue.name().clone()).or_insert(0) += u64::from(is_gone);
         Ok(is_gone)
     })
     .await?;
+    let undo = if is_changed { Undo::Together(now) } else { Undo::Never };
     for (name, number) in gone.into_inner() {
-        hint(
-            output,
-            &QueueName::new(&name)?,
-            if is_changed { Undo::Together(now) } else { Undo::Never },
-            number,
-        );
+        undo_hint(output, &name, undo, number);
     }
     Ok(exit)
 }
 
 /// Builds the redrive options from `--patch` and `--to`.
-pub(super) fn changed(patch: &PatchArgs, to: Option<&QueueName>) -> RedriveOptions {
+fn changed(patch: &PatchArgs, to: Option<&QueueName>) -> RedriveOptions {
     let mut options = RedriveOptions::new();
     if let Some(patch) = &patch.patch {
         options = options.patch(patch.clone());
@@ -94,7 +88,7 @@ pub(super) async fn all(
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =
             trial::run(output, &vtq, &vtq.queue(name)?, &filter, qty, &options, interrupt).await?;
-        hint(output, name, undo, number);
+        undo_hint(output, name, undo, number);
         return Ok(exit);
     }
     let (done, key, dry_key) = match &args.to {
@@ -157,7 +151,7 @@ pub(super) async fn all(
     };
     let exit = print_summary(output, interrupt, total, args.dry_run, &text, &document)?;
     for (queue, number) in &changed_in {
-        hint(output, queue, undo, *number);
+        undo_hint(output, queue, undo, *number);
     }
     Ok(trouble.unwrap_or(exit))
 }

@@ -10,7 +10,7 @@ use vtq::{ErrorKind, Queue, SendOptions, Vtq};
 use super::options::expiring;
 use crate::args::Global;
 use crate::args::send::SendArgs;
-use crate::cmd::summary::print_sent;
+use crate::cmd::bulk::print_sent;
 use crate::exit::Exit;
 use crate::input::position::Position;
 use crate::input::read_ahead::{Batch, ReadAhead, refused};

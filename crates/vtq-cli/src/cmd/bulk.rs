@@ -1,0 +1,59 @@
+//! What the commands that work on many messages share: the size of a batch, the summary, and the hint at `vtq undo`.
+
+use serde::Serialize;
+use serde_json::json;
+use vtq::{ErrorKind, Queue, QueueName, Undo};
+
+use crate::exit::Exit;
+use crate::interrupt::Interrupt;
+use crate::output::{Output, messages};
+
+/// Messages per transaction: enough for throughput, but few enough to hold locks only briefly.
+pub(super) const BATCH: u16 = 1000;
+
+/// Returns the size of the next batch when `--limit` allows only `left` more messages.
+pub(super) fn at_most(batch: u16, left: u64) -> u16 {
+    u16::try_from(left).map_or(batch, |left| left.min(batch))
+}
+
+/// Prints the result of a bulk command, and returns its exit code.
+pub(super) fn print_summary(
+    output: Output,
+    interrupt: &Interrupt,
+    number: u64,
+    is_dry_run: bool,
+    text: &str,
+    document: &impl Serialize,
+) -> anyhow::Result<Exit> {
+    match is_dry_run {
+        // The count is the result of a dry run, so `--quiet` does not suppress it.
+        true => output.result(text, document)?,
+        false => output.done(text, document)?,
+    }
+    if interrupt.is_requested() && !is_dry_run {
+        output.remark("interrupted: the rest is as it was");
+        return Ok(Exit::Interrupted);
+    }
+    Ok(if number == 0 { Exit::Nothing } else { Exit::Done })
+}
+
+/// Says how many were sent.
+pub(super) fn print_sent(output: Output, queue: &Queue, sent: u64) -> anyhow::Result<()> {
+    let text = format!("{} sent to {}", messages(sent), queue.name());
+    output.done(&text, &json!({"queue": queue.name().as_str(), "sent": sent}))
+}
+
+/// Names the `vtq undo` command that takes an act back, if the act changed any message and has kept a copy.
+pub(super) fn undo_hint(output: Output, queue: &QueueName, undo: Undo, number: u64) {
+    if let Undo::Together(began_at) = undo
+        && number > 0
+    {
+        let act = began_at.timestamp_micros();
+        output.advise(&format!("for a day, this takes it back: vtq undo {queue}/{act}"));
+    }
+}
+
+/// Tells whether the undo table is missing, or this role may not use it.
+pub(super) fn is_undo_unavailable(error: &vtq::Error) -> bool {
+    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::TableMissing)
+}
