@@ -28,11 +28,13 @@ pub(crate) mod start;
 pub(crate) mod undo;
 mod usage;
 
-pub(crate) use self::global::{CHOOSE_ONE, Color, Global, ONE_SHARD, is_blank};
+pub(crate) use self::global::{CHOOSE_ONE, Color, Global, ONE_SHARD};
 pub(crate) use self::usage::Usage;
 use clap::builder::Resettable;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches, Parser, Subcommand};
+
+use crate::environment::is_set;
 
 /// A message queue inside PostgreSQL.
 ///
@@ -210,12 +212,10 @@ pub(crate) fn parse() -> Result<Args, Usage> {
     Ok(args)
 }
 
-/// Lets a variable that is set and blank count as not given.
-///
-/// A compose file with `VTQ_URL: ${VTQ_URL:-}` leaves it like that where nobody has set it.
+/// Makes clap ignore the variables that are set but blank.
 fn without_blank_variables(command: clap::Command) -> clap::Command {
     let given = |arg: clap::Arg| match arg.get_env() {
-        Some(name) if is_blank(name) => arg.env(Resettable::Reset),
+        Some(name) if std::env::var_os(name).is_some() && !is_set(name) => arg.env(Resettable::Reset),
         _ => arg,
     };
     command.mut_args(given).mut_subcommands(without_blank_variables)

@@ -9,6 +9,7 @@ use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
 
 use crate::args::Global;
+use crate::environment::variable;
 use crate::output::{clean, is_coloured, print_error};
 
 /// Starts to log.
@@ -24,8 +25,7 @@ pub(crate) fn start(global: &Global) {
         (_, 2) => "info,vtq=debug",
         _ => "info,vtq=trace",
     };
-    let wanted = std::env::var("RUST_LOG").ok().filter(|wanted| !wanted.trim().is_empty());
-    let wanted = wanted.and_then(|wanted| match wanted.parse::<Targets>() {
+    let wanted = variable("RUST_LOG").and_then(|wanted| match wanted.parse::<Targets>() {
         Ok(filter) => Some(filter),
         Err(error) => {
             print_error(&format!("RUST_LOG is ignored: {error}"));

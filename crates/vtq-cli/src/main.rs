@@ -4,6 +4,7 @@
 
 mod args;
 mod cmd;
+mod environment;
 mod exit;
 mod input;
 mod interrupt;

@@ -1,29 +1,27 @@
 //! What a command prints: results on standard output, remarks on standard error, JSON or text.
 
 mod clean;
-mod length;
 mod live_table;
-mod plural;
 mod progress;
 mod stdio;
 mod table;
-mod truncate;
+mod text;
 
 use std::io::{self, IsTerminal};
 
 use serde::Serialize;
-use serde_json::Value;
 
 pub(crate) use self::clean::{clean, clean_lines, escape};
-pub(crate) use self::length::{ago, brief, millis};
 pub(crate) use self::live_table::LiveTable;
-pub(crate) use self::plural::{letters, messages};
 pub(crate) use self::progress::Progress;
 use self::stdio::print_raw;
 pub(crate) use self::stdio::{BrokenPipe, ask, print, print_error, stdout_closed};
-pub(crate) use self::table::{Cell, Table, Tone, instant};
-pub(crate) use self::truncate::{error_line, truncate};
+pub(crate) use self::table::{Cell, Table, Tone};
+pub(crate) use self::text::{
+    brief, error_line, instant, letters, messages, millis, truncate, unquoted, until,
+};
 use crate::args::{Color, Global};
+use crate::environment::is_set;
 
 /// Where results go, and in which form.
 #[derive(Debug, Clone, Copy)]
@@ -157,15 +155,9 @@ impl Output {
 
 /// Tells whether a stream is to be coloured.
 pub(crate) fn is_coloured(when: Color, is_terminal: bool) -> bool {
-    let refuses = std::env::var_os("NO_COLOR").is_some() && !crate::args::is_blank("NO_COLOR");
     match when {
         Color::Always => true,
         Color::Never => false,
-        Color::Auto => is_terminal && !refuses,
+        Color::Auto => is_terminal && !is_set("NO_COLOR"),
     }
-}
-
-/// Formats a JSON value, without the quotes if it is a string.
-pub(crate) fn unquoted(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -1,7 +1,6 @@
 //! What every command takes.
 
 use std::convert::identity;
-use std::ffi::OsStr;
 use std::sync::Once;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use clap::{ArgAction, ArgMatches, ValueEnum};
 use vtq::{ConnectOptions, Vtq};
 
 use super::secret::Secret;
+use crate::environment::is_set;
 
 /// The library's error for an operation that does not support shards, and the hint that we add to it.
 pub(crate) const ONE_SHARD: &str = "this works on one shard at a time";
@@ -160,7 +160,6 @@ impl Global {
 
     /// Tells whether a server was named, by option or in the environment.
     pub(crate) fn names_a_database(&self) -> bool {
-        let is_set = |name| std::env::var_os(name).is_some() && !is_blank(name);
         self.has_database_url() || !self.shard_urls().is_empty() || is_set("PGHOST") || is_set("PGHOSTADDR")
     }
 
@@ -183,9 +182,4 @@ async fn warn_of_other_shards(vtq: &Vtq) {
             tracing::warn!("this database is shard {shard} of {count}, and the others are left out: name all in VTQ_SHARD_URLS");
         });
     }
-}
-
-/// Tells whether a variable is set and has nothing in it but blanks.
-pub(crate) fn is_blank(variable: impl AsRef<OsStr>) -> bool {
-    std::env::var_os(variable).is_some_and(|value| value.to_string_lossy().trim().is_empty())
 }

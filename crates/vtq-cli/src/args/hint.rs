@@ -10,8 +10,12 @@ const PURGE: &str = "`vtq queue purge QUEUE` for its live messages, `vtq dlq pur
     `vtq queue drop QUEUE` for a queue with all in it";
 
 /// Each entry is (parent command, unknown subcommands, suggestion). A test checks that the suggestions exist.
-const COMMANDS: [(&str, &[&str], &str); 50] = [
-    ("vtq", &["work", "worker", "run", "consume"], "`vtq start --queues QUEUE --exec COMMAND`"),
+const COMMANDS: &[(&str, &[&str], &str)] = &[
+    (
+        "vtq",
+        &["work", "worker", "run", "consume", "queue:work", "queue:listen"],
+        "`vtq start --queues QUEUE --exec COMMAND`",
+    ),
     (
         "vtq",
         &["enqueue", "push", "publish", "insert", "produce", "add", "send-message"],
@@ -55,9 +59,6 @@ const COMMANDS: [(&str, &[&str], &str); 50] = [
         &["load"],
         "`vtq dlq import QUEUE FILE` for dead letters, `vtq send QUEUE --file FILE` for messages",
     ),
-    ("vtq", &["queue:work", "queue:listen"], "`vtq start --queues QUEUE --exec COMMAND`"),
-    ("vtq", &["queue:failed"], "`vtq dlq list`"),
-    ("vtq", &["queue:retry"], "`vtq dlq retry QUEUE/ID`, or `vtq dlq retry-all QUEUE`"),
     ("vtq", &["queue:flush", "queue:forget"], "`vtq dlq purge QUEUE/ID`, or `vtq dlq purge QUEUE --all`"),
     (
         "vtq",
@@ -68,8 +69,12 @@ const COMMANDS: [(&str, &[&str], &str); 50] = [
     ("vtq dlq", &["edit", "patch", "amend"], "`vtq dlq retry QUEUE/ID --patch JSON`"),
     ("vtq dlq", &["dump", "save", "backup"], "`vtq dlq export QUEUE`"),
     ("vtq dlq", &["load", "restore"], "`vtq dlq import QUEUE FILE`"),
-    ("vtq", &["redrive", "requeue", "replay"], "`vtq dlq retry QUEUE/ID`, or `vtq dlq retry-all QUEUE`"),
-    ("vtq", &["dead", "dead-letters", "failed"], "`vtq dlq list`"),
+    (
+        "vtq",
+        &["redrive", "requeue", "replay", "queue:retry"],
+        "`vtq dlq retry QUEUE/ID`, or `vtq dlq retry-all QUEUE`",
+    ),
+    ("vtq", &["dead", "dead-letters", "failed", "queue:failed"], "`vtq dlq list`"),
     ("vtq", &["restore", "revert", "undelete"], "`vtq undo`"),
     ("vtq", &["stop"], "`vtq pause QUEUE` to keep all workers from reading; Ctrl-C or SIGTERM ends a worker"),
     ("vtq", &["init", "install", "setup", "upgrade"], "`vtq migrate`"),
@@ -92,7 +97,7 @@ const COMMANDS: [(&str, &[&str], &str); 50] = [
 ];
 
 /// Each entry is (command, unknown flags, suggestion).
-const OPTIONS: [(&str, &[&str], &str); 7] = [
+const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "vtq start",
         &["--workers-only", "--scheduler-only", "--dispatcher-only"],
@@ -107,15 +112,13 @@ const OPTIONS: [(&str, &[&str], &str); 7] = [
         &["--http", "--listen", "--port", "--bind", "-p"],
         "type the address alone: `vtq serve 127.0.0.1:7979`",
     ),
+    ("vtq bench", &["--consumers", "--consumer", "--readers", "--pollers"], "type --workers"),
     ("vtq bench", &["--num-total-jobs"], "type --producers 0 --backlog"),
 ];
 
 /// What other workers call the number of messages that run at once.
 const CONCURRENCY: [&str; 6] =
     ["--concurrency", "--workers", "--threads", "--processes", "--max-workers", "-c"];
-
-/// What other benchmarks call `--workers`.
-const CONSUMERS: [&str; 4] = ["--consumers", "--consumer", "--readers", "--pollers"];
 
 /// Returns a hint for a parse error, or `None` if clap's own message is enough.
 pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) -> Option<String> {
@@ -141,9 +144,6 @@ pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) 
             }
             match name.as_str() {
                 "vtq start" => start(root, word, words),
-                "vtq bench" if CONSUMERS.contains(&word) => {
-                    Some(format!("`vtq bench` has no {word}: type --workers"))
-                }
                 name if ["--queue", "--queues"].contains(&word) && takes_queues(&command) => {
                     Some(format!("`{name}` has no {word}: type the name of the queue alone"))
                 }
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn each_word_points_to_a_command_that_is_there() {
         for (parent, from, instead) in COMMANDS {
-            for word in from {
+            for word in *from {
                 let said = said(&format!("{parent} {word} orders")).unwrap_or_default();
                 assert_eq!(said, format!("there is no `{parent} {word}`: type {instead}"));
             }

@@ -50,10 +50,15 @@ pub(crate) fn length(text: &str) -> Result<Duration, String> {
 
 /// Reads a length of time, or `none`.
 pub(crate) fn limit(text: &str) -> Result<Limit, String> {
-    match text.trim().eq_ignore_ascii_case("none") {
+    match is_none(text) {
         true => Ok(Limit(None)),
         false => length(text).map(|length| Limit(Some(length))).map_err(|why| format!("{why}; or none")),
     }
+}
+
+/// Tells whether an argument is the word `none`.
+pub(super) fn is_none(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("none")
 }
 
 /// Reads an instant.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::length::{length, seconds};
+use super::length::{is_none, length, seconds};
 use super::number::whole;
 
 /// A number that may be `none`.
@@ -63,10 +63,6 @@ fn number_in(text: &str) -> Result<Option<Pace>, String> {
         false => length(per)?,
     };
     Ok(Some(Pace { number, per }))
-}
-
-fn is_none(text: &str) -> bool {
-    text.trim().eq_ignore_ascii_case("none")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::args::Global;
 use crate::args::message::AttemptsArgs;
 use crate::cmd::locate;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, brief, instant, millis};
+use crate::output::{Cell, Output, Table, brief, error_line, instant, millis};
 
 /// An attempt, in JSON.
 #[derive(Serialize)]
@@ -36,6 +36,8 @@ pub(super) fn table(attempts: &[Attempt]) -> Table {
     let mut table =
         Table::new(["delivery", "attempt", "outcome", "ended", "took", "due again", "error", "worker"]);
     for attempt in attempts {
+        // A delivery that was given back has a reason instead of an error.
+        let why = [&attempt.reason, &attempt.error_class, &attempt.error_code, &attempt.error_message];
         table.row([
             Cell::number(attempt.read_ct),
             Cell::number(attempt.attempt),
@@ -43,18 +45,11 @@ pub(super) fn table(attempts: &[Attempt]) -> Table {
             Cell::text(instant(attempt.ended_at)),
             Cell::optional(took(attempt).map(brief)),
             Cell::optional(attempt.visible_at.map(instant)),
-            Cell::optional(why(attempt)),
+            Cell::optional(error_line(&why)),
             Cell::optional(attempt.worker.as_deref()),
         ]);
     }
     table
-}
-
-/// The error in one text, or the reason why it was given back.
-fn why(attempt: &Attempt) -> Option<String> {
-    let parts = [&attempt.reason, &attempt.error_class, &attempt.error_code, &attempt.error_message];
-    let parts: Vec<&str> = parts.into_iter().filter_map(|part| part.as_deref()).collect();
-    (!parts.is_empty()).then(|| parts.join(": "))
 }
 
 fn took(attempt: &Attempt) -> Option<std::time::Duration> {

@@ -7,7 +7,7 @@ use crate::args::Global;
 use crate::args::messages::MessagesArgs;
 use crate::cmd::per_queue::WithQueue;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, error_line, instant, messages};
+use crate::output::{Cell, Output, Table, error_line, instant, messages, truncate};
 
 pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -44,7 +44,7 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool) -> Table 
     heads.extend(has_payload.then_some("headers and payload"));
     let mut table = Table::new(heads);
     for message in found {
-        let error = error_line(message.error_class.as_deref(), message.error_message.as_deref());
+        let error = error_line(&[&message.error_class, &message.error_message]);
         let mut cells = vec![
             Cell::text(format!("{queue}/{}", message.id)),
             Cell::text(&message.state),
@@ -53,7 +53,7 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool) -> Table 
             Cell::number(message.attempts),
         ];
         cells.extend(has_keys.then(|| Cell::optional(keys(message))));
-        cells.push(Cell::optional(error));
+        cells.push(Cell::optional(error.as_deref().map(truncate)));
         let payload = [&message.headers, &message.body].into_iter().flatten().map(|json| json.get());
         cells.extend(has_payload.then(|| Cell::whole(payload.collect::<Vec<_>>().join(" "))));
         table.row(cells);

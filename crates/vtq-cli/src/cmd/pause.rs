@@ -9,15 +9,15 @@ use crate::args::Global;
 use crate::args::queue::{PauseArgs, PauseOptions, ResumeArgs};
 use crate::cmd::per_queue::queues_where;
 use crate::exit::Exit;
-use crate::output::{Output, brief, instant};
+use crate::output::{Output, brief, until};
 
 pub(super) async fn pause(global: &Global, output: Output, args: PauseArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let until = pause_end(&vtq, &args.pause).await?;
+    let end = pause_end(&vtq, &args.pause).await?;
     let mut results = Vec::new();
     for queue in queues_where(&vtq, args.name.as_slice(), |metrics| !metrics.is_paused).await? {
-        let was_running = queue.pause(args.pause.reason.as_deref(), until).await?;
-        results.push(describe_pause("queue", queue.name().as_str(), &args.pause, until, was_running));
+        let was_running = queue.pause(args.pause.reason.as_deref(), end).await?;
+        results.push(describe_pause("queue", queue.name().as_str(), &args.pause, end, was_running));
     }
     print(output, args.all, &results, "no queue is running")
 }
@@ -66,19 +66,18 @@ pub(super) fn describe_pause(
     noun: &str,
     name: &str,
     pause: &PauseOptions,
-    until: Option<DateTime<Utc>>,
+    end: Option<DateTime<Utc>>,
     was_running: bool,
 ) -> (String, Value) {
     let document = json!({
         noun: name,
         "paused": true,
         "was_paused": !was_running,
-        "paused_until": until,
+        "paused_until": end,
         "pause_reason": pause.reason,
     });
-    let end = until.map(|at| format!(" until {}", instant(at))).unwrap_or_default();
     let before = if was_running { "" } else { "; it was paused before" };
-    (format!("{noun} `{name}` is paused{end}{before}"), document)
+    (format!("{noun} `{name}` is paused{}{before}", until(end)), document)
 }
 
 /// The instant that lies this far ahead on the database's clock.

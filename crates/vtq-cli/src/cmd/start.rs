@@ -33,6 +33,7 @@ use crate::args::Global;
 use crate::args::serve::PageArgs;
 use crate::args::start::{Format, StartArgs};
 use crate::cmd::serve::PageServer;
+use crate::environment::variable;
 use crate::exit::Exit;
 use vtq::signals::Signals;
 
@@ -126,7 +127,7 @@ async fn serve(
     log: &Log,
 ) -> anyhow::Result<PageServer> {
     let vtq = global.lazy(|options| options.pool_size(2))?;
-    let token = std::env::var("VTQ_TOKEN").ok().filter(|token| !token.trim().is_empty());
+    let token = variable("VTQ_TOKEN");
     let needs_token = token.is_none() && !address.ip().is_loopback();
     let served = PageServer::bind(&vtq, address, &PageArgs { token, ..PageArgs::default() })
         .await

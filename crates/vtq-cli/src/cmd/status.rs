@@ -8,7 +8,7 @@ use vtq::{QueueName, WorkerInfo, WorkerState};
 
 use crate::args::{Global, StatusArgs};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, Tone, ago, instant, millis};
+use crate::output::{Cell, Output, Table, Tone, brief, instant, millis};
 
 /// Ages above this are highlighted. A healthy worker reports and polls more often.
 const SUSPICIOUS: Duration = Duration::from_secs(90);
@@ -105,7 +105,11 @@ fn state(state: WorkerState) -> Cell {
 fn age(age: Option<Duration>) -> Cell {
     match age {
         None => Cell::text("never"),
-        Some(age) => Cell::text(ago(age)).tone(if age > SUSPICIOUS { Tone::Bad } else { Tone::Plain }),
+        Some(age) => Cell::text(format!("{} ago", brief(age))).tone(if age > SUSPICIOUS {
+            Tone::Bad
+        } else {
+            Tone::Plain
+        }),
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::ops::Range;
 
-use chrono::{DateTime, SecondsFormat, Utc};
 use comfy_table::presets::NOTHING;
 use comfy_table::{Attribute, CellAlignment, ColumnConstraint, ContentArrangement};
 
@@ -251,11 +250,6 @@ fn wrap_widest_column(table: &mut comfy_table::Table) {
     for column in table.column_iter_mut().filter(|column| column.index != widest) {
         column.set_constraint(ColumnConstraint::ContentWidth);
     }
-}
-
-/// Writes an instant for people: UTC, to the second.
-pub(crate) fn instant(at: DateTime<Utc>) -> String {
-    at.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use crate::args::length::is_none;
+
 /// The statuses that can be final: 2xx is success, and 1xx is informational.
 const CHOOSABLE: RangeInclusive<u16> = 300..=999;
 
@@ -31,7 +33,7 @@ impl FromStr for FinalStatuses {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.trim().eq_ignore_ascii_case("none") {
+        if is_none(text) {
             return Ok(Self(Vec::new()));
         }
         text.split(',').map(|part| range(part.trim())).collect::<Result<_, _>>().map(Self)

@@ -9,7 +9,7 @@ use crate::args::Global;
 use crate::args::dlq::CausesArgs;
 use crate::cmd::per_queue::{WithQueue, from_each, queues};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, brief, error_line, instant, letters};
+use crate::output::{Cell, Output, Table, brief, error_line, instant, letters, truncate};
 
 pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -64,7 +64,7 @@ fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
         "its error",
     ]);
     for (queue, cause) in found {
-        let error = error_line(cause.error_class.as_deref(), cause.error_message.as_deref());
+        let error = error_line(&[&cause.error_class, &cause.error_message]);
         table.row([
             Cell::text(queue),
             Cell::text(&cause.cause),
@@ -74,7 +74,7 @@ fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
             Cell::text(brief((now - cause.last_dead_at).to_std().unwrap_or_default())),
             Cell::text(&cause.reason),
             Cell::text(format!("{queue}/{}", cause.example)),
-            Cell::optional(error),
+            Cell::optional(error.as_deref().map(truncate)),
         ]);
     }
     table

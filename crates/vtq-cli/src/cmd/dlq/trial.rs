@@ -12,7 +12,7 @@ use vtq::{
 
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, clean, letters, truncate};
+use crate::output::{Output, clean, error_line, letters, truncate};
 
 /// How often to look what has become of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -118,8 +118,7 @@ async fn outcome(queue: &Queue, found: MessageOutcome) -> anyhow::Result<Outcome
             Outcome::Removed { why: told["why"].as_str().unwrap_or("it was taken out").to_owned() }
         }
         is @ (Became::Failed | Became::Dead) => {
-            let error: Vec<String> = found.error_class.into_iter().chain(found.error_message).collect();
-            let error = (!error.is_empty()).then(|| error.join(": "));
+            let error = error_line(&[&found.error_class, &found.error_message]);
             Outcome::Failed { error, is_dead: is == Became::Dead }
         }
         _ => Outcome::Open,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use vtq::{Metrics, Throughput};
 
 use crate::cmd::metrics::EXACT_COUNT_LIMIT;
-use crate::output::{Cell, Table, Tone, brief, instant};
+use crate::output::{Cell, Table, Tone, brief, until};
 
 /// A queue, and what it got done within the last minute where that is known.
 pub(super) struct Row {
@@ -109,12 +109,6 @@ fn state(queue: &Metrics) -> Cell {
     if !queue.is_paused {
         return Cell::text("running");
     }
-    let mut text = "paused".to_owned();
-    if let Some(at) = queue.paused_until {
-        text.push_str(&format!(" until {}", instant(at)));
-    }
-    if let Some(reason) = &queue.pause_reason {
-        text.push_str(&format!(": {reason}"));
-    }
-    Cell::text(text).tone(Tone::Notable)
+    let reason = queue.pause_reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    Cell::text(format!("paused{}{reason}", until(queue.paused_until))).tone(Tone::Notable)
 }

@@ -3,7 +3,7 @@
 use vtq::{CancelCause, Ending, Stopped, WorkerEvent};
 
 use super::log::{Level, Line, Log};
-use crate::output::{instant, millis};
+use crate::output::{self, instant, millis};
 
 /// How many messages a line names.
 const SHOWN_IDS: usize = 10;
@@ -181,7 +181,7 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
                 .with("queue", queue.as_str())
         }
         WorkerEvent::QueuePaused { queue, until, reason } => {
-            let end = until.map(|at| format!(" until {}", instant(at))).unwrap_or_default();
+            let end = output::until(*until);
             let why = reason.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
             let text = format!("queue {queue} is paused{end}{why}: `vtq resume {queue}` ends that");
             let line = Line::new(Level::Info, "queue_paused", text).with("queue", queue.as_str());

@@ -17,6 +17,7 @@ use opentelemetry_sdk_0_33::trace::SdkTracerProvider;
 use tokio::runtime::Handle;
 
 use super::log::{Level, Line, Log};
+use crate::environment::variable;
 
 /// How long a request may take, unless a variable says otherwise. The specification's default.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -30,14 +31,13 @@ pub(super) struct Traces(Option<SdkTracerProvider>);
 impl Traces {
     /// Begins to trace, if the environment says where to.
     pub(super) fn start(log: &Log) -> anyhow::Result<Self> {
-        let is_wanted = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
-            .is_some()
-            && env::var("OTEL_TRACES_EXPORTER").map_or(true, |name| name.trim() != "none")
-            && !env::var("OTEL_SDK_DISABLED").is_ok_and(|word| word.trim().eq_ignore_ascii_case("true"));
-        if !is_wanted {
-            return Ok(Self(None));
-        }
-        let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL");
+        let endpoint = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")
+            .or_else(|| variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
+        let is_disabled = env::var("OTEL_TRACES_EXPORTER").is_ok_and(|name| name.trim() == "none")
+            || env::var("OTEL_SDK_DISABLED").is_ok_and(|word| word.trim().eq_ignore_ascii_case("true"));
+        let Some(endpoint) = endpoint.filter(|_| !is_disabled) else { return Ok(Self(None)) };
+        let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL")
+            .or_else(|| variable("OTEL_EXPORTER_OTLP_PROTOCOL"));
         if let Some(other) = protocol.filter(|name| name != "http/protobuf") {
             let text = format!("OTEL_EXPORTER_OTLP_PROTOCOL is {other}: spans are sent by http/protobuf");
             log.emit(Line::new(Level::Warn, "traces", text));
@@ -45,7 +45,7 @@ impl Traces {
         let exporter = SpanExporter::builder()
             .with_http()
             .with_protocol(Protocol::HttpBinary)
-            .with_http_client(Collector::new(log)?)
+            .with_http_client(Collector::new(&endpoint, log)?)
             .build()
             .context("cannot send spans by OTLP")?;
         let resource = Resource::builder();
@@ -69,12 +69,6 @@ impl Traces {
     }
 }
 
-/// Reads the variable for traces, or else that for everything. An empty one counts as none.
-fn variable(of_traces: &str, of_all: &str) -> Option<String> {
-    let read = |name: &str| env::var(name).ok().filter(|value| !value.trim().is_empty());
-    read(of_traces).or_else(|| read(of_all))
-}
-
 /// The exporter's HTTP client. It runs requests on our runtime, because the exporter's thread has none.
 #[derive(Debug)]
 struct Collector {
@@ -85,11 +79,11 @@ struct Collector {
 }
 
 impl Collector {
-    fn new(log: &Log) -> anyhow::Result<Self> {
-        let limit = variable("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT");
+    fn new(endpoint: &str, log: &Log) -> anyhow::Result<Self> {
+        let limit =
+            variable("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT").or_else(|| variable("OTEL_EXPORTER_OTLP_TIMEOUT"));
         let limit = limit.and_then(|limit| limit.trim().parse().ok()).map_or(LIMIT, Duration::from_millis);
-        let endpoint = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT");
-        let is_plain = endpoint.is_some_and(|endpoint| endpoint.trim().starts_with("http:"));
+        let is_plain = endpoint.trim().starts_with("http:");
         let client = super::url::client(is_plain).timeout(limit).build();
         let client = client.context("cannot set up the HTTP client for OTEL_EXPORTER_OTLP_ENDPOINT")?;
         Ok(Self { client, runtime: Handle::current(), log: log.clone(), is_lost: AtomicBool::new(false) })
