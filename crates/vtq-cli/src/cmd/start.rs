@@ -79,7 +79,7 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
         Err(error) = answer(page) => return Err(error),
         () = handle_signals(signals, stop, &log) => {
             groups.kill_all();
-            log.emit(Line::new(Level::Warn, "left", "left at once; messages in hand come back by their timeout"));
+            log.emit(Line::warn("left", "left at once; messages in hand come back by their timeout"));
             None
         }
     };
@@ -114,7 +114,7 @@ fn start_log(global: &Global, args: &StartArgs) -> anyhow::Result<Log> {
 async fn handle_signals(mut signals: Signals, stop: oneshot::Sender<()>, log: &Log) {
     let name = signals.next().await;
     let text = format!("{name}: stopping; a second signal leaves at once");
-    log.emit(Line::new(Level::Info, "signal", text).with("signal", name));
+    log.emit(Line::info("signal", text).with("signal", name));
     let _ = stop.send(());
     signals.next().await;
 }
@@ -133,7 +133,7 @@ async fn serve(
         .await
         .context("--http")?;
     let closed = if needs_token { "; the page itself needs a token: set VTQ_TOKEN" } else { "" };
-    log.emit(Line::new(Level::Info, "http", format!("answers at http://{}/{closed}", served.address)));
+    log.emit(Line::info("http", format!("answers at http://{}/{closed}", served.address)));
     Ok(served.of_worker(worker))
 }
 
@@ -153,7 +153,7 @@ fn builder(
     name: &Arc<OnceLock<Arc<str>>>,
 ) -> anyhow::Result<WorkerBuilder> {
     let served = format!("{} by {}", handlers.served, handlers.name);
-    let (events, name) = (log.clone(), name.clone());
+    let (log, name) = (log.clone(), name.clone());
     let mut builder = Worker::builder(vtq)
         .drain_timeout(args.drain_timeout)
         .grace(args.grace.saturating_add(REAP_MARGIN))
@@ -163,7 +163,9 @@ fn builder(
             if let WorkerEvent::Started { worker_id } = event {
                 let _ = name.set(worker_id.clone());
             }
-            events::emit(&events, event, &served);
+            if let Some(line) = events::line(&log, event, &served) {
+                log.emit(line);
+            }
         });
     if let Some(length) = args.vt {
         builder = builder.visibility_timeout(length);

@@ -8,13 +8,6 @@ use crate::output::{self, instant, millis};
 /// How many messages a line names.
 const SHOWN_IDS: usize = 10;
 
-/// Logs a worker event.
-pub(super) fn emit(log: &Log, event: &WorkerEvent, served: &str) {
-    if let Some(line) = line(log, event, served) {
-        log.emit(line);
-    }
-}
-
 /// Returns the final log line, with the worker's totals.
 pub(super) fn summary(stopped: &Stopped) -> Line {
     let Stopped { done, retried, given_back, dead, lost, late, interrupted, unrecorded, .. } = *stopped;
@@ -39,17 +32,18 @@ pub(super) fn summary(stopped: &Stopped) -> Line {
         .with("unrecorded", unrecorded)
 }
 
-fn line(log: &Log, event: &WorkerEvent, served: &str) -> Option<Line> {
+/// Returns the line for an event, or `None` if the event is not logged.
+pub(super) fn line(log: &Log, event: &WorkerEvent, served: &str) -> Option<Line> {
     Some(match event {
         WorkerEvent::Started { worker_id } => {
-            Line::new(Level::Info, "started", format!("worker {worker_id} serves {served}"))
+            Line::info("started", format!("worker {worker_id} serves {served}"))
                 .with("worker", worker_id.to_string())
                 .with("serves", served)
         }
         WorkerEvent::RunStarted { .. } | WorkerEvent::Settled { .. } => return run(log, event),
         WorkerEvent::LeaseLost { queue, id } => {
             let text = format!("{queue}/{id}: the lease is lost; delivered again, dead or cancelled");
-            Line::new(Level::Warn, "lease_lost", text).with("queue", queue.as_str()).with("msg_id", *id)
+            Line::warn("lease_lost", text).queue(queue).with("msg_id", *id)
         }
         // The `settled` line logs the error class. The error text is only stored with the attempt.
         WorkerEvent::Failed { .. } => return None,
@@ -60,30 +54,26 @@ fn line(log: &Log, event: &WorkerEvent, served: &str) -> Option<Line> {
                 CancelCause::TimedOut => ("timed_out", "has run into its time limit"),
                 _ => ("shutdown", "the drain timeout is over"),
             };
-            Line::new(Level::Warn, "cancelled", format!("{queue}/{id}: told to stop, {text}"))
-                .with("queue", queue.as_str())
+            Line::warn("cancelled", format!("{queue}/{id}: told to stop, {text}"))
+                .queue(queue)
                 .with("msg_id", *id)
                 .with("cause", cause)
         }
         WorkerEvent::RunsAlone { queue, id } => {
             let text = format!("{queue}/{id}: runs alone, since the delivery before left no outcome");
-            Line::new(Level::Info, "runs_alone", text).with("queue", queue.as_str()).with("msg_id", *id)
+            Line::info("runs_alone", text).queue(queue).with("msg_id", *id)
         }
         WorkerEvent::Stopping { running } => {
             let text = format!("stopping: no new messages, {running} running");
-            Line::new(Level::Info, "stopping", text).with("running", *running)
+            Line::info("stopping", text).with("running", *running)
         }
-        WorkerEvent::Asleep => Line::new(Level::Debug, "asleep", "nothing to do: waiting"),
+        WorkerEvent::Asleep => Line::debug("asleep", "nothing to do: waiting"),
         WorkerEvent::ScheduleFired { name, tick_at, id } => {
             let tick = instant(*tick_at);
-            Line::new(
-                Level::Debug,
-                "schedule_fired",
-                format!("schedule {name}: sent message {id} for {tick}"),
-            )
-            .with("schedule", name.as_str())
-            .with("tick", tick)
-            .with("msg_id", *id)
+            Line::debug("schedule_fired", format!("schedule {name}: sent message {id} for {tick}"))
+                .with("schedule", name.as_str())
+                .with("tick", tick)
+                .with("msg_id", *id)
         }
         _ => return trouble(event),
     })
@@ -94,8 +84,8 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
         WorkerEvent::RunStarted { queue, lease, attempt } => {
             let text = format!("{queue}/{} attempt {attempt}: started", lease.id);
             Some(
-                Line::new(Level::Debug, "run_started", text)
-                    .with("queue", queue.as_str())
+                Line::debug("run_started", text)
+                    .queue(queue)
                     .with("msg_id", lease.id)
                     .with("read_ct", lease.read_ct)
                     .with("attempt", *attempt),
@@ -111,7 +101,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
             let ran_ms = millis(*ran);
             let text = format!("{queue}/{} attempt {attempt}: {because}{ending} (ran {ran_ms} ms)", lease.id);
             let line = Line::new(level, "settled", text)
-                .with("queue", queue.as_str())
+                .queue(queue)
                 .with("msg_id", lease.id)
                 .with("read_ct", lease.read_ct)
                 .with("attempt", *attempt)
@@ -129,68 +119,54 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
 fn trouble(event: &WorkerEvent) -> Option<Line> {
     Some(match event {
         WorkerEvent::DatabaseLost { part, error } => {
-            Line::new(Level::Warn, "database_lost", format!("{part}: the database is away: {error}"))
+            Line::warn("database_lost", format!("{part}: the database is away: {error}"))
                 .with("part", *part)
                 .with("error", error.as_str())
         }
         WorkerEvent::PrimaryChanged { from, to, timeline } => {
             let text = format!("the primary is {to} now, on timeline {timeline}; it was {from}");
-            let line = Line::new(Level::Warn, "primary_changed", text);
+            let line = Line::warn("primary_changed", text);
             line.with("from", from.as_str()).with("to", to.as_str()).with("timeline", *timeline)
         }
         WorkerEvent::ConnectionCut { part, error } => {
             let text = format!("{part}: a connection was cut, and is made anew; this is said once: {error}");
-            Line::new(Level::Warn, "connection_cut", text).with("part", *part).with("error", error.as_str())
+            Line::warn("connection_cut", text).with("part", *part).with("error", error.as_str())
         }
         WorkerEvent::DatabaseBack { part, after } => {
             let away_ms = millis(*after);
-            Line::new(
-                Level::Info,
-                "database_back",
-                format!("{part}: the database is back after {away_ms} ms"),
-            )
-            .with("part", *part)
-            .with("away_ms", away_ms)
+            Line::info("database_back", format!("{part}: the database is back after {away_ms} ms"))
+                .with("part", *part)
+                .with("away_ms", away_ms)
         }
         WorkerEvent::ListenerDeaf { reason } => {
-            Line::new(Level::Warn, "listener_deaf", format!("no notifications, polling: {reason}"))
+            Line::warn("listener_deaf", format!("no notifications, polling: {reason}"))
                 .with("reason", reason.as_str())
         }
         WorkerEvent::ListenerHears => {
-            Line::new(Level::Info, "listener_hears", "listener reconnected: notifications arrive")
+            Line::info("listener_hears", "listener reconnected: notifications arrive")
         }
         WorkerEvent::QueueTrouble { queue, error } => {
-            let permission_hint = permission_hint(
-                error,
-                &format!("`vtq grant ROLE --to work --queue {queue}` gives the rights"),
-            );
-            let text = format!("queue {queue} cannot be served: {error}{permission_hint}");
-            Line::new(Level::Warn, "queue_trouble", text)
-                .with("queue", queue.as_str())
-                .with("error", error.as_str())
+            let hint = permission_hint(error, &grant(queue.as_str()));
+            let text = format!("queue {queue} cannot be served: {error}{hint}");
+            Line::warn("queue_trouble", text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::Unburied { queue, id, error } => {
             let text = format!("{queue}/{id}: it should be a dead letter, and is hidden instead: {error}");
-            Line::new(Level::Warn, "unburied", text)
-                .with("queue", queue.as_str())
-                .with("msg_id", *id)
-                .with("error", error.as_str())
+            Line::warn("unburied", text).queue(queue).with("msg_id", *id).with("error", error.as_str())
         }
         WorkerEvent::QueueBack { queue } => {
-            Line::new(Level::Info, "queue_back", format!("queue {queue} is served again"))
-                .with("queue", queue.as_str())
+            Line::info("queue_back", format!("queue {queue} is served again")).queue(queue)
         }
         WorkerEvent::QueuePaused { queue, until, reason } => {
             let end = output::until(*until);
             let why = reason.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
             let text = format!("queue {queue} is paused{end}{why}: `vtq resume {queue}` ends that");
-            let line = Line::new(Level::Info, "queue_paused", text).with("queue", queue.as_str());
+            let line = Line::info("queue_paused", text).queue(queue);
             let line = if let Some(at) = until { line.with("until", instant(*at)) } else { line };
             if let Some(why) = reason { line.with("reason", why.as_str()) } else { line }
         }
         WorkerEvent::QueueResumed { queue } => {
-            Line::new(Level::Info, "queue_resumed", format!("queue {queue} is no longer paused"))
-                .with("queue", queue.as_str())
+            Line::info("queue_resumed", format!("queue {queue} is no longer paused")).queue(queue)
         }
         // The text of the error stays with the attempts.
         WorkerEvent::QueueRests { queue, class, .. } => {
@@ -198,47 +174,40 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
             let text = format!(
                 "queue {queue} rests, since everything fails, at last with {class}: one message is tried now and then"
             );
-            Line::new(Level::Warn, "queue_rests", text).with("queue", queue.as_str()).with("class", class)
+            Line::warn("queue_rests", text).queue(queue).with("class", class)
         }
         WorkerEvent::QueueGoesOn { queue, after, .. } => {
             let text = format!("queue {queue} goes on after {} s: a message succeeded", after.as_secs());
-            let rested_ms = millis(*after);
-            Line::new(Level::Info, "queue_goes_on", text)
-                .with("queue", queue.as_str())
-                .with("rested_ms", rested_ms)
+            Line::info("queue_goes_on", text).queue(queue).with("rested_ms", millis(*after))
         }
         WorkerEvent::MaintenanceRefused { queue, error } => {
-            let permission_hint = permission_hint(
+            let hint = permission_hint(
                 error,
                 &format!("grant that, or have its owner run `vtq maintain {queue}` each hour"),
             );
             let text = format!(
-                "queue {queue} cannot be maintained, so nothing in it is ever removed: {error}{permission_hint}"
+                "queue {queue} cannot be maintained, so nothing in it is ever removed: {error}{hint}"
             );
-            Line::new(Level::Warn, "maintenance_refused", text)
-                .with("queue", queue.as_str())
-                .with("error", error.as_str())
+            Line::warn("maintenance_refused", text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::ScheduleTrouble { name, error } => {
-            Line::new(Level::Warn, "schedule_trouble", format!("schedule {name} cannot send: {error}"))
+            Line::warn("schedule_trouble", format!("schedule {name} cannot send: {error}"))
                 .with("schedule", name.as_str())
                 .with("error", error.as_str())
         }
         WorkerEvent::ScheduleBack { name } => {
-            Line::new(Level::Info, "schedule_back", format!("schedule {name} sends again"))
+            Line::info("schedule_back", format!("schedule {name} sends again"))
                 .with("schedule", name.as_str())
         }
         WorkerEvent::SchedulesRefused { error } => {
-            let permission_hint =
-                permission_hint(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
-            let text = format!("schedules are left to other workers: {error}{permission_hint}");
-            Line::new(Level::Warn, "schedules_refused", text).with("error", error.as_str())
+            let hint = permission_hint(error, &grant("QUEUE"));
+            let text = format!("schedules are left to other workers: {error}{hint}");
+            Line::warn("schedules_refused", text).with("error", error.as_str())
         }
         WorkerEvent::FiguresRefused { error, .. } => {
-            let permission_hint =
-                permission_hint(error, "`vtq grant ROLE --to work --queue QUEUE` gives the rights");
-            let text = format!("what this worker does is in no figures: {error}{permission_hint}");
-            Line::new(Level::Warn, "figures_refused", text).with("error", error.as_str())
+            let hint = permission_hint(error, &grant("QUEUE"));
+            let text = format!("what this worker does is in no figures: {error}{hint}");
+            Line::warn("figures_refused", text).with("error", error.as_str())
         }
         WorkerEvent::FoundDead { queue, reason, dead, ids, .. } => {
             let names: Vec<String> = ids.iter().take(SHOWN_IDS).map(|id| format!("{queue}/{id}")).collect();
@@ -247,15 +216,15 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
                 more => format!(" and {more} more"),
             };
             let text = format!("found dead, {reason}: {}{more}", names.join(", "));
-            Line::new(Level::Warn, "found_dead", text)
-                .with("queue", queue.as_str())
+            Line::warn("found_dead", text)
+                .queue(queue)
                 .with("reason", reason.as_str())
                 .with("dead", *dead)
                 .with("msg_ids", ids.clone())
         }
         WorkerEvent::Swept { queue, dead } => {
             let text = format!("queue {queue}: {dead} exhausted or expired, moved to the dead letters");
-            Line::new(Level::Warn, "swept", text).with("queue", queue.as_str()).with("dead", *dead)
+            Line::warn("swept", text).queue(queue).with("dead", *dead)
         }
         _ => return None,
     })
@@ -264,4 +233,8 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
 /// What to do where the worker's role lacks rights.
 fn permission_hint(error: &str, text: &str) -> String {
     if error.contains("SQLSTATE 42501") { format!(": {text}") } else { String::new() }
+}
+
+fn grant(queue: &str) -> String {
+    format!("`vtq grant ROLE --to work --queue {queue}` gives the rights")
 }

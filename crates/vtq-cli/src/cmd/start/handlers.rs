@@ -5,7 +5,7 @@ use vtq::{Capsule, Context, Handler, Message, Outcome};
 use super::child::{Groups, Program};
 use super::ending::RunResult;
 use super::exec::Exec;
-use super::log::{Level, Line, Log};
+use super::log::{Line, Log};
 use super::pipe::{self, Pipe};
 use super::url::Post;
 use crate::args::start::StartArgs;
@@ -95,7 +95,7 @@ impl Handler for Logged {
         let RunResult { outcome, why, is_spawn_error } = ended;
         if let Some(why) = why {
             if is_spawn_error {
-                self.log.emit(Line::new(Level::Warn, "not_started", format!("{queue}/{}: {why}", lease.id)));
+                self.log.emit(Line::warn("not_started", format!("{queue}/{}: {why}", lease.id)));
             }
             self.log.note(queue, lease, why);
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::args::start::Format;
 use chrono::{SecondsFormat, Utc};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use vtq::{Lease, QueueName};
 
 use crate::output::{clean, clean_lines};
@@ -46,6 +46,23 @@ impl Line {
         Self { level, event, text: text.into(), fields: Map::new() }
     }
 
+    pub(super) fn debug(event: &'static str, text: impl Into<String>) -> Self {
+        Self::new(Level::Debug, event, text)
+    }
+
+    pub(super) fn info(event: &'static str, text: impl Into<String>) -> Self {
+        Self::new(Level::Info, event, text)
+    }
+
+    pub(super) fn warn(event: &'static str, text: impl Into<String>) -> Self {
+        Self::new(Level::Warn, event, text)
+    }
+
+    /// Adds the field `queue`.
+    pub(super) fn queue(self, queue: &QueueName) -> Self {
+        self.with("queue", queue.as_str())
+    }
+
     /// Adds a field to the JSON form of the line.
     pub(super) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.fields.insert(name.to_owned(), value.into());
@@ -62,13 +79,11 @@ impl Line {
         match format {
             Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text)),
             Format::Json => {
-                let mut whole = Map::new();
-                whole.insert("time".into(), time.into());
-                whole.insert("level".into(), level.into());
-                whole.insert("event".into(), self.event.into());
-                whole.insert("text".into(), self.text.as_str().into());
-                whole.extend(self.fields.clone());
-                format!("{}\n", clean_lines(&Value::Object(whole).to_string()))
+                let mut whole = json!({"time": time, "level": level, "event": self.event, "text": self.text});
+                for (name, value) in &self.fields {
+                    whole[name] = value.clone();
+                }
+                format!("{}\n", clean_lines(&whole.to_string()))
             }
         }
     }
@@ -143,7 +158,7 @@ fn write(requests: &Receiver<Request>, format: Format, lost: &AtomicU64) {
         let missing = lost.swap(0, Ordering::Relaxed);
         if missing > 0 {
             let text = format!("{missing} lines are missing here: standard error is read too slowly");
-            let line = Line::new(Level::Warn, "lines_lost", text).with("lines", missing);
+            let line = Line::warn("lines_lost", text).with("lines", missing);
             let _ = std::io::stderr().write_all(line.render(format).as_bytes());
         }
     }

@@ -16,7 +16,7 @@ use opentelemetry_sdk_0_33::Resource;
 use opentelemetry_sdk_0_33::trace::SdkTracerProvider;
 use tokio::runtime::Handle;
 
-use super::log::{Level, Line, Log};
+use super::log::{Line, Log};
 use crate::environment::variable;
 
 /// How long a request may take, unless a variable says otherwise. The specification's default.
@@ -40,7 +40,7 @@ impl Traces {
             .or_else(|| variable("OTEL_EXPORTER_OTLP_PROTOCOL"));
         if let Some(other) = protocol.filter(|name| name != "http/protobuf") {
             let text = format!("OTEL_EXPORTER_OTLP_PROTOCOL is {other}: spans are sent by http/protobuf");
-            log.emit(Line::new(Level::Warn, "traces", text));
+            log.emit(Line::warn("traces", text));
         }
         let exporter = SpanExporter::builder()
             .with_http()
@@ -94,11 +94,9 @@ impl Collector {
         let was_lost = self.is_lost.swap(trouble.is_some(), Ordering::Relaxed);
         let line = match trouble {
             Some(why) if !was_lost => {
-                Line::new(Level::Warn, "traces_lost", format!("spans cannot be sent to {place}: {why}"))
+                Line::warn("traces_lost", format!("spans cannot be sent to {place}: {why}"))
             }
-            None if was_lost => {
-                Line::new(Level::Info, "traces_back", format!("spans are sent to {place} again"))
-            }
+            None if was_lost => Line::info("traces_back", format!("spans are sent to {place} again")),
             _ => return,
         };
         self.log.emit(line);

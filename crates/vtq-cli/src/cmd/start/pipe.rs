@@ -11,7 +11,7 @@ use vtq::{Context, Message};
 
 use super::child::Program;
 use super::ending::RunResult;
-use super::log::{Level, Line, Log};
+use super::log::{Line, Log};
 use super::pipe_child::{IdleState, PipeChild, ReplyError};
 use super::reply;
 use crate::args::start::Output;
@@ -72,7 +72,7 @@ impl Pipe {
             if child.has_stray_output && !std::mem::replace(&mut self.idle().has_warned_of_stray_output, true)
             {
                 let text = "a child of --pipe prints what is no reply on standard output: it belongs on standard error";
-                self.log.emit(Line::new(Level::Warn, "stray", text));
+                self.log.emit(Line::warn("stray", text));
             }
             let ended = answer
                 .and_then(|reply| reply::outcome(&reply, message.id(), self.defer).map_err(ReplyError::Bad));
@@ -101,8 +101,7 @@ impl Pipe {
                 IdleState::Waiting => return Ok(child),
                 // The child exited while idle, so no message is affected.
                 IdleState::Gone => {}
-                IdleState::UnexpectedOutput => self.log.emit(Line::new(
-                    Level::Warn,
+                IdleState::UnexpectedOutput => self.log.emit(Line::warn(
                     "unasked",
                     "a child of --pipe has printed more than one line for a message, and is replaced",
                 )),
