@@ -1,6 +1,5 @@
 //! Counts termination signals. The first asks a command to stop cleanly, and the second aborts it.
 
-use std::future::Future;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -17,17 +16,14 @@ pub(crate) struct Interrupt(watch::Receiver<u32>);
 impl Interrupt {
     /// Installs the signal handlers. From then on, termination signals do not kill the process.
     pub(crate) fn listen() -> Self {
-        let (sender, receiver) = watch::channel(0);
         // If the handlers cannot be installed, signals keep their default action and none is counted.
-        let signals = Signals::catch().ok();
+        let Ok(mut signals) = Signals::catch() else { return Self::never() };
+        let (sender, receiver) = watch::channel(0);
         tokio::spawn(async move {
-            if let Some(mut signals) = signals {
-                loop {
-                    signals.next().await;
-                    sender.send_modify(|times| *times += 1);
-                }
+            loop {
+                signals.next().await;
+                sender.send_modify(|times| *times += 1);
             }
-            std::future::pending::<()>().await;
         });
         Self(receiver)
     }

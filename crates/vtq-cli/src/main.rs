@@ -13,6 +13,7 @@ mod output;
 mod report;
 mod traceparent;
 
+use std::io::Write;
 use std::panic;
 use std::process::ExitCode;
 
@@ -58,7 +59,7 @@ fn print_usage(usage: &Usage) -> Exit {
             Exit::Done
         }
         Usage::Help(text) => {
-            eprint_all(text);
+            let _ = std::io::stderr().write_all(clean_lines(text).as_bytes());
             Exit::Failed
         }
         Usage::Wrong(line) => {
@@ -66,11 +67,6 @@ fn print_usage(usage: &Usage) -> Exit {
             Exit::Failed
         }
     }
-}
-
-fn eprint_all(text: &str) {
-    use std::io::Write;
-    let _ = std::io::stderr().lock().write_all(clean_lines(text).as_bytes());
 }
 
 async fn run(args: Args) -> Exit {

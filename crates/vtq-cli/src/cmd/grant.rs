@@ -13,10 +13,7 @@ use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let mut names = args.queues.clone();
-    if args.all {
-        names = vtq.queue_names().await?;
-    }
+    let names = if args.all { vtq.queue_names().await? } else { args.queues.clone() };
     let mut statements = vtq.grant_many(&names, &args.role, purpose(args.to), args.dry_run).await?;
     // Grants on shared objects can be listed once per queue, so remove the duplicates.
     let mut seen = HashSet::new();

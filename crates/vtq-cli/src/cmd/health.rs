@@ -26,18 +26,16 @@ pub(super) async fn run(output: Output, args: &HealthArgs) -> anyhow::Result<Exi
     let client = client.context("cannot set up the HTTP client")?;
     let answer = match client.get(&url).send().await {
         Ok(answer) => answer,
-        Err(error) if error.is_timeout() => return no(output, &format!("{url} does not answer")),
-        Err(_) => {
-            return no(output, &format!("nobody answers at {url}: start the worker with --http {address}"));
+        Err(error) => {
+            output.remark(&match error.is_timeout() {
+                true => format!("{url} does not answer"),
+                false => format!("nobody answers at {url}: start the worker with --http {address}"),
+            });
+            return Ok(Exit::Nothing);
         }
     };
     let is_well = answer.status().is_success();
     let says = answer.text().await.unwrap_or_default();
     output.remark(says.trim_end());
     Ok(if is_well { Exit::Done } else { Exit::Nothing })
-}
-
-fn no(output: Output, why: &str) -> anyhow::Result<Exit> {
-    output.remark(why);
-    Ok(Exit::Nothing)
 }

@@ -86,14 +86,8 @@ pub(super) async fn load_file<I: Loader>(
         connection.replace(Some((vtq.clone(), client.cancel_token())));
         let begin =
             client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).read_only(false);
-        let begun = async {
-            let tx = begin.start().await?;
-            tx.batch_execute(NO_LIMITS).await?;
-            Ok(tx)
-        };
-        let tx = begun.await.map_err(|error: tokio_postgres::Error| {
-            cannot("begin", error.as_db_error().map(|e| e.message()))
-        })?;
+        let tx = begin.start().await.map_err(|error| cannot("begin", &error))?;
+        tx.batch_execute(NO_LIMITS).await.map_err(|error| cannot("begin", &error))?;
         // A regular file's remarks were already printed during the check.
         let remarks = total.is_none().then_some(output);
         // Opening a FIFO blocks until it has a writer, and signals must be handled meanwhile.
@@ -105,7 +99,7 @@ pub(super) async fn load_file<I: Loader>(
             .await
             .with_context(nothing_sent)?;
         is_committing.set(true);
-        tx.commit().await.map_err(|error| cannot("commit", error.as_db_error().map(|e| e.message())))?;
+        tx.commit().await.map_err(|error| cannot("commit", &error))?;
         loader.print_summary(output, &queue, sent)?;
         if sent == 0 {
             output.remark(&format!("{} holds no {}", path.display(), I::NOUN));
@@ -198,6 +192,7 @@ async fn put_all<I: Loader>(
 }
 
 /// Builds a transaction error from the server's primary message. The detail is left out, because it may quote a row.
-fn cannot(what: &str, answer: Option<&str>) -> anyhow::Error {
-    anyhow!("cannot {what} the transaction: {}", answer.unwrap_or("the connection broke"))
+fn cannot(what: &str, error: &tokio_postgres::Error) -> anyhow::Error {
+    let why = error.as_db_error().map_or("the connection broke", |error| error.message());
+    anyhow!("cannot {what} the transaction: {why}")
 }

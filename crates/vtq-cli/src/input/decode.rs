@@ -79,36 +79,24 @@ impl<R: Read> Transcoder<R> {
 
     /// Writes what is complete, and at the end of the file also what is not.
     fn write(&mut self, is_over: bool) {
-        let mut text = String::new();
-        let mut unreadable = Vec::new();
+        let mut text = Vec::new();
         let mut push = |character: Option<char>| match character {
-            Some(character) => text.push(character),
-            // The place is kept by a character of the same length, which is replaced below.
-            None => {
-                unreadable.push(text.len());
-                text.push('\0');
-            }
+            Some(character) => text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            None => text.push(UNREADABLE),
         };
         let bytes = std::mem::take(&mut self.rest);
         let mut used = 0;
         if self.encoding.is_wide() {
+            let decode =
+                if self.encoding == Encoding::Utf32Be { u32::from_be_bytes } else { u32::from_le_bytes };
             for unit in bytes.chunks_exact(4) {
-                let unit = [unit[0], unit[1], unit[2], unit[3]];
-                let is_big = self.encoding == Encoding::Utf32Be;
-                push(char::from_u32(if is_big {
-                    u32::from_be_bytes(unit)
-                } else {
-                    u32::from_le_bytes(unit)
-                }));
+                push(char::from_u32(decode([unit[0], unit[1], unit[2], unit[3]])));
                 used += 4;
             }
         } else {
-            let is_big = self.encoding == Encoding::Utf16Be;
-            let unit = |pair: &[u8]| match is_big {
-                true => u16::from_be_bytes([pair[0], pair[1]]),
-                false => u16::from_le_bytes([pair[0], pair[1]]),
-            };
-            let mut units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
+            let decode =
+                if self.encoding == Encoding::Utf16Be { u16::from_be_bytes } else { u16::from_le_bytes };
+            let mut units: Vec<u16> = bytes.chunks_exact(2).map(|unit| decode([unit[0], unit[1]])).collect();
             // The second half of a character may be in the next read.
             if !is_over && units.last().is_some_and(|unit| (0xD800..0xDC00).contains(unit)) {
                 units.pop();
@@ -121,10 +109,6 @@ impl<R: Read> Transcoder<R> {
             used = bytes.len();
         }
         self.rest.extend_from_slice(&bytes[used..]);
-        let mut text = text.into_bytes();
-        for place in unreadable {
-            text[place] = UNREADABLE;
-        }
         self.text = Cursor::new(text);
     }
 }

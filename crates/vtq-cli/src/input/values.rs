@@ -170,21 +170,28 @@ impl<R: Read> Values<R> {
         self.line(0)
     }
 
-    /// Cuts off all up to the end of a line, which lies behind `from`.
+    /// Cuts off everything up to the first line end at or after `from`.
     fn line(&mut self, from: usize) -> io::Result<Token<'_>> {
+        self.cut_at(from, false, |text| find(text, LINE_ENDS))
+    }
+
+    /// Reads until `find_end` finds the end of a piece at or after `from`, or the input ends, and cuts the piece off.
+    fn cut_at(
+        &mut self,
+        from: usize,
+        has_neighbour: bool,
+        find_end: fn(&[u8]) -> Option<usize>,
+    ) -> io::Result<Token<'_>> {
         let mut at = from;
         loop {
             let rest = self.text.rest();
-            let end = find(&rest[at..], LINE_ENDS).map(|length| at + length);
+            let end = find_end(&rest[at..]).map(|length| at + length);
             at = end.unwrap_or(rest.len());
             if at > self.limit {
                 return self.too_long();
             }
-            if end.is_some() {
-                return Ok(self.cut(at, false));
-            }
-            if !self.text.fill()? {
-                return Ok(self.cut(at, false));
+            if end.is_some() || !self.text.fill()? {
+                return Ok(self.cut(at, has_neighbour));
             }
         }
     }
@@ -215,24 +222,10 @@ impl<R: Read> Values<R> {
                 Some(Found::End(end) | Found::Broken(end)) => Ok(self.cut(end, true)),
                 Some(Found::Nothing) => Ok(self.cut(self.text.rest().len(), true)),
             },
-            Some(_) => {
-                let mut at = 0;
-                loop {
-                    let is_end = |byte: &u8| matches!(byte, b',' | b']') || is_blank(*byte);
-                    let rest = self.text.rest();
-                    let end = rest[at..].iter().position(is_end).map(|length| at + length);
-                    at = end.unwrap_or(rest.len());
-                    if at > self.limit {
-                        return self.too_long();
-                    }
-                    if end.is_some() {
-                        return Ok(self.cut(at, true));
-                    }
-                    if !self.text.fill()? {
-                        return Ok(self.cut(at, true));
-                    }
-                }
-            }
+            // A number, `true`, `false` or `null` ends at a comma, a bracket or a blank.
+            Some(_) => self.cut_at(0, true, |text| {
+                text.iter().position(|&byte| matches!(byte, b',' | b']') || is_blank(byte))
+            }),
         }
     }
 

@@ -45,12 +45,12 @@ impl Progress {
 
     /// Prints a line even with `--quiet`.
     pub(super) fn print_always(&self, line: &str) {
-        // Write errors are ignored.
         self.write(&clean_lines(line));
     }
 
     fn write(&self, line: &str) {
         self.bar.suspend(|| {
+            // Write errors are ignored.
             let _ = writeln!(std::io::stderr(), "{line}");
         });
     }
@@ -58,7 +58,8 @@ impl Progress {
     /// Writes a line of a step, unless quiet, with a mark in a colour of its own.
     fn mark(&self, colour: &str, mark: &str, text: &str) {
         if !self.is_quiet {
-            self.write(&format!("  {} {}", self.paint(colour, mark), clean(text)));
+            let mark = if self.has_colour { format!("\x1b[{colour}m{mark}\x1b[0m") } else { mark.to_owned() };
+            self.write(&format!("  {mark} {}", clean(text)));
         }
     }
 
@@ -109,10 +110,6 @@ impl Progress {
     /// Removes the bar or the unfinished step.
     pub(super) fn clear(&self) {
         self.bar.finish_and_clear();
-    }
-
-    fn paint(&self, code: &str, text: &str) -> String {
-        if self.has_colour { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
     }
 }
 

@@ -23,14 +23,14 @@ pub(super) struct Supervisor {
     child: Option<Child>,
     /// Closing this stops the worker. It is stored separately because `Child::wait` would close it.
     stdin: Option<ChildStdin>,
-    /// How many processes there have been.
-    pub(super) size: u32,
+    /// How many worker processes have been started.
+    pub(super) started: u32,
 }
 
 impl Supervisor {
     /// Makes one that has not started yet.
     pub(super) fn new(database: &Database, pace: Duration) -> Self {
-        Self { url: database.throwaway_url(), pace, child: None, stdin: None, size: 0 }
+        Self { url: database.throwaway_url(), pace, child: None, stdin: None, started: 0 }
     }
 
     /// Starts the next worker; returns its process id.
@@ -67,7 +67,7 @@ impl Supervisor {
         let pid = child.id().unwrap_or_default();
         self.stdin = child.stdin.take();
         self.child = Some(child);
-        self.size += 1;
+        self.started += 1;
         Ok(pid)
     }
 

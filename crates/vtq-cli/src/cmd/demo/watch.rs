@@ -33,7 +33,7 @@ pub(super) async fn until_settled(
         tokio::select! {
             killed = supervisor.killed() => {
                 killed?;
-                let (number, next) = (supervisor.size, supervisor.size + 1);
+                let (number, next) = (supervisor.started, supervisor.started + 1);
                 progress.lost(&format!("worker {number} (pid {pid}) was killed by its message; worker {next} takes over"));
                 pid = supervisor.start()?;
             }

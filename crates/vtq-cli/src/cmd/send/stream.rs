@@ -46,11 +46,10 @@ pub(super) async fn run(
         bar: output.progress("sent", None),
     };
     loop {
-        let filled = tokio::select! {
+        let Filled { batch, end } = tokio::select! {
             filled = stream.fill(args.batch) => filled,
             () = interrupt.requested(1) => break,
         };
-        let Filled { batch, end } = filled;
         if let Some(End::Bad(why)) = end {
             return Err(anyhow!("{why}; {}", stream.position()));
         }
