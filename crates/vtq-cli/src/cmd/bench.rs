@@ -38,9 +38,7 @@ pub(super) async fn run(
     args: BenchArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
-    if let Err(why) = args.check() {
-        bail!(why);
-    }
+    args.check().map_err(anyhow::Error::msg)?;
     if let Some(path) = &args.plot {
         // Fail before the run, so that its results are not lost.
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());

@@ -1,13 +1,9 @@
 //! The result of a run, as `--json` prints it; lengths and sizes have their unit in the name.
 
-use std::time::Duration;
-
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use super::counters::{Counters, read};
-use super::sampler::Measurements;
-use super::series::{Second, round};
+use super::series::Second;
 use crate::args::bench::BenchArgs;
 use crate::output::millis;
 
@@ -100,68 +96,7 @@ pub(super) struct Quantiles {
     pub(super) max_us: u64,
 }
 
-/// The state at the end of a run.
-#[derive(Debug)]
-pub(super) struct Ending {
-    pub(super) interrupted: bool,
-    pub(super) sending: Duration,
-    pub(super) elapsed: Duration,
-    pub(super) left: u64,
-    pub(super) delayed: u64,
-    pub(super) dead: u64,
-    pub(super) on_ack: String,
-    pub(super) snapshot_held: Option<bool>,
-    pub(super) server: ServerFacts,
-}
-
 impl Report {
-    pub(super) fn new(
-        queue: &str,
-        args: &BenchArgs,
-        counters: &Counters,
-        measurements: Measurements,
-        ending: Ending,
-    ) -> Self {
-        let (sent, handled) = (read(&counters.sent), read(&counters.handled));
-        let messages = sent.max(handled);
-        let each = |number: f64| (messages > 0).then(|| round(number / messages as f64));
-        let cpu = |used: Option<Duration>| each(used?.as_secs_f64() * 1e6);
-        let rate = |number: u64, length: Duration| round(number as f64 / length.as_secs_f64().max(1e-6));
-        Self {
-            queue: queue.to_owned(),
-            kept: args.keep,
-            interrupted: ending.interrupted,
-            server: ending.server,
-            settings: Settings::new(args, ending.on_ack),
-            elapsed_ms: millis(ending.elapsed),
-            sending_ms: millis(ending.sending),
-            sent,
-            handled,
-            left: ending.left,
-            delayed: ending.delayed,
-            dead: ending.dead,
-            redelivered: read(&counters.redelivered),
-            foreign: read(&counters.foreign),
-            sent_per_second: rate(sent, ending.sending),
-            handled_per_second: rate(handled, ending.elapsed),
-            latency: Quantiles::of(&counters.waits.all()),
-            send: Quantiles::of(&counters.sends.all()),
-            messages,
-            backend_cpu_us_per_message: cpu(measurements.own_cpu),
-            server_cpu_us_per_message: cpu(measurements.server_cpu),
-            client_cpu_us_per_message: cpu(measurements.client_cpu),
-            wal_bytes: measurements.wal_bytes,
-            wal_bytes_per_message: measurements.wal_bytes.and_then(|bytes| each(bytes as f64)),
-            dead_rows_max: measurements.dead_rows_max,
-            table_bytes_max: measurements.table_bytes_max,
-            total_bytes_max: measurements.total_bytes_max,
-            notifications: measurements.notifications,
-            compactions: measurements.compactions,
-            snapshot_held: ending.snapshot_held,
-            series: measurements.series.seconds().to_vec(),
-        }
-    }
-
     /// Returns the caveats to print with the results.
     pub(super) fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
@@ -194,7 +129,7 @@ impl Report {
 }
 
 impl Settings {
-    fn new(args: &BenchArgs, on_ack: String) -> Self {
+    pub(super) fn new(args: &BenchArgs, on_ack: String) -> Self {
         Self {
             producers: args.producers,
             workers: args.workers,
@@ -213,7 +148,7 @@ impl Settings {
 }
 
 impl Quantiles {
-    fn of(lengths: &Histogram<u64>) -> Option<Self> {
+    pub(super) fn of(lengths: &Histogram<u64>) -> Option<Self> {
         let at = |quantile| lengths.value_at_quantile(quantile);
         (!lengths.is_empty()).then(|| Self {
             count: lengths.len(),

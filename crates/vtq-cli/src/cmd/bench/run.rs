@@ -14,13 +14,14 @@ use super::counters::{Counters, read};
 use super::live::Live;
 use super::payload::Writer;
 use super::producer::{Producer, Rate};
-use super::report::{Ending, Report, ServerFacts};
-use super::sampler::Sampler;
+use super::report::{Quantiles, Report, ServerFacts, Settings};
+use super::sampler::{Measurements, Sampler};
+use super::series::{per_second, round};
 use super::snapshot::Snapshot;
 use crate::args::Global;
 use crate::args::bench::BenchArgs;
 use crate::interrupt::Interrupt;
-use crate::output::Output;
+use crate::output::{Output, millis};
 
 /// How often to check whether all messages are handled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -83,10 +84,11 @@ impl Run {
         if args.backlog == 0 {
             self.start_workers(args, &mut workers, interrupt).await?;
         }
-        let began = sampler.begin().await;
+        let baseline = sampler.begin().await;
+        let began = baseline.at;
         let live = Live::start(output, args.limit(), args.backlog);
         let (stop_sampling, sampling) = watch::channel(false);
-        let sampler = tokio::spawn(sampler.run(sampling, live));
+        let sampler = tokio::spawn(sampler.run(baseline, sampling, live));
         let producers = self.start_producers(args, writer)?;
         if args.backlog > 0 {
             self.start_workers(args, &mut workers, interrupt).await?;
@@ -97,8 +99,7 @@ impl Run {
         let measurements = sampler.await.context("the sampler came to an end")?;
         workers.stop().await?;
 
-        let ending = self.ending(args, began, (sending, whole), interrupt).await?;
-        Ok(Report::new(self.queue.name().as_str(), args, &self.counters, measurements, ending))
+        self.report(args, began, (sending, whole), measurements, interrupt).await
     }
 
     /// Waits for sending and draining to finish. Returns the sending time and the total time.
@@ -139,33 +140,62 @@ impl Run {
         }
     }
 
-    /// Asks the database what is left.
-    async fn ending(
-        &self,
+    /// Asks the database what is left in the queue, and puts all figures of the run together.
+    async fn report(
+        self,
         args: &BenchArgs,
         began: Instant,
         (sending, whole): (Duration, Duration),
+        measurements: Measurements,
         interrupt: &Interrupt,
-    ) -> anyhow::Result<Ending> {
-        let last =
-            self.counters.last_handled().map_or(Duration::ZERO, |at| at.saturating_duration_since(began));
+    ) -> anyhow::Result<Report> {
+        let counters = &self.counters;
+        let last = counters.last_handled().map_or(Duration::ZERO, |at| at.saturating_duration_since(began));
         let metrics = self.queue.metrics(Exact::Yes).await?;
         let options = self.queue.options().await?;
         let left = left(&metrics);
-        Ok(Ending {
+        let on_ack = options.get("on_ack").and_then(|on_ack| on_ack.as_str()).unwrap_or_default();
+        let elapsed = match left > 0 && args.workers > 0 {
+            true => whole,
+            false if args.producers > 0 => sending.max(last),
+            false => last,
+        };
+        let (sent, handled) = (read(&counters.sent), read(&counters.handled));
+        let messages = sent.max(handled);
+        let per_message = |number: f64| (messages > 0).then(|| round(number / messages as f64));
+        let cpu = |used: Option<Duration>| per_message(used?.as_secs_f64() * 1e6);
+        Ok(Report {
+            queue: self.queue.name().to_string(),
+            kept: args.keep,
             interrupted: interrupt.is_requested(),
-            sending,
-            elapsed: match left > 0 && args.workers > 0 {
-                true => whole,
-                false if args.producers > 0 => sending.max(last),
-                false => last,
-            },
+            server: self.server,
+            settings: Settings::new(args, on_ack.to_owned()),
+            elapsed_ms: millis(elapsed),
+            sending_ms: millis(sending),
+            sent,
+            handled,
             left,
             delayed: metrics.delayed.unwrap_or_default(),
             dead: metrics.dead.unwrap_or_default(),
-            on_ack: options.get("on_ack").and_then(|on_ack| on_ack.as_str()).unwrap_or_default().to_owned(),
+            redelivered: read(&counters.redelivered),
+            foreign: read(&counters.foreign),
+            sent_per_second: per_second(sent, sending),
+            handled_per_second: per_second(handled, elapsed),
+            latency: Quantiles::of(&counters.waits.all()),
+            send: Quantiles::of(&counters.sends.all()),
+            messages,
+            backend_cpu_us_per_message: cpu(measurements.own_cpu),
+            server_cpu_us_per_message: cpu(measurements.server_cpu),
+            client_cpu_us_per_message: cpu(measurements.client_cpu),
+            wal_bytes: measurements.wal_bytes,
+            wal_bytes_per_message: measurements.wal_bytes.and_then(|bytes| per_message(bytes as f64)),
+            dead_rows_max: measurements.dead_rows_max,
+            table_bytes_max: measurements.table_bytes_max,
+            total_bytes_max: measurements.total_bytes_max,
+            notifications: measurements.notifications,
+            compactions: measurements.compactions,
             snapshot_held: self.snapshot.as_ref().map(Snapshot::is_held),
-            server: self.server.clone(),
+            series: measurements.series.seconds().to_vec(),
         })
     }
 

@@ -43,20 +43,19 @@ pub(super) struct Sampler {
     application: String,
     counters: Arc<Counters>,
     processes: Option<cpu::Server>,
-    first: Option<Baseline>,
     measurements: Measurements,
 }
 
 /// What the figures were when the clock started.
 #[derive(Debug, Clone, Copy)]
-struct Baseline {
+pub(super) struct Baseline {
     wal: Option<i64>,
     compactions: i64,
     server: Option<Duration>,
     client: Option<Duration>,
     notifications: Option<u64>,
     /// The start of the clock.
-    at: Instant,
+    pub(super) at: Instant,
 }
 
 /// What was seen in a run; `None`: not visible from here.
@@ -104,32 +103,34 @@ impl Sampler {
             application: application.to_owned(),
             counters,
             processes,
-            first: None,
             measurements: Measurements::default(),
         })
     }
 
     /// Takes the first figures, and starts the clock.
-    pub(super) async fn begin(&mut self) -> Instant {
+    pub(super) async fn begin(&mut self) -> Baseline {
         let wal = self.wal().await;
         let figures = self.figures().await;
         if let (Some(processes), Some(figures)) = (&mut self.processes, &figures) {
             processes.look(&figures.backends, true);
         }
-        let first = Baseline {
+        Baseline {
             wal,
             compactions: figures.map_or(0, |figures| figures.compactions),
             server: self.processes.as_ref().and_then(cpu::Server::all),
             client: cpu::this_process(),
             notifications: self.listener.as_ref().map(Listener::received),
             at: Instant::now(),
-        };
-        self.first.insert(first).at
+        }
     }
 
     /// Takes a sample every second, and a final one when it is stopped.
-    pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>, live: Live) -> Measurements {
-        let Some(first) = self.first else { return self.measurements };
+    pub(super) async fn run(
+        mut self,
+        first: Baseline,
+        mut stop: watch::Receiver<bool>,
+        live: Live,
+    ) -> Measurements {
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
@@ -177,12 +178,8 @@ impl Sampler {
         measurements.own_cpu = self.processes.as_ref().map(cpu::Server::own);
         measurements.server_cpu = since(self.processes.as_ref().and_then(cpu::Server::all), first.server);
         measurements.client_cpu = since(cpu::this_process(), first.client);
-        measurements.notifications = self
-            .listener
-            .as_ref()
-            .map(Listener::received)
-            .zip(first.notifications)
-            .map(|(now, then)| now - then);
+        let notifications = self.listener.as_ref().map(Listener::received);
+        measurements.notifications = notifications.zip(first.notifications).map(|(now, then)| now - then);
     }
 
     /// `None`: this server does not say, or not to this role.

@@ -64,11 +64,10 @@ impl Series {
         let (before, sent, handled) =
             self.last.as_ref().map_or((Duration::ZERO, 0, 0), |last| (last.at, last.sent, last.handled));
         let length = sample.at.saturating_sub(before);
-        let rate = |number: u64| round(number as f64 / length.as_secs_f64().max(1e-6));
         let second = Second {
             at_ms: millis(sample.at),
-            sent_per_second: rate(sample.sent - sent),
-            handled_per_second: rate(sample.handled - handled),
+            sent_per_second: per_second(sample.sent - sent, length),
+            handled_per_second: per_second(sample.handled - handled, length),
             latency_p50_us: sample.latency.map(|(p50, _)| p50),
             latency_p99_us: sample.latency.map(|(_, p99)| p99),
             table_bytes: sample.table_bytes,
@@ -86,6 +85,11 @@ impl Series {
     pub(super) fn seconds(&self) -> &[Second] {
         &self.seconds
     }
+}
+
+/// Returns a rate per second, rounded to one decimal.
+pub(super) fn per_second(number: u64, length: Duration) -> f64 {
+    round(number as f64 / length.as_secs_f64().max(1e-6))
 }
 
 /// Rounds a rate to one decimal.
