@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use rmcp::handler::server::router::tool::ToolRouter;
+use rmcp::handler::server::tool::IntoCallToolResult;
 use rmcp::handler::server::wrapper::Parameters;
-use rmcp::model::{CallToolResult, Implementation, ServerCapabilities, ServerConfig};
+use rmcp::model::{CallToolResponse, CallToolResult, Implementation, ServerCapabilities, ServerConfig};
 use rmcp::schemars::{self, JsonSchema};
 use rmcp::service::RequestContext;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
@@ -91,7 +92,14 @@ struct OfMessage {
     msg_id: i64,
 }
 
-type Answer = Result<CallToolResult, rmcp::ErrorData>;
+type Answer = Result<CallToolResult, QueryError>;
+
+/// An error is returned as content, so that the assistant can read it and correct its request.
+impl IntoCallToolResult for QueryError {
+    fn into_call_tool_result(self) -> Result<CallToolResponse, rmcp::ErrorData> {
+        Ok(CallToolResult::structured_error(json!({ "error": self.to_string() })).into())
+    }
+}
 
 #[tool_router]
 impl Tools {
@@ -114,16 +122,7 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn doctor(&self) -> Answer {
-        let found = self.watch.findings().await;
-        answer(found.map(|found| {
-            let finding = |finding: &vtq::Diagnosis| {
-                json!({
-                    "severity": finding.severity.to_string(), "object": finding.object, "says": finding.says,
-                    "remedy": finding.remedy,
-                })
-            };
-            json!({ "findings": found.iter().map(finding).collect::<Vec<_>>() })
-        }))
+        list("findings", self.watch.findings().await?.iter().map(|finding| json!(finding)))
     }
 
     #[tool(
@@ -132,10 +131,9 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn queues(&self) -> Answer {
-        let snapshot = self.watch.snapshot().await;
-        answer(snapshot.map(|snapshot| {
-            json!({ "at": snapshot.at, "queues": snapshot.queues.iter().map(queue_json).collect::<Vec<_>>() })
-        }))
+        let snapshot = self.watch.snapshot().await?;
+        let queues: Vec<Value> = snapshot.queues.iter().map(queue_json).collect();
+        Ok(CallToolResult::structured(json!({ "at": snapshot.at, "queues": queues })))
     }
 
     #[tool(
@@ -143,17 +141,14 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn workers(&self) -> Answer {
-        let snapshot = self.watch.snapshot().await;
-        answer(snapshot.map(|snapshot| {
-            let worker = |worker: &vtq::WorkerInfo| {
-                json!({
-                    "worker_id": worker.id, "state": worker.state().to_string(), "queues": worker.queues,
-                    "started_at": worker.started_at, "heartbeat_at": worker.heartbeat_at,
-                    "last_claim_at": worker.last_claim_at, "in_flight": worker.in_flight,
-                })
-            };
-            json!({ "workers": snapshot.workers.iter().map(worker).collect::<Vec<_>>() })
-        }))
+        let worker = |worker: &vtq::WorkerInfo| {
+            json!({
+                "worker_id": worker.id, "state": worker.state().to_string(), "queues": worker.queues,
+                "started_at": worker.started_at, "heartbeat_at": worker.heartbeat_at,
+                "last_claim_at": worker.last_claim_at, "in_flight": worker.in_flight,
+            })
+        };
+        list("workers", self.watch.snapshot().await?.workers.iter().map(worker))
     }
 
     #[tool(
@@ -166,13 +161,8 @@ impl Tools {
         context: RequestContext<RoleServer>,
     ) -> Answer {
         let may_read = self.may_read(&context);
-        let found = async {
-            let queue = self.watch.vtq.queue(&of.queue)?;
-            self.watch.dlq_summary(&queue).await
-        };
-        answer(found.await.map(|dlq_summary| {
-            json!({ "causes": dlq_summary.causes.iter().map(|cause| cause_json(cause, may_read)).collect::<Vec<_>>() })
-        }))
+        let dlq_summary = self.watch.dlq_summary(&self.watch.vtq.queue(&of.queue)?).await?;
+        list("causes", dlq_summary.causes.iter().map(|cause| cause_json(cause, may_read)))
     }
 
     #[tool(
@@ -185,22 +175,16 @@ impl Tools {
         context: RequestContext<RoleServer>,
     ) -> Answer {
         let may_read = self.may_read(&context);
-        let found = async {
-            let filter =
-                of.cause.iter().fold(RedriveFilter::new(), |filter, cause| filter.cause(cause.as_str()));
-            let limit = of.limit.unwrap_or(20).clamp(1, 100);
-            Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.dlq_find(&filter, limit, None).await?)
+        let filter = of.cause.iter().fold(RedriveFilter::new(), RedriveFilter::cause);
+        let letters = self.watch.vtq.queue(&of.queue)?.dlq_find(&filter, limit(of.limit), None).await?;
+        let letter = |letter: &DeadLetter| {
+            json!({
+                "msg_id": letter.id, "dead_lettered_at": letter.dead_lettered_at, "attempts": letter.attempts,
+                "reason": letter.reason, "error_class": letter.error_class,
+                "error_message": letter.error_message.as_ref().filter(|_| may_read),
+            })
         };
-        answer(found.await.map(|letters| {
-            let letter = |letter: &DeadLetter| {
-                json!({
-                    "msg_id": letter.id, "dead_lettered_at": letter.dead_lettered_at, "attempts": letter.attempts,
-                    "reason": letter.reason, "error_class": letter.error_class,
-                    "error_message": letter.error_message.as_ref().filter(|_| may_read),
-                })
-            };
-            json!({ "dead_letters": letters.iter().map(letter).collect::<Vec<_>>() })
-        }))
+        list("dead_letters", letters.iter().map(letter))
     }
 
     #[tool(
@@ -212,29 +196,23 @@ impl Tools {
         Parameters(of): Parameters<OfState>,
         context: RequestContext<RoleServer>,
     ) -> Answer {
-        let may_read = self.may_read(&context);
-        let found = async {
-            let filter = of.state.iter().fold(MessageFilter::new(), |filter, state| filter.state(state));
-            let limit = of.limit.unwrap_or(20).clamp(1, 100);
-            let queue = self.watch.vtq.queue(&of.queue)?;
-            Ok::<_, QueryError>(queue.find(&filter, limit, None, Payload::Without).await?)
+        let filter = of.state.iter().fold(MessageFilter::new(), MessageFilter::state);
+        let queue = self.watch.vtq.queue(&of.queue)?;
+        let found = queue.find(&filter, limit(of.limit), None, Payload::Without).await?;
+        let message = |message: &FoundMessage| {
+            json!({
+                "msg_id": message.id, "state": message.state, "enqueued_at": message.enqueued_at,
+                "visible_at": message.visible_at, "archived_at": message.archived_at,
+                "attempts": message.attempts, "priority": message.priority, "unique_key": message.unique_key,
+                "group_key": message.group_key, "exclusive_key": message.exclusive_key,
+                "error_class": message.error_class, "error_message": message.error_message,
+            })
         };
-        answer(found.await.map(|found| {
-            let message = |message: &FoundMessage| {
-                let mut document = json!({
-                    "msg_id": message.id, "state": message.state, "enqueued_at": message.enqueued_at,
-                    "visible_at": message.visible_at, "archived_at": message.archived_at,
-                    "attempts": message.attempts, "priority": message.priority, "unique_key": message.unique_key,
-                    "group_key": message.group_key, "exclusive_key": message.exclusive_key,
-                    "error_class": message.error_class, "error_message": message.error_message,
-                });
-                if !may_read {
-                    redact(&mut document);
-                }
-                document
-            };
-            json!({ "messages": found.iter().map(message).collect::<Vec<_>>() })
-        }))
+        let mut messages: Vec<Value> = found.iter().map(message).collect();
+        if !self.may_read(&context) {
+            messages.iter_mut().for_each(redact);
+        }
+        list("messages", messages.into_iter())
     }
 
     #[tool(
@@ -242,8 +220,8 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn options(&self, Parameters(of): Parameters<OfQueue>) -> Answer {
-        let found = async { Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.options().await?) };
-        answer(found.await.map(|options| json!({ "queue": of.queue, "options": options })))
+        let options = self.watch.vtq.queue(&of.queue)?.options().await?;
+        Ok(CallToolResult::structured(json!({ "queue": of.queue, "options": options })))
     }
 
     #[tool(
@@ -251,18 +229,15 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn schedules(&self) -> Answer {
-        let found = async { Ok::<_, QueryError>(self.watch.vtq.schedules().await?) };
-        answer(found.await.map(|found| {
-            let schedule = |info: &ScheduleInfo| {
-                json!({
-                    "schedule": info.name, "state": info.state.to_string(), "cron": info.cron,
-                    "timezone": info.timezone, "queue": info.queue, "next_at": info.next_at,
-                    "last_tick_at": info.last_tick_at, "last_msg_id": info.last_id, "sent": info.sent_total,
-                    "skipped": info.skipped_total, "pause_reason": info.pause_reason, "error": info.error,
-                })
-            };
-            json!({ "schedules": found.iter().map(schedule).collect::<Vec<_>>() })
-        }))
+        let schedule = |info: &ScheduleInfo| {
+            json!({
+                "schedule": info.name, "state": info.state.to_string(), "cron": info.cron,
+                "timezone": info.timezone, "queue": info.queue, "next_at": info.next_at,
+                "last_tick_at": info.last_tick_at, "last_msg_id": info.last_id, "sent": info.sent_total,
+                "skipped": info.skipped_total, "pause_reason": info.pause_reason, "error": info.error,
+            })
+        };
+        list("schedules", self.watch.vtq.schedules().await?.iter().map(schedule))
     }
 
     #[tool(
@@ -274,15 +249,12 @@ impl Tools {
         Parameters(of): Parameters<OfMessage>,
         context: RequestContext<RoleServer>,
     ) -> Answer {
-        let may_read = self.may_read(&context);
-        let found = async { Ok::<_, QueryError>(self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?) };
-        answer(found.await.map(|document| {
-            let mut document = serde_json::from_str(document.get()).unwrap_or(Value::Null);
-            if !may_read {
-                redact(&mut document);
-            }
-            document
-        }))
+        let facts = self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?;
+        let mut document = serde_json::from_str(facts.get()).unwrap_or(Value::Null);
+        if !self.may_read(&context) {
+            redact(&mut document);
+        }
+        Ok(CallToolResult::structured(document))
     }
 }
 
@@ -295,12 +267,14 @@ impl ServerHandler for Tools {
     }
 }
 
-/// Builds a tool result. An error is returned as content, so that the assistant can read it and correct its request.
-fn answer(found: Result<Value, QueryError>) -> Answer {
-    Ok(match found {
-        Ok(value) => CallToolResult::structured(value),
-        Err(error) => CallToolResult::structured_error(json!({ "error": error.to_string() })),
-    })
+/// Builds the answer `{"name": [items]}`.
+fn list(name: &str, items: impl Iterator<Item = Value>) -> Answer {
+    Ok(CallToolResult::structured(json!({ name: Value::from_iter(items) })))
+}
+
+/// Returns how many items a tool lists.
+fn limit(asked: Option<u16>) -> u16 {
+    asked.unwrap_or(20).clamp(1, 100)
 }
 
 fn queue_json(queue: &QueueSnapshot) -> Value {
