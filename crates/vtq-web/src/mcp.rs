@@ -285,7 +285,7 @@ fn queue_json(queue: &QueueSnapshot) -> Value {
         "retrying": metrics.retrying, "waiting": metrics.waiting, "dead": metrics.dead,
         "oldest_ready_s": seconds(metrics.oldest_ready_age), "is_paused": metrics.is_paused,
         "pause_reason": metrics.pause_reason, "workers": queue.workers, "error": metrics.error,
-        "done_last_minute": queue.throughput.as_ref().and_then(|throughput| throughput.done),
+        "done_last_minute": queue.done_last_minute(),
         "outage": queue.outage.as_ref().map(|outage| {
             json!({ "from": outage.from, "to": outage.to, "died": outage.died })
         }),

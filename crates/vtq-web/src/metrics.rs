@@ -114,7 +114,7 @@ fn registry(snapshot: Option<&Snapshot>, worker: Option<&WorkerHealth>) -> Regis
     });
     each("workers", "Running workers that serve the queue", |queue| Some(queue.workers as f64));
     each("done_last_minute", "Messages that were done within the last minute", |queue| {
-        queue.throughput.as_ref()?.done.map(|done| done as f64)
+        queue.done_last_minute().map(|done| done as f64)
     });
     each(
         "retried_last_minute",

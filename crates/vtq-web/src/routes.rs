@@ -2,7 +2,6 @@
 
 mod dead;
 mod message;
-mod now;
 mod queue;
 mod refusal;
 
@@ -31,7 +30,7 @@ use self::refusal::Refusal;
 /// All routes, behind the guard.
 pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>) -> Router {
     Router::new()
-        .route("/", get(now::show))
+        .route("/", get(overview))
         .route("/go", get(go))
         .route("/workers", get(workers))
         .route("/schedules", get(schedules))
@@ -69,6 +68,14 @@ impl FromRequestParts<Arc<Watch>> for Visitor {
     }
 }
 
+async fn overview(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Refusal> {
+    let snapshot = watch.snapshot().await?;
+    // If this query fails, the page is shown without findings.
+    let findings = watch.findings().await.unwrap_or_default();
+    let data = view::now::PageData { findings: &findings, error: None };
+    Ok(render(&watch, &visitor, &view::now::view(&snapshot, &data, &visitor)))
+}
+
 async fn workers(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Refusal> {
     let snapshot = watch.snapshot().await?;
     Ok(render(&watch, &visitor, &view::workers::view(&snapshot.workers, &visitor)))
@@ -95,8 +102,12 @@ async fn go(Query(goal): Query<Goal>) -> Redirect {
 }
 
 async fn not_found() -> Refusal {
-    let text = "The first page has all queues.".to_owned();
-    Refusal::new(StatusCode::NOT_FOUND, "There is no such page.".into(), text, "vtq queues".into())
+    Refusal::new(
+        StatusCode::NOT_FOUND,
+        "There is no such page.",
+        "The first page has all queues.",
+        "vtq queues",
+    )
 }
 
 /// Renders a [`Refusal`] as a full page, or shows the last snapshot if the database is unavailable.

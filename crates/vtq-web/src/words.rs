@@ -52,8 +52,7 @@ pub(crate) fn length(length: Duration) -> String {
     match seconds {
         0 if length.as_millis() < 100 => format!("{} ms", length.as_millis()),
         0..10 if length.subsec_millis() >= 50 => format!("{:.1} s", length.as_secs_f64()),
-        0..10 => format!("{seconds} s"),
-        10..60 => format!("{seconds} s"),
+        0..60 => format!("{seconds} s"),
         60..3_600 => pair(seconds / 60, "min", seconds % 60, "s"),
         3_600..86_400 => pair(seconds / 3_600, "h", seconds % 3_600 / 60, "min"),
         _ if seconds < 172_800 => pair(1, "day", seconds % 86_400 / 3_600, "h"),

@@ -52,8 +52,7 @@ pub(super) async fn list(
     Path(name): Path<String>,
     Query(params): Query<Params>,
 ) -> Result<Response, Refusal> {
-    let filter =
-        params.cause.as_deref().map_or_else(RedriveFilter::new, |cause| RedriveFilter::new().cause(cause));
+    let filter = params.cause.iter().fold(RedriveFilter::new(), RedriveFilter::cause);
     let before = params.at.and_then(DateTime::from_timestamp_micros).zip(params.id);
     let found = watch.vtq.queue(&name)?.dlq_find(&filter, letters::PAGE, before).await?;
     Ok(render(&watch, &visitor, &letters::view(&name, params.cause.as_deref(), &found, &visitor)))
@@ -78,15 +77,9 @@ pub(super) async fn purge(
     let found = dlq_summary.causes.iter().find(|cause| cause.cause == purge.cause);
     let typed: String = purge.number.chars().filter(char::is_ascii_digit).collect();
     let Some(cause) = found.filter(|cause| cause.letters.to_string() == typed) else {
-        let title = "Nothing was removed.".to_owned();
-        let text =
-            "That is not the number of letters that lie there now. Look again, and type it.".to_owned();
-        return Err(Refusal::new(
-            StatusCode::CONFLICT,
-            title,
-            text,
-            format!("vtq dlq purge {name} --cause {}", purge.cause),
-        ));
+        let text = "That is not the number of letters that lie there now. Look again, and type it.";
+        let command = format!("vtq dlq purge {name} --cause {}", purge.cause);
+        return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was removed.", text, &command));
     };
     tracing::info!(queue = %name, cause = purge.cause, "removes {typed}; the same by hand: vtq dlq purge {name} --cause {}", purge.cause);
     let (filter, act) = (letters_of(cause), watch.vtq.now().await?);

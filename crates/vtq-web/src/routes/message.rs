@@ -49,7 +49,7 @@ fn number(queue: &str, text: &str) -> Result<i64, Refusal> {
     text.trim().parse().map_err(|_| {
         let title = format!("“{text}” is no number of a message.");
         let says = format!("A message is named by its queue and its number, such as {queue}/42.");
-        Refusal::new(StatusCode::NOT_FOUND, title, says, format!("vtq messages {queue}"))
+        Refusal::new(StatusCode::NOT_FOUND, &title, &says, &format!("vtq messages {queue}"))
     })
 }
 

@@ -8,7 +8,7 @@ use maud::html;
 use vtq::{Error, ErrorKind};
 
 use crate::query_error::QueryError;
-use crate::view::{Place, View};
+use crate::view::View;
 use crate::watch::Snapshot;
 
 /// An error response. `routes::render_refusal` turns it into a full page.
@@ -32,21 +32,17 @@ impl Refusal {
         queues.truncate(10);
         let text = if queues.is_empty() { "There is none yet." } else { "Did you mean one of these?" };
         let title = format!("There is no queue “{name}”.");
-        let refusal = Self::new(StatusCode::NOT_FOUND, title, text.into(), "vtq queues".into());
+        let refusal = Self::new(StatusCode::NOT_FOUND, &title, text, "vtq queues");
         Self { queues, ..refusal }
     }
 
     pub(super) fn forbidden() -> Self {
         let text = "This page was opened without the right to act. Start it with it, and open the link that it prints.";
-        Self::new(
-            StatusCode::FORBIDDEN,
-            "You may look, not act.".into(),
-            text.into(),
-            "vtq serve --allow act".into(),
-        )
+        Self::new(StatusCode::FORBIDDEN, "You may look, not act.", text, "vtq serve --allow act")
     }
 
-    pub(super) fn new(status: StatusCode, title: String, text: String, command: String) -> Self {
+    pub(super) fn new(status: StatusCode, title: &str, text: &str, command: &str) -> Self {
+        let (title, text, command) = (title.into(), text.into(), command.into());
         Self { status, title, text, queues: Vec::new(), command, unavailable: None }
     }
 
@@ -55,14 +51,7 @@ impl Refusal {
             h1 { (self.title) }
             p.lead { (self.text) @for queue in &self.queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
         };
-        View {
-            title: self.title.clone(),
-            place: Place::Now,
-            body,
-            command: self.command.clone(),
-            as_of: None,
-            is_live: false,
-        }
+        View { is_live: false, ..View::new(self.title.clone(), body, self.command.clone()) }
     }
 }
 
@@ -83,7 +72,7 @@ impl From<QueryError> for Refusal {
             _ => (StatusCode::SERVICE_UNAVAILABLE, "That cannot be read now.", "vtq doctor"),
         };
         let text = crate::words::capital(&format!("{error}."));
-        let mut refusal = Self::new(status, title.into(), text, command.into());
+        let mut refusal = Self::new(status, title, &text, command);
         refusal.unavailable = error.is_unavailable().then(|| Box::new(error));
         refusal
     }

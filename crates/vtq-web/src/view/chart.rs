@@ -11,9 +11,10 @@ use crate::words::{Clock, count, length};
 /// Draws failed deliveries per minute, with deaths at the bottom and a bracket over the outage.
 pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
-    let all: Vec<u64> = (0..HOUR).map(|minute| hour.failed(minute)).collect();
-    let step = scale(all.iter().copied().max().unwrap_or(0));
-    let top = (3 * step).max(all.iter().copied().max().unwrap_or(0));
+    let all = hour.failures();
+    let most = all.into_iter().max().unwrap_or(0);
+    let step = scale(most);
+    let top = most.max(3 * step);
     let minutes: Vec<String> =
         (0..HOUR).map(|minute| format!("{},{}", hour.retried[minute], hour.died[minute])).collect();
     let height = |value: u64| 100.0 - percent(value, top);
@@ -121,7 +122,7 @@ fn step_path(values: &[u64], top: u64) -> PreEscaped<String> {
 }
 
 fn aria_label(hour: &Hour, outage: Option<&Outage>, clock: &Clock) -> String {
-    let failed: u64 = (0..HOUR).map(|minute| hour.failed(minute)).sum();
+    let failed: u64 = hour.failures().iter().sum();
     let died: u64 = hour.died.iter().sum();
     let span = outage.map_or_else(String::new, |outage| match outage.to {
         Some(to) => format!(" Most from {} to {}.", clock.when(outage.from), clock.when(to)),

@@ -3,7 +3,7 @@
 use maud::html;
 use vtq::{DeadLetter, Reason};
 
-use super::{Place, View, Visitor};
+use super::{View, Visitor};
 
 /// The number of rows on a page.
 pub(crate) const PAGE: u16 = 50;
@@ -16,7 +16,7 @@ pub(crate) fn view(queue: &str, cause: Option<&str>, letters: &[DeadLetter], vis
     });
     let body = html! {
         p.crumb {
-            a href="/" { "Now" } " / " a.m href=(format!("/q/{queue}")) { (queue) } " / "
+            (super::crumbs(queue)) " / "
             a href=(format!("/q/{queue}/dead?{}", filter.trim_end_matches('&'))) { "dead letters" }
         }
         h1 { (title) }
@@ -46,12 +46,5 @@ pub(crate) fn view(queue: &str, cause: Option<&str>, letters: &[DeadLetter], vis
         }
     };
     let cause = cause.map(|cause| format!(" --cause {cause}")).unwrap_or_default();
-    View {
-        title,
-        place: Place::Now,
-        body,
-        command: format!("vtq dlq list {queue}{cause}"),
-        as_of: None,
-        is_live: false,
-    }
+    View { is_live: false, ..View::new(title, body, format!("vtq dlq list {queue}{cause}")) }
 }

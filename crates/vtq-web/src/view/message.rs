@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use serde_json::{Map, Value};
 use vtq::{Attempt, MessageId, Reason};
 
-use super::{Place, View, Visitor};
+use super::{View, Visitor};
 use crate::words::{capital, count, length, number};
 
 /// How many of the most recent deliveries are shown.
@@ -40,6 +40,11 @@ impl PageData<'_> {
         self.facts.get("dead_letter")?.get(key)
     }
 
+    /// Returns why the message died, or an empty text if it is no dead letter.
+    fn reason(&self) -> &str {
+        self.letter("reason").and_then(Value::as_str).unwrap_or_default()
+    }
+
     fn is_dead(&self) -> bool {
         self.text("where") == "dead_letter"
     }
@@ -50,13 +55,13 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     let title = title(data, &name, visitor);
     let body = html! {
         p.crumb {
-            a href="/" { "Now" } " / " a.m href=(format!("/q/{}", data.queue)) { (data.queue) }
+            (super::crumbs(data.queue))
             @if data.is_dead() { " / " a href=(format!("/q/{}/dead", data.queue)) { "dead letters" } }
         }
         h1 { (title) }
         p.lead { (lead(data, visitor)) }
         @if data.is_dead() {
-            @let is_doubtful = Reason::may_die_again(data.letter("reason").and_then(Value::as_str).unwrap_or_default());
+            @let is_doubtful = Reason::may_die_again(data.reason());
             div.act {
                 (super::act_button(&format!("/q/{name}/redrive"), "Send it back", !is_doubtful, &format!("vtq dlq retry {name}"), visitor))
                 @if visitor.rights.may_act { span.why {
@@ -81,14 +86,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
             (content(data, &name, visitor))
         }
     };
-    View {
-        title,
-        place: Place::Now,
-        body,
-        command: format!("vtq explain {name}"),
-        as_of: None,
-        is_live: data.shown.is_none(),
-    }
+    View { is_live: data.shown.is_none(), ..View::new(title, body, format!("vtq explain {name}")) }
 }
 
 fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
@@ -130,10 +128,11 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
 
 fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let errors: Vec<String> = data.attempts.iter().filter_map(|attempt| error(attempt, visitor)).collect();
-    let span =
-        data.attempts.first().zip(data.attempts.last()).and_then(|(first, last)| {
-            (last.ended_at - first.started_at.unwrap_or(first.ended_at)).to_std().ok()
-        });
+    let span = data
+        .attempts
+        .first()
+        .zip(data.attempts.last())
+        .and_then(|(first, last)| (last.ended_at - begins(first)).to_std().ok());
     html! {
         // The sentence may name the message's group.
         @if !data.is_dead() {
@@ -148,7 +147,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             b { "“" bdi { (last) } "”" } "."
             @if let Some(span) = span.filter(|span| span.as_secs() > 0) { " It tried for " (length(span)) " in all." }
         } @else {
-            (capital(Reason::in_words(data.letter("reason").and_then(Value::as_str).unwrap_or_default()))) "."
+            (capital(Reason::in_words(data.reason()))) "."
         }
     }
 }
@@ -161,20 +160,21 @@ fn error(attempt: &Attempt, visitor: &Visitor) -> Option<String> {
         .or_else(|| super::error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
 }
 
+/// Returns when a delivery began, or when it ended if its beginning is not recorded.
+fn begins(attempt: &Attempt) -> DateTime<Utc> {
+    attempt.started_at.unwrap_or(attempt.ended_at)
+}
+
 /// Draws the deliveries on a time axis, which makes the backoff visible.
 fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
-    let begins = |attempt: &Attempt| attempt.started_at.unwrap_or(attempt.ended_at);
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else { return html! {} };
     let whole = (begins(last) - begins(first)).num_milliseconds().max(1) as f64;
     let place =
         |attempt: &Attempt| 90.0 * (begins(attempt) - begins(first)).num_milliseconds().max(0) as f64 / whole;
+    let wait = |pair: &[Attempt]| length((begins(&pair[1]) - pair[0].ended_at).to_std().unwrap_or_default());
     let mut aria_label = String::from("Deliveries, and the waits between them:");
     for pair in attempts.windows(2) {
-        let _ = write!(
-            aria_label,
-            " {},",
-            length((begins(&pair[1]) - pair[0].ended_at).to_std().unwrap_or_default())
-        );
+        let _ = write!(aria_label, " {},", wait(pair));
     }
     html! {
         svg.life width="100%" height="118" role="img" aria-label=(aria_label.trim_end_matches(',')) {
@@ -192,7 +192,7 @@ fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
                 @if to - from > 7.0 {
                     text x=(format!("{:.2}%", (from + to) / 2.0)) y="66" text-anchor="middle" {
                         @if to - from > 16.0 { tspan.wide { "waited " } }
-                        (length((begins(&pair[1]) - pair[0].ended_at).to_std().unwrap_or_default()))
+                        (wait(pair))
                     }
                 }
             }
@@ -228,11 +228,7 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             @if !is_same && visitor.rights.may_read { @if let Some(detail) = &attempt.error_detail { " " span { (super::error_text::cut(detail.lines().next().unwrap_or_default(), 200)) } } }
         };
         let who = attempt.worker.as_deref().unwrap_or_default();
-        lines.push(line(
-            attempt.started_at.unwrap_or(attempt.ended_at),
-            text,
-            who.rsplit_once(':').map_or(who, |(who, _)| who),
-        ));
+        lines.push(line(begins(attempt), text, who.rsplit_once(':').map_or(who, |(who, _)| who)));
         before = Some(attempt);
     }
     html! {
@@ -243,7 +239,7 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             @if let Some(last) = data.attempts.last().filter(|_| data.is_dead()) {
                 li.end {
                     time { (clock.to_the_millisecond(last.ended_at)) }
-                    p { "Dead: " (Reason::in_words(data.letter("reason").and_then(Value::as_str).unwrap_or_default())) }
+                    p { "Dead: " (Reason::in_words(data.reason())) }
                     span.w {}
                 }
             }

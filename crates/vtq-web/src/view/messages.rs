@@ -3,7 +3,7 @@
 use maud::html;
 use vtq::FoundMessage;
 
-use super::{Place, View, Visitor, error_text};
+use super::{View, Visitor, error_text};
 
 /// The number of rows on a page.
 pub(crate) const PAGE: u16 = 50;
@@ -28,7 +28,7 @@ pub(crate) fn view(queue: &str, state: Option<&str>, messages: &[FoundMessage], 
     let of_state = state.map(|state| format!("state={state}&")).unwrap_or_default();
     let next = messages.last().filter(|_| messages.len() == usize::from(PAGE));
     let body = html! {
-        p.crumb { a href="/" { "Now" } " / " a.m href=(format!("/q/{queue}")) { (queue) } }
+        p.crumb { (super::crumbs(queue)) }
         h1 { (title) }
         p.lead {
             "Only those that are "
@@ -64,12 +64,5 @@ pub(crate) fn view(queue: &str, state: Option<&str>, messages: &[FoundMessage], 
         }
     };
     let state = state.map(|state| format!(" --state {state}")).unwrap_or_default();
-    View {
-        title,
-        place: Place::Now,
-        body,
-        command: format!("vtq messages {queue}{state}"),
-        as_of: None,
-        is_live: false,
-    }
+    View { is_live: false, ..View::new(title, body, format!("vtq messages {queue}{state}")) }
 }

@@ -58,6 +58,13 @@ pub(crate) struct View {
     pub(crate) is_live: bool,
 }
 
+impl View {
+    /// Creates a view under "Now" that the script refreshes, and that shows no snapshot.
+    pub(crate) fn new(title: String, body: Markup, command: impl Into<String>) -> Self {
+        Self { title, place: Place::Now, body, command: command.into(), as_of: None, is_live: true }
+    }
+}
+
 /// Adds the header and footer to a view. With `is_unavailable`, everything but the headline is greyed out.
 pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailable: bool) -> Markup {
     let link = |place: Place, path: &str, name: &str| {
@@ -118,7 +125,17 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
 
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath d='M1.5 2v12M4 2v12M8 2v12M14.5 2v12' stroke='%23c0261f' stroke-width='1.8'/%3E%3C/svg%3E";
 
-/// A command, to copy.
+/// Renders the name of a queue as a link to its page.
+fn queue_link(queue: &str) -> Markup {
+    html! { a.m href=(format!("/q/{queue}")) { (queue) } }
+}
+
+/// Renders the beginning of the breadcrumbs of a page below a queue: `Now / orders`.
+fn crumbs(queue: &str) -> Markup {
+    html! { a href="/" { "Now" } " / " (queue_link(queue)) }
+}
+
+/// Renders a command as a button that copies it.
 fn command(text: &str) -> Markup {
     html! { button.cmd type="button" { (text) } }
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use vtq::Diagnosis;
 
 use super::error_text::with_errors;
-use super::{Place, View, Visitor, cell, chart, command};
+use super::{View, Visitor, cell, chart, command};
 use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{Clock, capital, count, length, number, several};
@@ -94,14 +94,7 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
         (findings(&headline, data.findings, &visitor.clock))
         @if !snapshot.queues.is_empty() { (queues(snapshot, visitor)) }
     };
-    View {
-        title,
-        place: Place::Now,
-        body,
-        command: "vtq doctor; vtq queues".into(),
-        as_of: Some(snapshot.at),
-        is_live: true,
-    }
+    View { as_of: Some(snapshot.at), ..View::new(title, body, "vtq doctor; vtq queues") }
 }
 
 /// Returns the title, the heading with its lead paragraph, and the suggested action.
@@ -170,7 +163,7 @@ fn say(
             let end = outage.to.unwrap_or(snapshot.at);
             let span = format!("{} to {}", clock.when(outage.from), clock.when(end));
             let fails = queue.hour.failed(HOUR - 1) + queue.hour.failed(HOUR - 2);
-            let done = queue.throughput.as_ref().and_then(|throughput| throughput.done).unwrap_or(0);
+            let done = queue.done_last_minute().unwrap_or(0);
             let works = match queue.was_done_since(end) {
                 _ if fails > done => "But deliveries fail again.",
                 true => "It works again.",
@@ -310,17 +303,16 @@ fn queues(snapshot: &Snapshot, visitor: &Visitor) -> Markup {
 fn row(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
     let metrics = &queue.metrics;
     let age = metrics.oldest_ready_age.map(length);
-    let all: Vec<u64> = (0..HOUR).map(|minute| queue.hour.failed(minute)).collect();
     html! {
         tr {
-            td { a.m href=(format!("/q/{}", queue.name())) { (queue.name()) } }
+            td { (super::queue_link(queue.name())) }
             (cell(metrics.ready, "ready", None))
             (cell(metrics.in_flight, "in flight", None))
-            (cell(metrics.delayed.zip(metrics.waiting).map(|(delayed, waiting)| delayed + waiting), "delayed", None))
+            (cell(queue.delayed_or_waiting(), "delayed", None))
             (cell(metrics.retrying, "retrying", Some("retry")))
             (cell(metrics.dead, "dead", Some("dead")))
             td.n.z[age.is_none()] data-l="oldest ready" { (age.as_deref().unwrap_or("–")) }
-            td.g.hide-m { (chart::spark(&all, "retried")) }
+            td.g.hide-m { (chart::spark(&queue.hour.failures(), "retried")) }
             (super::state(queue, visitor))
         }
     }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde_json::{Map, Value};
 use vtq::{Act, Backoff};
 
-use super::{Place, View, Visitor, chart, done, workers};
+use super::{View, Visitor, chart, done, workers};
 use crate::watch::done::Span;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capital, count, length, number, several};
@@ -73,12 +73,8 @@ pub(crate) fn view(
         }
     };
     View {
-        title,
-        place: Place::Now,
-        body,
-        command: format!("vtq status {name}; vtq queue show {name}"),
         as_of: Some(snapshot.at),
-        is_live: true,
+        ..View::new(title, body, format!("vtq status {name}; vtq queue show {name}"))
     }
 }
 
@@ -155,8 +151,8 @@ fn describe_act(act: &Act) -> String {
 fn flow(queue: &QueueSnapshot) -> Markup {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
-    let done = queue.throughput.as_ref().and_then(|throughput| throughput.done);
-    let later = metrics.delayed.zip(metrics.waiting).map(|(delayed, waiting)| delayed + waiting);
+    let done = queue.done_last_minute();
+    let later = queue.delayed_or_waiting();
     // The word for what is not due yet, or waits for its turn in a group.
     let later_name = if metrics.waiting > Some(0) { "delayed or waiting" } else { "delayed" };
     let queue_name = queue.name();

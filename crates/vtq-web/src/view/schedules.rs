@@ -35,7 +35,7 @@ pub(crate) fn view(schedules: &[ScheduleInfo], visitor: &Visitor) -> View {
                         @for schedule in schedules {
                             tr {
                                 td { span.m { (schedule.name) } }
-                                td { a.m href=(format!("/q/{}", schedule.queue)) { (schedule.queue) } }
+                                td { (super::queue_link(&schedule.queue)) }
                                 td { span.m { (schedule.cron) } " " (schedule.timezone) }
                                 td data-l="next" {
                                     @match schedule.next_at { Some(at) => { (clock.when(at)) ", in " (length(clock.until(at))) }, None => "–" }
@@ -51,12 +51,5 @@ pub(crate) fn view(schedules: &[ScheduleInfo], visitor: &Visitor) -> View {
             }
         }
     };
-    View {
-        title,
-        place: Place::Schedules,
-        body,
-        command: "vtq schedule list".into(),
-        as_of: None,
-        is_live: true,
-    }
+    View { place: Place::Schedules, ..View::new(title, body, "vtq schedule list") }
 }

@@ -34,7 +34,7 @@ pub(crate) fn view(workers: &[WorkerInfo], visitor: &Visitor) -> View {
             section.first { h2.sr { "Workers" } (table(&all, true, visitor)) }
         }
     };
-    View { title, place: Place::Workers, body, command: "vtq status".into(), as_of: None, is_live: true }
+    View { place: Place::Workers, ..View::new(title, body, "vtq status") }
 }
 
 /// Renders one row per worker. `serves` adds a column with its queues.

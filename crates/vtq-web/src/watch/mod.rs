@@ -47,6 +47,16 @@ impl QueueSnapshot {
         &self.metrics.queue
     }
 
+    /// How many messages were done within the last minute, if that is known.
+    pub(crate) fn done_last_minute(&self) -> Option<u64> {
+        self.throughput.as_ref()?.done
+    }
+
+    /// How many messages are not due yet or wait for their turn. The pages show the two as one number.
+    pub(crate) fn delayed_or_waiting(&self) -> Option<u64> {
+        Some(self.metrics.delayed? + self.metrics.waiting?)
+    }
+
     /// Whether anything was done since an instant.
     pub(crate) fn was_done_since(&self, at: DateTime<Utc>) -> bool {
         self.throughput.as_ref().and_then(|throughput| throughput.last_done_at).is_some_and(|last| last > at)
@@ -55,8 +65,7 @@ impl QueueSnapshot {
     /// Whether messages are ready and nothing reads them. Plain SQL readers are not registered as workers, so messages
     /// in flight or recently done also count as evidence of a reader.
     pub(crate) fn is_unserved(&self) -> bool {
-        let is_done =
-            self.throughput.as_ref().and_then(|throughput| throughput.done).is_some_and(|done| done > 0);
+        let is_done = self.done_last_minute().is_some_and(|done| done > 0);
         let waits = self.metrics.ready.is_some_and(|ready| ready > 0);
         waits && self.workers == 0 && !is_done && self.metrics.in_flight == Some(0) && !self.metrics.is_paused
     }

@@ -82,8 +82,13 @@ impl Hour {
         self.retried[minute] + self.died[minute]
     }
 
+    /// Returns the failed deliveries of each minute.
+    pub(crate) fn failures(&self) -> [u64; HOUR] {
+        std::array::from_fn(|minute| self.failed(minute))
+    }
+
     pub(crate) fn is_calm(&self) -> bool {
-        (0..HOUR).all(|minute| self.failed(minute) == 0)
+        self.failures() == [0; HOUR]
     }
 
     /// Finds the last outage of the hour, and leaves its `errors` and `left` empty. `done` is the number of messages
@@ -92,7 +97,7 @@ impl Hour {
     /// The baseline is the lower quartile of the failures per minute, and at least 1 % of `done`. If failures outnumber
     /// successes, the baseline is 1, because the queue may have been failing for the whole hour.
     pub(crate) fn outage(&self, done: Option<u64>) -> Option<Outage> {
-        let mut sorted: Vec<u64> = (0..HOUR).map(|minute| self.failed(minute)).collect();
+        let mut sorted = self.failures();
         sorted.sort_unstable();
         let fails_more_than_not = done.is_some_and(|done| self.failed(HOUR - 2) > done);
         let usual =

@@ -8,7 +8,7 @@ use vtq::{Became, Cause, Reason};
 
 pub(crate) use self::data::PageData;
 pub(crate) use self::steps::trial_command;
-use super::{Place, View, Visitor, chart, dots};
+use super::{View, Visitor, chart, dots};
 use crate::redrive::{Phase, Redrive, StopReason};
 use crate::watch::outage::{CALM, HOUR};
 use crate::watch::{Example, QueueSnapshot};
@@ -19,7 +19,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     let opened = data.opened();
     let title = title(data);
     let body = html! {
-        p.crumb { a href="/" { "Now" } " / " a.m href=(format!("/q/{name}")) { (name) } }
+        p.crumb { (super::crumbs(name)) }
         h1 { (title) }
         @if opened.is_none() {
             p.lead { "What fails for good lies here, with the reason why, until it is sent back." }
@@ -35,7 +35,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     let untouched = opened.filter(|cause| data.redrive_of(cause).is_none());
     let command =
         untouched.map_or_else(|| format!("vtq dlq causes {name}"), |cause| trial_command(name, cause));
-    View { title, place: Place::Now, body, command, as_of: None, is_live: true }
+    View::new(title, body, command)
 }
 
 /// Renders a placeholder while the database groups the dead letters by cause.
@@ -43,18 +43,11 @@ pub(crate) fn being_grouped(queue: &QueueSnapshot) -> View {
     let name = queue.name();
     let title = format!("{} dead.", super::are(queue.metrics.dead.unwrap_or(0)));
     let body = html! {
-        p.crumb { a href="/" { "Now" } " / " a.m href=(format!("/q/{name}")) { (name) } }
+        p.crumb { (super::crumbs(name)) }
         h1 { (title) }
         p.lead { "What they died of comes in a moment: so many take the database some seconds." }
     };
-    View {
-        title,
-        place: Place::Now,
-        body,
-        command: format!("vtq dlq causes {name}"),
-        as_of: None,
-        is_live: true,
-    }
+    View::new(title, body, format!("vtq dlq causes {name}"))
 }
 
 fn title(data: &PageData<'_>) -> String {
@@ -201,12 +194,7 @@ fn verdict(
             )
         }
         _ => {
-            let done = data
-                .queue
-                .throughput
-                .as_ref()
-                .and_then(|throughput| throughput.done)
-                .filter(|done| *done > 0);
+            let done = data.queue.done_last_minute().filter(|done| *done > 0);
             let done = done.map(|done| format!(", and {} done within the last minute", super::were(done)));
             let since = clock.to_the_second(cause.last_dead_at);
             ("It looks over", format!("No message died of it since {since}{}.", done.unwrap_or_default()))
