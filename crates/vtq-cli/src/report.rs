@@ -38,7 +38,7 @@ async fn hint(global: &Global, error: &anyhow::Error) -> Option<String> {
         (ErrorKind::QueueNotFound, None) if text.starts_with("queues ") => {
             Some("create each with: vtq queue create NAME".to_owned())
         }
-        // The sentence says what it is called now.
+        // The error already gives the queue's new name.
         (ErrorKind::QueueNotFound, Some(_)) if text.contains("it was renamed") => None,
         (ErrorKind::QueueNotFound, Some(queue)) => {
             let similar = tokio::time::timeout(HINT_LIMIT, similar(global, queue)).await.ok().flatten();

@@ -217,7 +217,7 @@ fn cause(text: &str) -> Result<String, String> {
     }
 }
 
-/// JSON that a message must hold.
+/// Parses a JSON argument.
 pub(super) fn json(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))
 }

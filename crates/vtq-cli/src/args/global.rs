@@ -108,7 +108,7 @@ impl Global {
         self.shard.is_none() && !self.shard_urls().is_empty()
     }
 
-    /// Returns how to reach the one database: the URL, and what it leaves open from libpq's environment.
+    /// Returns the connection options of the single database. What the URL leaves out comes from libpq's variables.
     pub(crate) fn options(&self) -> anyhow::Result<ConnectOptions> {
         anyhow::ensure!(!self.has_shards(), "{ONE_SHARD}: {CHOOSE_ONE}");
         Ok(self.only_database()?)
@@ -174,7 +174,7 @@ impl Global {
     }
 }
 
-/// Says once that the one database which was named holds only a part of its queues.
+/// Warns once if the database is one of several shards, because the command then sees only a part of each queue.
 async fn warn_of_other_shards(vtq: &Vtq) {
     static ONCE: Once = Once::new();
     if let Ok(Some((shard, count @ 2.., _))) = vtq.which_shard().await {

@@ -11,7 +11,7 @@ use super::number::whole;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NumberOrNone(pub(crate) Option<u32>);
 
-/// A rate that may be `none`, as an option of a queue takes it.
+/// A rate or `none`, as the JSON value of a queue's option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RateOrNone(pub(crate) Value);
 
@@ -52,7 +52,7 @@ pub(crate) fn pace(text: &str) -> Result<Pace, String> {
     }
 }
 
-/// Reads a number and a length, `None` where it is something else.
+/// Reads `NUMBER/LENGTH`. Returns `None` if the text does not have that form.
 fn number_in(text: &str) -> Result<Option<Pace>, String> {
     let Some((number, per)) = text.split_once('/') else { return Ok(None) };
     let Ok(number) = whole(0, u32::MAX)(number) else { return Ok(None) };

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use vtq::{Lease, MessageId, QueueName};
 
-/// What belongs to one queue, in the order given.
+/// A queue with its messages or leases, in the order in which they were given.
 pub(crate) type OfQueue<T> = (QueueName, Vec<T>);
 
 /// Reads names of messages.

@@ -12,9 +12,9 @@ use crate::args::lint::BackoffArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, millis};
 
-/// Failures in a row where no queue says how many there can be.
+/// The number of failures to simulate when no queue's `max_attempts` is known.
 const FAILURES: u16 = 6;
-/// The most that are shown of a queue that allows many: by then the backoff has long reached its cap.
+/// The most failures that are simulated by default. By then the backoff has long reached its cap.
 const MAX_FAILURES: u16 = 20;
 
 #[derive(Serialize)]

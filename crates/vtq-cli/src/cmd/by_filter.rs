@@ -23,7 +23,7 @@ pub(super) enum Verb<'a> {
 }
 
 impl Verb<'_> {
-    /// What the messages are afterwards.
+    /// The word for the result, as in "3 messages cancelled".
     fn done(self) -> &'static str {
         match self {
             Self::Cancel => "cancelled",
@@ -32,7 +32,7 @@ impl Verb<'_> {
         }
     }
 
-    /// Counts the messages that it would change, out of those that were asked for.
+    /// Counts the selected messages that the verb would change. It leaves out those that the verb skips.
     async fn count(
         self,
         queue: &Queue,
@@ -102,7 +102,7 @@ pub(super) async fn run(
     let vtq = global.connect().await?;
     let queue = vtq.queue(&name)?;
     let verb = request.verb;
-    // A dry run, too, must refuse a queue that nothing can go into.
+    // Check the target queue first, so that a dry run also fails if it is missing.
     if let Verb::Move(to) = verb {
         if *to == name {
             bail!("--to {to} is the queue that they are in: it must be another one");

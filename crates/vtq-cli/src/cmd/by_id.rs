@@ -9,7 +9,7 @@ use crate::args::name::{self, OfQueue};
 use crate::exit::Exit;
 use crate::output::Output;
 
-/// How a command says what it did, and what it did not do.
+/// The words with which a command reports the messages that it has changed (`done`) and those that it has not (`not`).
 #[derive(Clone, Copy)]
 pub(super) struct Wording {
     pub(super) done: &'static str,

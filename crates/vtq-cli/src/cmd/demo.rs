@@ -83,7 +83,7 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
     Ok(Exit::Done)
 }
 
-/// The page, with all rights: the messages are the sample's.
+/// Binds the web page with all rights, which is safe because the database holds only the demo's messages.
 async fn serve(database: &Database) -> anyhow::Result<PageServer> {
     let page = PageArgs { allow: vec![Right::Read, Right::Act], ..PageArgs::default() };
     let usual = SocketAddr::from(([127, 0, 0, 1], 7979));

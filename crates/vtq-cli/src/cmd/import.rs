@@ -34,7 +34,7 @@ pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> an
     Ok(exit)
 }
 
-/// Lists the queues under the word that says what became of them.
+/// Prints the queues. In JSON their list has the key `became`.
 fn print(output: Output, became: &str, queues: &[ImportedQueue], remarks: &[String]) -> anyhow::Result<Exit> {
     if output.is_json() {
         let documents: Vec<_> =

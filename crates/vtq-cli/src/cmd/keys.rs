@@ -7,7 +7,7 @@ use crate::args::message::KeysArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, instant};
 
-/// The database counts no further.
+/// The database stops counting the waiting messages of a key at this number.
 const MOST: u64 = 10_000;
 
 pub(super) async fn run(global: &Global, output: Output, args: &KeysArgs) -> anyhow::Result<Exit> {

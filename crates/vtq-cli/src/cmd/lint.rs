@@ -53,7 +53,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> any
     })
 }
 
-/// How many faults each queue has, and how long what always fails takes to the dead letters.
+/// Shows each queue's number of findings, and how long a message that always fails takes to become a dead letter.
 fn summary(linted: &[Linted]) -> Table {
     let mut table = Table::new(["queue", "findings", "dead after", "at the worst after"]);
     for queue in linted {

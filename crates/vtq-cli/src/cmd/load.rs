@@ -35,7 +35,7 @@ pub(super) trait Loader {
     /// Puts a batch into the queue, in the transaction of the whole file.
     async fn put(&mut self, queue: &Queue, tx: &Transaction<'_>, batch: &[Outgoing]) -> vtq::Result<()>;
 
-    /// Says why the database refused one.
+    /// Words the error for an item that the database refused. `name` is the item's position in the file.
     fn refused(name: &str, error: &vtq::Error) -> String;
 
     /// Says what was done.
@@ -148,7 +148,7 @@ async fn check(
     checked.await.context("the check of the file broke off")?
 }
 
-/// Puts all that there is into the queue, and returns how many there were.
+/// Puts all messages of the input into the queue in batches, and returns their number.
 async fn put_all<I: Loader>(
     most: u32,
     mut ahead: ReadAhead,

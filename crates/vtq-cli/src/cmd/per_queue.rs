@@ -34,7 +34,7 @@ impl QueueErrors {
 
     /// Keeps the error of a queue for later, so that the command goes on with the next one.
     ///
-    /// Returns it where there is no other queue, or where each would fail as this one did.
+    /// Returns the error instead if there is no other queue, or if all queues would fail in the same way.
     pub(super) fn keep(&mut self, error: Error) -> vtq::Result<()> {
         if !self.has_others || !concerns_one_queue(&error) {
             return Err(error);
@@ -64,7 +64,7 @@ impl QueueErrors {
     }
 }
 
-/// Whether the other queues can be asked all the same.
+/// Tells whether an error is limited to one queue, so that the other queues may still work.
 fn concerns_one_queue(error: &Error) -> bool {
     use ErrorKind::{Database, PermissionDenied, QueueNotFound, TableMissing};
     matches!(error.kind(), Database | PermissionDenied | QueueNotFound | TableMissing)

@@ -119,7 +119,7 @@ async fn drop_queue(global: &Global, output: Output, args: DropArgs) -> anyhow::
     Ok(if is_dropped { Exit::Done } else { Exit::Nothing })
 }
 
-/// What would be lost; `None`: no message, or no queue.
+/// Describes the messages that dropping the queue would lose. Returns `None` if the queue is empty or does not exist.
 async fn held(queue: &Queue) -> anyhow::Result<Option<String>> {
     let metrics = match queue.metrics(Exact::No).await {
         Ok(metrics) => metrics,

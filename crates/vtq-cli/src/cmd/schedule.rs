@@ -51,7 +51,7 @@ async fn add(global: &Global, output: Output, args: AddArgs) -> anyhow::Result<E
     Ok(Exit::Done)
 }
 
-/// What two states of a schedule differ in, with its old and its new value.
+/// Lists the settings in which two versions of a schedule differ, each with its old and its new value.
 fn changes(before: &ScheduleInfo, now: &ScheduleInfo) -> Vec<(&'static str, String, String)> {
     let facts = |info: &ScheduleInfo| {
         let missed = match info.missed {
@@ -74,7 +74,7 @@ fn changes(before: &ScheduleInfo, now: &ScheduleInfo) -> Vec<(&'static str, Stri
         .collect()
 }
 
-/// Takes a schedule from the arguments; the database is needed for the rest.
+/// Builds a schedule from the arguments, without asking the database.
 fn schedule(args: AddArgs) -> anyhow::Result<Schedule> {
     let missed = match (args.missed, args.cap) {
         (MissedArg::All, cap) => Missed::All { cap: cap.unwrap_or(100) },

@@ -13,7 +13,7 @@ use crate::exit::Exit;
 use crate::output::Output;
 
 pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> anyhow::Result<Exit> {
-    // Not `connect`: the page says so when the database is away.
+    // Do not connect yet: the page must start while the database is down, and then reports that itself.
     let vtq = global.lazy_for_service()?;
     let served = PageServer::bind(&vtq, args.listen, &args.page).await?;
     output.remark(&format!("{}: open {}   (Ctrl-C ends it)", vtq.redacted(), served.link));
@@ -35,7 +35,7 @@ pub(crate) struct PageServer {
     listener: TcpListener,
     page: Page,
     pub(crate) address: SocketAddr,
-    /// Opens the page with all the rights that there are.
+    /// The URL of the page, with the token if there is one.
     pub(crate) link: String,
 }
 

@@ -47,11 +47,11 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     if init::is_needed() {
         return init::run().await;
     }
-    // Before anything else: a supervisor may stop us as soon as it has started us.
+    // Catch signals first, because a supervisor may stop this process right after starting it.
     let signals = Signals::catch().context("cannot catch signals")?;
     let log = start_log(global, &args)?;
     let traces = Traces::start(&log).inspect_err(|_| log.flush())?;
-    // Not `connect`: the worker waits for a database that is away.
+    // Do not connect yet: the worker must start while the database is down, and then waits for it.
     let vtq = global.lazy_for_service()?;
     let groups = Groups::default();
     let handlers = Handlers::new(&args, &log, &groups)?;
@@ -119,7 +119,7 @@ async fn handle_signals(mut signals: Signals, stop: oneshot::Sender<()>, log: &L
     signals.next().await;
 }
 
-/// Takes the address of `--http`. The page has connections of its own: what it asks for does not hold up the worker.
+/// Binds the address of `--http`. The page gets its own connections, so that its queries do not delay the worker.
 async fn serve(
     global: &Global,
     address: SocketAddr,

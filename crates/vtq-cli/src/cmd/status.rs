@@ -49,7 +49,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> a
     Ok(if args.check { check(output, args, &workers) } else { Exit::Done })
 }
 
-/// Tells whether there is a running worker wherever there should be one.
+/// Implements `--check`: each named queue must have a running worker, or any worker must run if no queue is named.
 fn check(output: Output, args: &StatusArgs, workers: &[WorkerInfo]) -> Exit {
     let running: Vec<_> = workers.iter().filter(|worker| worker.state() == WorkerState::Running).collect();
     let without =
@@ -113,7 +113,7 @@ fn age(age: Option<Duration>) -> Cell {
     }
 }
 
-/// A deaf worker still works, and learns late of what comes.
+/// Highlights a worker that gets no notifications. It still works, but finds new messages only when it polls.
 fn wake_up(wake_up: Option<&str>) -> Cell {
     let tone = if wake_up == Some("deaf") { Tone::Bad } else { Tone::Plain };
     Cell::text(wake_up.unwrap_or("-")).tone(tone)

@@ -77,7 +77,7 @@ impl<R: Read> Transcoder<R> {
         Self { input, encoding, rest: Vec::new(), text: Cursor::default() }
     }
 
-    /// Writes what is complete, and at the end of the file also what is not.
+    /// Transcodes the complete characters in `rest`. At the end of the input, an incomplete one becomes `UNREADABLE`.
     fn write(&mut self, is_over: bool) {
         let mut text = Vec::new();
         let mut push = |character: Option<char>| match character {

@@ -22,7 +22,7 @@ pub(crate) struct ReaderOptions {
     pub(crate) is_whole: bool,
     pub(crate) from_line: u64,
     pub(crate) from_message: u64,
-    /// Headers of every message; they go before those that a message brings along.
+    /// The headers of `--header`. They override headers of the same name in an exported row.
     pub(crate) headers: Map<String, Value>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) enum Entry {
 /// Why reading ends before the end of an input.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// There is no message here, for this reason.
+    /// The input is not a valid message here. The text says why.
     Bad(String),
     Unreadable(io::Error),
 }
@@ -82,7 +82,7 @@ pub(crate) struct Reader {
     source: Source,
     values: Values<Box<dyn Read + Send>>,
     layout: Layout,
-    /// Values so far: of an array all, else those from the first wanted line on.
+    /// How many values have been read. In an array all count, otherwise only those from `--from-line` on.
     number: u64,
     /// The value before was on the same line.
     has_neighbour_before: bool,

@@ -40,9 +40,9 @@ pub(super) struct Scan {
 pub(super) enum Found {
     /// The value ends before this byte.
     End(usize),
-    /// What begins here cannot go on behind this line end.
+    /// The value is incomplete, and the text after the line end at this offset does not continue it.
     Broken(usize),
-    /// It goes on behind what has been read.
+    /// The value does not end within the text that has been read.
     Nothing,
 }
 

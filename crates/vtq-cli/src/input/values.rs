@@ -102,10 +102,10 @@ impl<R: Read> Values<R> {
         }
     }
 
-    /// Finds out whether the text is one array. Nothing of it is used up but what is blank.
+    /// Finds out whether the text is one array. It consumes only leading blanks.
     ///
-    /// An array that is longer than a value may be is taken for one: it can be nothing else. Calls `wait` before it reads
-    /// on behind the end of an array.
+    /// An array that is too long to be one message counts as a list of messages. Calls `wait` before it reads past the
+    /// end of an array, which may block.
     pub(super) fn array(&mut self, mut wait: impl FnMut()) -> io::Result<Array> {
         if self.skip_blank()? != Some(b'[') {
             return Ok(Array::No);
@@ -162,7 +162,8 @@ impl<R: Read> Values<R> {
             match found {
                 Found::End(end) if self.has_neighbour(end, first)? => return Ok(self.cut(end, true)),
                 Found::End(end) => return self.line(end),
-                // It was cut short, or has lost a quote: that line is to blame, and not what follows.
+                // The value is truncated or lacks a quote. Cut at its line end, so that the error names this line and
+                // not a later one.
                 Found::Broken(end) => return Ok(self.cut(end, false)),
                 Found::Nothing => return Ok(self.cut(self.text.rest().len(), false)),
             }
@@ -256,7 +257,7 @@ impl<R: Read> Values<R> {
         }
     }
 
-    /// Measures what is too long, if it is a line, and keeps none of it.
+    /// Reports a value that exceeds the limit. If it is a single line, that line is skipped in order to measure it.
     fn too_long(&mut self) -> io::Result<Token<'_>> {
         let place = self.place;
         let seen = self.text.rest().len().min(self.limit);

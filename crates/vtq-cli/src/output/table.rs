@@ -17,7 +17,7 @@ const READABLE: usize = 22;
 /// Stands before a line that goes on with the row of the line above.
 const INDENT: &str = "    ";
 
-/// Stands for a text that is never folded. No other text has it, since [`clean`] replaces it.
+/// The placeholder for a [`Cell::whole`] during layout. No other cell can contain it, because [`clean`] escapes it.
 const WHOLE: &str = "\u{1}";
 
 /// A table to be printed.
@@ -59,12 +59,12 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// Lets a narrow terminal do without a column, after those that were named before.
+    /// Marks a column that may be dropped on a narrow terminal. Columns are dropped in the order of these calls.
     pub(crate) fn spare(&mut self, head: &'static str) {
         self.spare.push(head);
     }
 
-    /// Leaves out what a terminal of this width has no room for and can do without.
+    /// Drops spare columns until the table fits the width.
     fn narrow(&mut self, width: u16) {
         for head in std::mem::take(&mut self.spare) {
             if self.width() <= usize::from(width) {

@@ -9,7 +9,8 @@ use crate::words::count;
 /// The most rows of dots.
 const ROWS: u64 = 20;
 
-/// `total` dots, the oldest first: as many `done`, then those that failed again, then the dead.
+/// Draws `total` dead letters as dots: first the `done` ones, then those that `failed` again, then those that are still
+/// dead.
 pub(super) fn draw(total: u64, done: u64, failed: u64) -> Markup {
     let columns: u64 = if total < 200 { 40 } else { 70 };
     let per = [1, 2, 5, 10, 20, 50, 100, 1_000, 10_000]

@@ -104,12 +104,12 @@ impl Hour {
             if fails_more_than_not { 1 } else { sorted[HOUR / 4].max(done.unwrap_or(0) / 100).max(1) };
         let stands_out = |minute: &usize| self.failed(*minute) >= FACTOR * usual;
         let last = (0..HOUR).rev().find(stands_out)?;
-        // A calm minute or two within it, as between two waves of retries, do not end it.
+        // One or two calm minutes, as between two waves of retries, do not split an outage.
         let mut first = last;
         while let Some(earlier) = (first.saturating_sub(CALM_MINUTES + 1)..first).find(stands_out) {
             first = earlier;
         }
-        // The last minute has only begun.
+        // The current minute is incomplete, so it does not count as a calm one.
         let is_over = last + CALM_MINUTES < HOUR - 1;
         let end = if is_over { last + 1 } else { HOUR };
         let minute = |place: usize| self.from + TimeDelta::minutes(place as i64);

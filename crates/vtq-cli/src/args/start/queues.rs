@@ -55,7 +55,8 @@ impl FromStr for CapsuleArg {
     }
 }
 
-/// Puts a `;` behind each number that has a `,`, where more follows; `None` if there is no such place.
+/// Corrects `a: 5, b: 10` to `a: 5; b: 10`, for an error message. Returns `None` if the text does not have that
+/// mistake.
 fn parted(text: &str) -> Option<String> {
     let (first, rest) = text.split_once(':')?;
     let (slots, more) = rest.split_once(',')?;

@@ -25,7 +25,7 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// Works until it is told to stop; says on `started` when it has begun.
+    /// Runs a worker until `stop` is set. Sends on `started` once the worker runs.
     pub(super) async fn work(
         self,
         mut stop: watch::Receiver<bool>,

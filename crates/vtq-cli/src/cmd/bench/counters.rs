@@ -9,7 +9,7 @@ use vtq_dev::measure::Lengths;
 /// The counts of a run.
 #[derive(Debug)]
 pub(super) struct Counters {
-    /// All instants are counted from here.
+    /// The instant from which `last_handled` and `committed` count their nanoseconds.
     zero: Instant,
     pub(super) sent: AtomicU64,
     /// Handled, and recorded as such by the database.
@@ -18,7 +18,7 @@ pub(super) struct Counters {
     pub(super) unsure: AtomicU64,
     /// Deliveries after the first.
     pub(super) redelivered: AtomicU64,
-    /// Messages that are none of this run's.
+    /// Messages that this run did not send.
     pub(super) foreign: AtomicU64,
     last_handled: AtomicU64,
     /// When each batch was committed, by its number; 0 until its sender knows.

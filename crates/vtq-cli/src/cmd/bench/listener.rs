@@ -11,7 +11,7 @@ use vtq::{QueueName, Vtq};
 
 use super::counters;
 
-/// How long the first notification, which it sends itself, may take.
+/// How long to wait for the probe notification that shows whether LISTEN works.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection that listens.
@@ -22,7 +22,8 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Begins to listen; `None` where nothing is heard: a transaction pooler accepts LISTEN, and then is silent.
+    /// Begins to listen. Returns `None` if the probe does not arrive: a transaction pooler accepts LISTEN but delivers
+    /// nothing.
     ///
     /// The probe is sent from another connection, because a session gets its own notifications even behind a pooler.
     pub(super) async fn open(vtq: &Vtq, queue: &QueueName, other: &Client) -> anyhow::Result<Option<Self>> {
@@ -43,7 +44,7 @@ impl Listener {
         Ok(Some(Self { received, _client: client }))
     }
 
-    /// How many were heard so far.
+    /// Returns how many notifications have arrived.
     pub(super) fn received(&self) -> u64 {
         counters::read(&self.received)
     }

@@ -28,14 +28,14 @@ struct Mark<'a> {
     batch: Option<usize>,
 }
 
-/// What a message is to this run.
+/// Where a message comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     /// Sent in this batch while the clock ran.
     Sent(usize),
-    /// Put in before.
+    /// Sent by this run before the clock started.
     Backlog,
-    /// None of this run's.
+    /// Not sent by this run.
     Foreign,
 }
 

@@ -29,12 +29,12 @@ pub(super) struct Producer {
 pub(super) struct Rate {
     /// Messages a second.
     pub(super) per_second: f64,
-    /// Its place between two ticks, 0 to 1, so that senders do not all send at once.
+    /// The offset of this sender's ticks as a fraction of `TICK`, so that senders do not all send at once.
     pub(super) phase: f64,
 }
 
 impl Producer {
-    /// Sends until it is told to stop; a batch that is under way is seen to its end.
+    /// Sends until `stop` is set. A batch that has begun is finished first.
     pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>) -> anyhow::Result<()> {
         let sending = match self.rate {
             None => self.flat_out(&stop).await,

@@ -12,10 +12,10 @@ use crate::args::queue;
 use crate::interrupt::Interrupt;
 use crate::output::Output;
 
-/// By this comment on its table a queue is known as one that a bench has made.
+/// The table comment that marks a queue as created by a bench.
 const COMMENT: &str = "Made by vtq bench, which may drop it; messages of others do not belong here.";
 
-/// The most that one statement puts in before the clock starts.
+/// The most messages and bytes that one statement sends while the queue is filled.
 const FILL: u64 = 2000;
 const FILL_BYTES: u64 = 8 * 1024 * 1024;
 const A_DAY: Duration = Duration::from_secs(24 * 3600);
@@ -40,14 +40,14 @@ pub(super) enum Fill {
 }
 
 impl BenchQueue {
-    /// Makes the queue. One that is there is refused, unless a bench has made it and all in it is a bench's.
+    /// Creates the queue. An existing queue is replaced only if a bench created it and sent all its messages.
     pub(super) async fn make(
         vtq: &Vtq,
         name: &QueueName,
         on_ack: Option<queue::OnAck>,
     ) -> anyhow::Result<Self> {
         let queue = vtq.queue(name)?;
-        // Before anything else: it also says whether vtq is installed.
+        // This query comes first, because its error also reports a database without vtq.
         let is_there = match queue.options().await {
             Err(error) if error.kind() == ErrorKind::QueueNotFound => false,
             answer => answer.map(|_| true)?,
@@ -146,7 +146,7 @@ fn options(on_ack: Option<queue::OnAck>) -> QueueOptions {
 /// Keeps other benches from the queue as long as the connection lives.
 async fn lock(vtq: &Vtq, name: &QueueName) -> anyhow::Result<Client> {
     let (client, _notifications) = vtq.dedicated().await?.spawn();
-    // In a transaction rather than in the session, which a pooler would hand on.
+    // The lock belongs to a transaction, because a pooler would hand a session with its lock to another client.
     let sql = format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = 0; \
          SELECT pg_try_advisory_xact_lock(hashtextextended('vtq.bench.{name}', 0))"

@@ -29,9 +29,9 @@ pub(super) struct Report {
     pub(super) redelivered: u64,
     /// Messages in the queue that were not of this run.
     pub(super) foreign: u64,
-    /// While it was sent.
+    /// The rate over `sending_ms`.
     pub(super) sent_per_second: f64,
-    /// In all that time.
+    /// The rate over `elapsed_ms`.
     pub(super) handled_per_second: f64,
     /// From the commit of a send to the start of the handler; the backlog does not count.
     pub(super) latency: Option<Quantiles>,

@@ -32,9 +32,9 @@ SELECT current_setting('server_version'), current_setting('fsync'), current_sett
 /// A run that is ready to start.
 #[derive(Debug)]
 pub(super) struct Run {
-    /// For senders and workers, whose connections are known by their name.
+    /// The handle of the senders and workers. The sampler finds their connections by its application name.
     vtq: Vtq,
-    /// For everything else.
+    /// The queue on the bench's own connections, whose work is not measured.
     queue: Queue,
     mark: Arc<str>,
     counters: Arc<Counters>,
@@ -279,7 +279,7 @@ async fn server(vtq: &Vtq) -> anyhow::Result<ServerFacts> {
     Ok(ServerFacts { version: row.get(0), fsync: row.get(1), synchronous_commit: row.get(2) })
 }
 
-/// The live messages but for the delayed.
+/// Counts the live messages, without the delayed ones.
 fn left(metrics: &Metrics) -> u64 {
     let states = [metrics.ready, metrics.in_flight, metrics.retrying, metrics.exhausted, metrics.expired];
     states.into_iter().flatten().sum()

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// A sample is skipped if its query takes longer than this.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The server's sessions tell of their dead rows once a second at the most.
+/// The count of dead rows is ignored for this long at the start, because sessions report it at most once a second.
 const STATISTICS_LAG: Duration = Duration::from_secs(2);
 
 const FIGURES: &str = "\
@@ -150,7 +150,7 @@ impl Sampler {
     }
 
     async fn sample(&mut self, first: Baseline, live: &Live) {
-        // What this process counts is read first: it must not wait for the server.
+        // Read the local counters first, so that a slow query does not shift them.
         let waits = self.counters.waits.take();
         let mut sample = Sample::new(first.at.elapsed(), &self.counters, &waits);
         if let Some(figures) = self.figures().await {
@@ -182,7 +182,7 @@ impl Sampler {
         measurements.notifications = notifications.zip(first.notifications).map(|(now, then)| now - then);
     }
 
-    /// `None`: this server does not say, or not to this role.
+    /// Returns the server's WAL position in bytes, or `None` if the server or the role does not allow that.
     async fn wal(&self) -> Option<i64> {
         Some(self.query(WAL_BYTES, &[]).await?.get(0))
     }

@@ -58,7 +58,7 @@ impl Database {
         progress.begin("creating the schema");
         self.vtq.migrate().await?;
         self.drop_old_queue(may_drop).await?;
-        // Quick, so that the demo is: real queues keep the defaults of 5 s and 30 s.
+        // Short times keep the demo quick. Real queues keep the defaults: a backoff from 5 s and a lease of 30 s.
         let options = QueueOptions::new()
             .visibility_timeout(Duration::from_secs(1))
             .max_attempts(4)
@@ -108,7 +108,7 @@ impl Database {
         self.cluster.as_ref().map(|cluster| cluster.psql_line(DATABASE))
     }
 
-    /// Takes back what an interrupted demo has made.
+    /// Drops the queue that an interrupted demo has created in the user's database.
     pub(super) async fn abandon(self) -> anyhow::Result<()> {
         if self.cluster.is_none() && self.has_made_queue {
             self.queue.drop_queue().await?;

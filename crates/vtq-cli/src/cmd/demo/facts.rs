@@ -22,7 +22,7 @@ pub(super) struct Facts {
     pub(super) left: u64,
     /// Different messages in all tables together.
     pub(super) different: u64,
-    /// Workers that left their row behind.
+    /// Workers that were killed, and so are still registered.
     pub(super) workers_died: u64,
     /// From the first send to the last settling.
     pub(super) elapsed_ms: u64,
@@ -40,7 +40,7 @@ pub(super) struct Facts {
 #[derive(Debug, Serialize)]
 pub(super) struct Outcome {
     pub(super) is_handled: bool,
-    /// For the handled, on which way; for the dead, the reason.
+    /// What happened to handled messages before they succeeded, or the reason why dead ones died.
     pub(super) how: String,
     pub(super) messages: u64,
     pub(super) such_as: MessageId,

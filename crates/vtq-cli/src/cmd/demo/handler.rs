@@ -18,10 +18,10 @@ use crate::exit::Exit;
 /// The worker's concurrency.
 pub(super) const SLOTS: u32 = 5;
 
-/// Kills its worker the first time.
+/// The message that kills its worker on its first delivery.
 const KILLS_ONCE: MessageId = 7;
 
-/// The one that kills its worker each time is this far from the end, where few others are left to be held up by it.
+/// The message that always kills its worker is this far from the last id, so that it delays only a few others.
 const KILLER_FROM_END: MessageId = 3;
 
 /// A crash counts as an attempt only after a heartbeat has reported the run as started. So heartbeats are frequent, and

@@ -48,7 +48,7 @@ pub(super) fn print(facts: &Facts, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says that it all adds up; to be called when it does.
+/// Prints that the counts add up. Call it only after [`Facts::check`] has passed.
 pub(super) fn print_summary(facts: &Facts, output: Output) -> anyhow::Result<()> {
     let Facts { sent, handled, dead, .. } = facts;
     output.line(&format!(

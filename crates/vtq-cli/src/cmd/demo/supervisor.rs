@@ -71,7 +71,7 @@ impl Supervisor {
         Ok(pid)
     }
 
-    /// Waits until the worker is gone, and makes sure that it was killed: any other end is trouble.
+    /// Waits until the worker process exits. Fails unless SIGKILL ended it.
     pub(super) async fn killed(&mut self) -> anyhow::Result<()> {
         let Some(child) = &mut self.child else { return std::future::pending().await };
         let status = child.wait().await.context("cannot wait for the worker process")?;

@@ -13,7 +13,7 @@ use crate::cmd::metrics::live_count;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// No lease and no backoff of the demo's queue lasts nearly as long.
+/// The demo fails after this long without progress. Its leases and backoffs are much shorter.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// Runs workers until no message is left in the queue.

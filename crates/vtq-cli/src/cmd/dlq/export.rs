@@ -25,7 +25,7 @@ pub(super) async fn run(
     let mut target = Target::open(output, args.file.as_deref().filter(|path| *path != Path::new("-")))?;
     let vtq = global.connect().await?;
     let queue = vtq.queue(&args.queue)?;
-    // What dies meanwhile is left out, so that the command ends.
+    // Messages that die during the export are left out, so that the command ends.
     let filter = args.filter.until(vtq.now().await?)?;
     let bar = output.progress("exported", None);
     let (mut last, mut number) = (None, 0);

@@ -28,7 +28,7 @@ pub(super) async fn run(
     load::load_file(global, output, load, ReaderOptions::whole(), Import::default(), interrupt).await
 }
 
-/// Dead letters to be brought back.
+/// Imports dead letters, and counts those that were new and those that were already there.
 #[derive(Default)]
 struct Import {
     imported: u64,

@@ -29,7 +29,7 @@ struct Document<'a> {
     queue: &'a str,
     #[serde(flatten)]
     letter: &'a DeadLetter,
-    /// What --before takes to go on behind this one.
+    /// The value of `--before` that continues the list after this dead letter.
     cursor: String,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Pacer {
 impl Pacer {
     pub(super) fn new(pace: Pace) -> Self {
         let per_second = f64::from(pace.number) / pace.per.as_secs_f64();
-        // The first one goes at once.
+        // One token at the start lets the first message go without a wait.
         Self { per_second, allowed: 1.0, counted_at: Instant::now() }
     }
 

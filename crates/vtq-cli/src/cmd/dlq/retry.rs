@@ -78,7 +78,7 @@ pub(super) async fn all(
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    // What dies again while this runs must not be sent back again.
+    // A message that dies again while this command runs must not be sent back a second time.
     let start = vtq.now().await?;
     let filter = args.filter.until(start)?;
     let options = changed(&args.patch, args.to.as_ref());
@@ -156,8 +156,8 @@ pub(super) async fn all(
     Ok(trouble.unwrap_or(exit))
 }
 
-/// Sends up to `left` that fit back, or to another queue, batch by batch, and returns how many stay since their unique keys
-/// or ids are taken.
+/// Redrives up to `left` matching dead letters in batches, and calls `moved` with the size of each batch. Returns how
+/// many stay dead because other messages have their unique keys or ids.
 async fn send_back(
     queue: &Queue,
     mut left: u64,

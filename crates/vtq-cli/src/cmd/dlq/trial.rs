@@ -14,9 +14,9 @@ use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{Output, clean, error_line, letters, truncate};
 
-/// How often to look what has become of them.
+/// How often the outcomes of the redriven messages are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// After how long the command names those that have not run.
+/// After this long, the command lists the messages that have not run yet.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// What became of a message that was sent back.
@@ -40,7 +40,7 @@ struct Tried {
     outcome: Outcome,
 }
 
-/// Sends up to `qty` back that fit, and waits until each has run once. Returns also how many went.
+/// Redrives up to `qty` matching dead letters, and waits until each has run once. Also returns how many were redriven.
 pub(super) async fn run(
     output: Output,
     vtq: &Vtq,
@@ -57,7 +57,7 @@ pub(super) async fn run(
         bail!("queue `{name}` is paused{why}: nothing would run; let it go on first: vtq resume {name}");
     }
     let serves = |worker: &WorkerInfo| worker.state() == WorkerState::Running && worker.serves(name.as_str());
-    // A worker in plain SQL need not be known, so this is no reason to refuse.
+    // Readers in plain SQL are not registered as workers, so this is only a remark and not an error.
     if !vtq.workers().await?.iter().any(serves) {
         output.remark(&format!("no worker is known to serve {name}: what goes back waits until one does"));
     }
@@ -71,7 +71,7 @@ pub(super) async fn run(
     Ok((print_summary(output, queue, filter, tried, interrupt).await?, tried.len() as u64))
 }
 
-/// Looks at those that are open until each has run once.
+/// Polls the outcomes of the messages until each has run once, and prints them as they come.
 async fn watch(
     output: Output,
     queue: &Queue,
@@ -105,7 +105,7 @@ async fn watch(
     }
 }
 
-/// Those that have not run.
+/// Returns the ids of the messages that have no outcome yet.
 fn open(tried: &[Tried]) -> Vec<MessageId> {
     tried.iter().filter(|one| one.outcome == Outcome::Open).map(|one| one.msg_id).collect()
 }

@@ -8,7 +8,7 @@ use vtq::{Figures, Percentiles, Queue};
 use crate::output::{Cell, Table, brief, millis};
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// How far back, with its key in JSON.
+/// The JSON key and the length of each period.
 const SPANS: [(&str, Duration); 3] =
     [("last_hour", HOUR), ("last_day", HOUR.saturating_mul(24)), ("last_week", HOUR.saturating_mul(24 * 7))];
 
@@ -25,7 +25,7 @@ pub(super) async fn fetch(queue: &Queue) -> Spans {
     spans
 }
 
-/// A line for each; nothing where nothing was done within the week.
+/// Returns a table with a row for each period, or `None` if no period has figures.
 pub(super) fn table(spans: &Spans) -> Option<Table> {
     let mut table =
         Table::new(["", "done", "failed", "dead", "wait p50", "p95", "p99", "run p50", "p95", "p99"]);

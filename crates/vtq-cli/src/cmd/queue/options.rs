@@ -78,7 +78,7 @@ fn loose(name: &str, text: &str) -> anyhow::Result<Value> {
     }
 }
 
-/// Fills a backoff that is given in parts with the queue's own: setting one part keeps the others.
+/// Completes a partly given backoff from the present one, so that setting one part keeps the others.
 pub(super) fn complete_backoff(given: &mut Map<String, Value>, present: &Map<String, Value>) {
     let (Some(Value::Object(given)), Some(Value::Object(present))) =
         (given.get_mut("backoff"), present.get("backoff"))

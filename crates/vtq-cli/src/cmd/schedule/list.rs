@@ -60,7 +60,7 @@ fn table(schedules: &[ScheduleInfo]) -> Table {
     table
 }
 
-/// Why it does not send.
+/// Says why a schedule does not send: its pause or its error.
 fn why(info: &ScheduleInfo) -> String {
     match info.state {
         ScheduleState::Paused => {

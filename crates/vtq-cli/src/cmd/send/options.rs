@@ -6,7 +6,7 @@ use crate::args::header::header;
 use crate::args::send::{self, KeyArgs, OptionArgs};
 use crate::cmd::pause::from_now;
 
-/// Takes from the options what needs no database.
+/// Converts the flags that do not need the database's clock. [`expiring`] adds the others.
 pub(super) fn options(args: &OptionArgs) -> anyhow::Result<SendOptions> {
     let mut options = SendOptions::new();
     for word in &args.header {

@@ -84,7 +84,7 @@ struct Stream {
     queue: Queue,
     ahead: ReadAhead,
     sent: u64,
-    /// What has not been sent begins here.
+    /// The position of the first message that has not been sent.
     next: Position,
     output: Output,
     bar: Progress,

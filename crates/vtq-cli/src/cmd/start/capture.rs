@@ -20,7 +20,7 @@ const EOF_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest line that is held back until it is whole. Lines of commands that run at once stay apart that way.
 const MAX_LINE: usize = 64 * 1024;
 
-/// Where it is passed on to.
+/// The stream of vtq to which a command's output is forwarded.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stream {
     Out,
@@ -50,7 +50,7 @@ impl Capture {
 
     /// Waits until all is read of a command that has ended.
     pub(super) async fn end(&mut self) {
-        // Polled once more after it has ended, it would panic.
+        // A `JoinHandle` panics if it is polled again after it has completed.
         if !self.reader.is_finished() {
             let _ = timeout(EOF_TIMEOUT, &mut self.reader).await;
         }
@@ -112,7 +112,7 @@ async fn read(
     }
 }
 
-/// How much can be passed on: whole lines, or what is too long to wait for its end.
+/// Returns how many of the held bytes can be forwarded: all complete lines, or a line that has reached `MAX_LINE`.
 fn end_of_lines(held: &[u8]) -> usize {
     match held.iter().rposition(|byte| *byte == b'\n') {
         Some(place) => place + 1,

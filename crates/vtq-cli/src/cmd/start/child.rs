@@ -66,7 +66,7 @@ impl Groups {
     }
 }
 
-/// The right to signal a group; when it is dropped, what is left of the group is killed.
+/// The process group of one command. Dropping it kills the processes that are left in the group.
 #[derive(Debug)]
 struct Group {
     pid: Pid,
@@ -180,7 +180,8 @@ impl Child {
 
     /// Asks the group to end, and kills it after the grace.
     ///
-    /// The grace is the group's, not the leader's: a shell dies of SIGTERM at once, and what it runs may need longer.
+    /// It waits for the whole group and not only its leader: a shell dies of SIGTERM at once, but its children may need
+    /// longer.
     pub(super) async fn stop(&mut self) -> io::Result<ExitStatus> {
         self.group.signal(Signal::SIGTERM);
         let all_ended = async {

@@ -132,7 +132,7 @@ pub(super) fn name(status: ExitStatus) -> (String, String) {
     }
 }
 
-/// Whether a command ended by itself, be it by `abort`, as after an error that nothing has caught.
+/// Tells whether a command exited or aborted itself, as after an uncaught error, and was not killed from outside.
 pub(super) fn ended_by_itself(status: ExitStatus) -> bool {
     status.signal().is_none_or(|signal| signal == Signal::SIGABRT as i32 || signal == Signal::SIGTRAP as i32)
 }

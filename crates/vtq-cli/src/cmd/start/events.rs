@@ -230,7 +230,7 @@ fn trouble(event: &WorkerEvent) -> Option<Line> {
     })
 }
 
-/// What to do where the worker's role lacks rights.
+/// Returns `: text` if the error is a missing privilege, and else nothing.
 fn permission_hint(error: &str, text: &str) -> String {
     if error.contains("SQLSTATE 42501") { format!(": {text}") } else { String::new() }
 }

@@ -112,7 +112,7 @@ impl Exec {
     }
 }
 
-/// What the end of a command and its standard error say of a failure.
+/// Describes a failure from the command's exit status and standard error.
 fn known(status: ExitStatus, err: &Capture) -> ErrorInfo {
     let (name, code) = ending::name(status);
     let text = format!("the command ended with {name} and wrote nothing to stderr");

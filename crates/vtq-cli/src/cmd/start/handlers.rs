@@ -11,10 +11,10 @@ use super::url::Post;
 use crate::args::start::StartArgs;
 use crate::traceparent;
 
-/// The capsules with their handlers, and what is to be ended after them.
+/// The capsules with their handlers, and the `--pipe` children that must be closed when the worker ends.
 #[derive(Debug)]
 pub(super) struct Handlers {
-    /// Names the kind of the handlers.
+    /// The kind of handler as the log names it, such as `--exec`.
     pub(super) name: String,
     /// Names the queues and their slots.
     pub(super) served: String,
@@ -76,7 +76,7 @@ enum Runner {
     Post(Post),
 }
 
-/// A handler that leaves a note for the log.
+/// The handler of a capsule. It runs a message, and stores the label of a failure for the log.
 #[derive(Debug)]
 struct Logged {
     runner: Runner,

@@ -23,7 +23,8 @@ pub(super) fn is_needed() -> bool {
     std::process::id() == 1
 }
 
-/// Runs this very command once more, as a child, and ends as it does. What is left then, the system kills.
+/// Runs the same command line as a child, and exits with its code. The kernel then kills all other processes of the
+/// container.
 pub(super) async fn run() -> anyhow::Result<Exit> {
     // Install the signal handlers before the child starts, so that no signal is missed.
     let caught = |kind| catch(kind).context("cannot catch signals");
@@ -49,14 +50,14 @@ pub(super) async fn run() -> anyhow::Result<Exit> {
     }
 }
 
-/// Starts the worker. Nobody but [`reap`] may wait for it, so its number is all that is kept.
+/// Starts the worker. Only [`reap`] may wait for it, so only its process id is kept.
 fn start() -> io::Result<Pid> {
     let mut args = env::args_os();
     let mut command = Command::new(env::current_exe()?);
     if let Some(name) = args.next() {
         command.arg0(name);
     }
-    // A group of its own: a Ctrl-C at the terminal reaches it through us alone, and so once, however busy the machine.
+    // In its own process group, the worker gets a Ctrl-C only once, from this process, and not from the terminal too.
     let child = command.args(args).process_group(0).spawn()?;
     i32::try_from(child.id()).map(Pid::from_raw).map_err(io::Error::other)
 }

@@ -128,7 +128,7 @@ impl Log {
         }
     }
 
-    /// Keeps why a run did not end well, until the engine says what became of the message.
+    /// Stores the label of an unsuccessful run until the `Settled` event of its message is logged.
     pub(super) fn note(&self, queue: QueueName, lease: Lease, why: String) {
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
         // Notes of lost leases are never taken, so clear the map when it is full. This is rare.

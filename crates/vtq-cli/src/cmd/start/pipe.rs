@@ -30,7 +30,7 @@ pub(super) struct Pipe {
     idle: Arc<Mutex<Idle>>,
 }
 
-/// The children that have nothing to do, and how new ones are to be started.
+/// The idle children, and the backoff for starting new ones.
 #[derive(Debug, Default)]
 struct Idle {
     children: Vec<PipeChild>,

@@ -130,7 +130,8 @@ impl Reply {
         Self { outcome: outcome.to_owned(), ..self }
     }
 
-    /// Says what becomes of the message. What the reply leaves open of an error is filled from what else is known.
+    /// Converts the reply into the result of the run. Fields of the error that the reply leaves out are taken from
+    /// `known`.
     pub(super) fn ended(self, defer: Duration, known: ErrorInfo) -> Result<RunResult, String> {
         let error_info = self.error_info()?.or(known);
         Ok(match self.outcome.as_str() {

@@ -19,7 +19,8 @@ pub(super) struct Finder {
     awaited: Awaited,
     /// The last line that stood at the left margin: the type of an exception may be known only by the frames below it.
     margin: String,
-    /// Whether an error has been named since the last frames, so that what stands above the next ones is its text.
+    /// Whether an error class was found since the last stack frame. If so, the line above the next frame is only more
+    /// of that error's text.
     is_named: bool,
     /// The last line that calls itself an error, and the last that says anything at all.
     error_line: Option<String>,

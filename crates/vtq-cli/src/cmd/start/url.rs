@@ -45,7 +45,7 @@ impl fmt::Debug for Post {
 impl Post {
     /// Checks the address. The proxy variables of the environment (`HTTPS_PROXY`, `NO_PROXY` and so on) are heeded.
     pub(super) fn new(address: &Secret, finals: FinalStatuses) -> anyhow::Result<Self> {
-        // Not quoted in the errors: a mistyped address has its secrets too.
+        // The errors do not quote the URL, because a mistyped URL may still contain a secret.
         let url = Url::parse(address.as_str()).context("--url is no address such as https://host/path")?;
         if !matches!(url.scheme(), "http" | "https") {
             bail!("--url must begin with http:// or https://, and begins with {}:", url.scheme());

@@ -178,7 +178,7 @@ fn verdict(
         (_, "worker_died" | "never_started") => {
             ("They may kill the next worker too", "Try one, not five, and watch the worker.".to_owned())
         }
-        // Any reason but a failure or a deadline is somebody's decision.
+        // Any other reason was chosen by the caller that moved the message to the dead letters.
         (_, reason) if !matches!(reason, "attempts_exhausted" | "expired" | "by_operator") => (
             "They were set aside",
             "Whoever did so had a reason. See to it first, then send them back.".to_owned(),

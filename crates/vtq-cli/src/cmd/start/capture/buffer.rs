@@ -8,7 +8,7 @@ const HEAD: usize = 4 * 1024;
 const TAIL: usize = 11 * 1024;
 /// The longest line that is looked at as a whole. A reply may hold a detail.
 const LINE: usize = 64 * 1024;
-/// How much of a line may name an error.
+/// Only this many bytes at the start of a line are searched for an error.
 const HEADLINE: usize = 4 * 1024;
 
 /// The beginning and the end of a stream, and what was found in it.
@@ -68,7 +68,7 @@ impl Buffer {
             return last(&[&self.head[..], &self.tail[..]].concat(), HEAD + TAIL);
         }
         let is_middle = |byte: &&u8| **byte & 0b1100_0000 == 0b1000_0000;
-        // Of a character that was cut in two, the rest is left out.
+        // The tail may begin in the middle of a character. Skip the remaining bytes of that character.
         let rest = self.tail.iter().take(3).take_while(is_middle).count();
         let (head, tail) = (first(&self.head, HEAD), last(&self.tail[rest..], TAIL));
         format!("{head}\n[... {} bytes are left out ...]\n{tail}", self.left_out)

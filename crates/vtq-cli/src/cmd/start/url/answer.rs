@@ -41,7 +41,7 @@ impl Answer {
                     Err(_) => return true,
                 };
                 length += chunk.len();
-                // Twice as much, so that no secret is cut in two where the text is cut.
+                // Keep twice the limit, so that a secret which spans the limit is still whole when it is redacted.
                 kept.extend_from_slice(&chunk[..chunk.len().min(2 * KEPT - kept.len())]);
             }
             false
