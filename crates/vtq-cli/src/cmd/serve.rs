@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::Context;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::net::TcpListener;
 use vtq::{Vtq, WorkerHealth};
 use vtq_web::{Page, Rights};
@@ -57,7 +58,7 @@ impl PageServer {
         if is_private || rights != Rights::default() {
             let token = args.token.clone().unwrap_or_else(new_token);
             page = page.token(&token, rights);
-            link = format!("{link}?token={token}");
+            link += &token_query(&token);
         }
         if is_private {
             page = page.private();
@@ -77,7 +78,24 @@ impl PageServer {
     }
 }
 
+/// The query by which a link brings the token along.
+fn token_query(token: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    format!("?token={}", utf8_percent_encode(token, RESERVED))
+}
+
 /// 128 random bits.
 fn new_token() -> String {
     format!("{:032x}", rand::random::<u128>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_in_a_link_is_escaped_where_it_has_to_be() {
+        assert_eq!(token_query("a-b_c.1"), "?token=a-b_c.1");
+        assert_eq!(token_query("a&b #%ä"), "?token=a%26b%20%23%25%C3%A4");
+    }
 }
