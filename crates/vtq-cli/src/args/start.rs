@@ -139,7 +139,7 @@ pub(crate) struct StartArgs {
 
     /// Answer HTTP here: /livez and /readyz of this very worker, /metrics for Prometheus, and the page of `vtq serve`
     ///
-    /// The page shows numbers alone. On an address that others reach, it and /metrics need the token in VTQ_TOKEN.
+    /// The page shows numbers alone. On an address that others reach, it needs the token in VTQ_TOKEN; /metrics does not.
     #[arg(long, env = "VTQ_HTTP", value_name = "ADDRESS:PORT")]
     pub(crate) http: Option<SocketAddr>,
 
