@@ -80,7 +80,7 @@ fn is_read_only(command: &Command) -> bool {
         | Command::Attempts(_)
         | Command::Queue(QueueCommand::List | QueueCommand::Show(_))
         | Command::Schedule(ScheduleCommand::List(_))
-        | Command::Dlq(DlqCommand::List(_) | DlqCommand::Show(_)) => true,
+        | Command::Dlq(DlqCommand::Causes(_) | DlqCommand::List(_) | DlqCommand::Show(_)) => true,
         Command::Queue(QueueCommand::Purge(args)) => args.dry_run,
         Command::Cancel(args) => args.many.dry_run,
         Command::Retry(args) => args.many.dry_run,
