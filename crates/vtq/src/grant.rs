@@ -46,10 +46,9 @@ const BATCH: usize = 100;
 impl Vtq {
     /// Returns the names of all queues, in order.
     pub async fn queue_names(&self) -> Result<Vec<QueueName>> {
-        let client = self.any().await?.client().await?;
-        let what = "list the queues";
-        let names = call::values::<_, String>(&*client, what, crate::sql::QUEUE_NAMES, &[]);
-        client.bounded(what, names).await?.iter().map(|name| QueueName::new(name)).collect()
+        let names: Vec<String> =
+            self.any().await?.values("list the queues", crate::sql::QUEUE_NAMES, &[]).await?;
+        names.iter().map(|name| QueueName::new(name)).collect()
     }
 
     /// Gives a role its part in many queues, and returns the GRANTs that were missing; see
@@ -84,11 +83,8 @@ impl Vtq {
     /// # SQL
     /// `sql/revoke.sql`
     pub async fn revoke(&self, queues: &[QueueName], role: &str, is_dry: bool) -> Result<Vec<String>> {
-        let client = self.client().await?;
-        let what = "revoke rights in queues";
         let names: Vec<&str> = queues.iter().map(QueueName::as_str).collect();
-        let params: Params<'_> = &[&names, &role, &is_dry];
-        client.bounded(what, call::values(&*client, what, crate::sql::REVOKE, params)).await
+        self.values("revoke rights in queues", crate::sql::REVOKE, &[&names, &role, &is_dry]).await
     }
 }
 

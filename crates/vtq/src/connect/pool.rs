@@ -15,7 +15,8 @@ use deadpool_postgres::{
 
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio_postgres::CancelToken;
+use tokio_postgres::types::FromSqlOwned;
+use tokio_postgres::{CancelToken, Row};
 
 pub(crate) use self::connector::Watch;
 use self::connector::{Connector, unwrap};
@@ -28,6 +29,8 @@ use super::naming::{Names, NamingClient};
 use super::options::ConnectOptions;
 use super::settings::Settings;
 use crate::error::{Error, ErrorKind, Result};
+use crate::sql::call;
+use crate::sql::param::Params;
 
 /// A connection that has been idle this long is checked before it is reused.
 const HEALTH_CHECK_AFTER: Duration = Duration::from_secs(5);
@@ -171,16 +174,12 @@ impl Vtq {
     /// When it cannot be reached, does not let this user in, or does not answer in time.
     pub async fn ping(&self) -> Result<()> {
         for shard in self.shards() {
-            shard.ping_one().await?;
+            let client = shard.client().await?;
+            let what = "ask the database for a sign of life";
+            let answer = async { client.simple_query("SELECT 1").await.map_err(|e| Error::db(what, &e)) };
+            client.bounded(what, answer).await?;
         }
         Ok(())
-    }
-
-    async fn ping_one(&self) -> Result<()> {
-        let client = self.client().await?;
-        let what = "ask the database for a sign of life";
-        let answer = async { client.simple_query("SELECT 1").await.map_err(|e| Error::db(what, &e)) };
-        client.bounded(what, answer).await.map(|_| ())
     }
 
     /// Opens a connection of its own, outside the pool.
@@ -203,6 +202,22 @@ impl Vtq {
     /// Takes a connection from the pool, or makes one.
     pub(crate) async fn client(&self) -> Result<PooledClient> {
         Ok(PooledClient { client: self.take(&self.shared.pool).await?, limit: self.statement_limit() })
+    }
+
+    /// Runs one statement on a pooled connection, within the statement limit. `what` names the step in an error.
+    pub(crate) async fn rows(&self, what: &str, statement: &str, params: Params<'_>) -> Result<Vec<Row>> {
+        let client = self.client().await?;
+        client.bounded(what, call::rows(&*client, what, statement, params)).await
+    }
+
+    /// Like [`rows`](Self::rows), for a statement that answers one column.
+    pub(crate) async fn values<T: FromSqlOwned>(
+        &self,
+        what: &str,
+        statement: &str,
+        params: Params<'_>,
+    ) -> Result<Vec<T>> {
+        self.rows(what, statement, params).await?.iter().map(|row| call::column(row, 0, what)).collect()
     }
 
     /// Opens a connection outside the pool, on the caller's runtime. The statement limit does not apply to it.

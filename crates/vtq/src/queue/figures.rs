@@ -117,18 +117,14 @@ impl Vtq {
     /// # SQL
     /// `sql/figures.sql`
     pub async fn totals(&self) -> Result<Vec<Totals>> {
-        let ask = |shard: Self| async move {
-            let client = shard.client().await?;
-            client.bounded("look what was done", totals(&*client)).await
-        };
         // Every shard must answer: a partial sum would drop, which monitoring takes for a counter reset.
-        self.on_all(ask).await.map(merged)
+        self.on_all(totals).await.map(merged)
     }
 }
 
-async fn totals<C: Caller>(client: &C) -> Result<Vec<Totals>> {
+async fn totals(shard: Vtq) -> Result<Vec<Totals>> {
     let what = "look what was done";
-    let rows = call::rows(client, what, crate::sql::TOTALS, &[]).await?;
+    let rows = shard.rows(what, crate::sql::TOTALS, &[]).await?;
     let count = |row: &Row, index| call::count(row, index, what);
     let histogram = |row: &Row, index| {
         Ok(Histogram::new(column(row, index + 1, what)?, &column::<Vec<i64>>(row, index, what)?))

@@ -142,8 +142,7 @@ impl Vtq {
         policy: &Map<String, Value>,
         simulation: Simulation,
     ) -> Result<Vec<SimulatedFailure>> {
-        let client = self.any().await?.client().await?;
-        client.bounded("simulate a backoff", simulate_backoff(&*client, policy, simulation)).await
+        simulate_backoff(self.any().await?, policy, simulation).await
     }
 }
 
@@ -184,18 +183,18 @@ pub(crate) async fn time_to_dead_letter<C: Caller>(
 }
 
 /// Simulates a backoff.
-async fn simulate_backoff<C: Caller>(
-    client: &C,
+async fn simulate_backoff(
+    shard: Vtq,
     policy: &Map<String, Value>,
     simulation: Simulation,
 ) -> Result<Vec<SimulatedFailure>> {
     let policy = payload::encode("policy", policy)?;
-    let (failures, runs) = (i32::from(simulation.failures), i64::from(simulation.runs));
-    let runs = i32::try_from(runs).unwrap_or(i32::MAX);
+    let failures = i32::from(simulation.failures);
+    let runs = i32::try_from(simulation.runs).unwrap_or(i32::MAX);
     let messages = simulation.messages.map(i64::from);
     let params: Params<'_> = &[&Json(&policy), &failures, &runs, &messages];
     let what = "simulate a backoff";
-    let rows = call::rows(client, what, crate::sql::SIMULATE_BACKOFF, params).await?;
+    let rows = shard.rows(what, crate::sql::SIMULATE_BACKOFF, params).await?;
     let failure = |row| {
         let length = |name: &str| column::<Interval>(row, name, what).map(|Interval(length)| length);
         let count = |name: &str| column::<i64>(row, name, what).map(|count| count.max(0).unsigned_abs());

@@ -149,11 +149,7 @@ impl Vtq {
     /// # SQL
     /// `sql/outcomes.sql`
     pub async fn failures(&self, since: Option<DateTime<Utc>>) -> Result<Vec<Failures>> {
-        let ask = |shard: Self| async move {
-            let client = shard.client().await?;
-            client.bounded("count failures", failures(&*client, since)).await
-        };
-        Ok(merged(self.on_present(ask).await?.into_iter().flatten()))
+        Ok(merged(self.on_present(|shard| failures(shard, since)).await?.into_iter().flatten()))
     }
 
     /// Tells what each queue got done within the last minute, and how long that took.
@@ -161,17 +157,13 @@ impl Vtq {
     /// # SQL
     /// `sql/outcomes.sql`
     pub async fn throughput(&self) -> Result<Vec<Throughput>> {
-        let ask = |shard: Self| async move {
-            let client = shard.client().await?;
-            client.bounded("measure the throughput", throughput(&*client)).await
-        };
-        Ok(merged(self.on_present(ask).await?.into_iter().flatten()))
+        Ok(merged(self.on_present(throughput).await?.into_iter().flatten()))
     }
 }
 
-async fn throughput<C: Caller>(client: &C) -> Result<Vec<Throughput>> {
+async fn throughput(shard: Vtq) -> Result<Vec<Throughput>> {
     let what = "measure the throughput";
-    let rows = call::rows(client, what, crate::sql::THROUGHPUT, &[]).await?;
+    let rows = shard.rows(what, crate::sql::THROUGHPUT, &[]).await?;
     let length =
         |row: &Row, name: &str| Ok(column::<Option<Interval>>(row, name, what)?.map(|length| length.0));
     let throughput = |row: &Row| {
@@ -187,9 +179,9 @@ async fn throughput<C: Caller>(client: &C) -> Result<Vec<Throughput>> {
     rows.iter().map(throughput).collect()
 }
 
-async fn failures<C: Caller>(client: &C, since: Option<DateTime<Utc>>) -> Result<Vec<Failures>> {
+async fn failures(shard: Vtq, since: Option<DateTime<Utc>>) -> Result<Vec<Failures>> {
     let what = "count failures";
-    let rows = call::rows(client, what, crate::sql::FAILURES, &[&since]).await?;
+    let rows = shard.rows(what, crate::sql::FAILURES, &[&since]).await?;
     let failures = |row: &Row| {
         Ok(Failures {
             queue: column(row, "queue_name", what)?,

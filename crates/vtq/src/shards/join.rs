@@ -7,7 +7,7 @@ use tokio_postgres::Row;
 
 use crate::connect::Vtq;
 use crate::error::{Error, Result};
-use crate::sql::call::{self, column};
+use crate::sql::call::column;
 use crate::sql::param::Params;
 use crate::sql::shards as sql;
 
@@ -92,11 +92,7 @@ impl Vtq {
     async fn step(&self, place: usize, statement: &str, params: Params<'_>) -> Result<Vec<Row>> {
         let (shard, began_at) = (&self.shards()[place], Instant::now());
         loop {
-            let tried = async {
-                let client = shard.client().await?;
-                client.bounded(WHAT, call::rows(&*client, WHAT, statement, params)).await
-            };
-            match tried.await {
+            match shard.rows(WHAT, statement, params).await {
                 Err(error) if error.is_lock_timeout() && began_at.elapsed() < shard.statement_limit() => {
                     tracing::warn!(
                         "shard {place} waits for a transaction that has used vtq and is still open"

@@ -195,9 +195,7 @@ impl Vtq {
         let what = "look for the shard of a key";
         loop {
             search.step(self.statement_limit()).await?;
-            let client = self.reach(place).await?.client().await?;
-            let homes: Vec<Option<i32>> =
-                client.bounded(what, call::values(&*client, what, SHARDS_OF, &[&keys])).await?;
+            let homes: Vec<Option<i32>> = self.reach(place).await?.values(what, SHARDS_OF, &[&keys]).await?;
             let homes: Option<Vec<_>> = homes.into_iter().map(|home| Some(home? as usize)).collect();
             // If a shard is missing from our list, a later `reach` reports the error.
             if let Some(homes) = homes.filter(|homes| homes.iter().all(|home| *home < self.shards().len())) {
