@@ -30,6 +30,17 @@ pub struct Diagnosis {
     pub remedy: Option<String>,
 }
 
+impl Diagnosis {
+    fn error(object: &str, says: impl Into<String>, remedy: Option<&str>) -> Self {
+        Self {
+            severity: Severity::Error,
+            object: object.into(),
+            says: says.into(),
+            remedy: remedy.map(Into::into),
+        }
+    }
+}
+
 impl Vtq {
     /// Looks for what is wrong with the server, the schema, the workers and these queues, or all; the worst first.
     ///
@@ -47,17 +58,15 @@ impl Vtq {
         let examine = |shard: Self| async move {
             let mut found = shard.examine_one(queues).await?;
             if let Ok(Some((_, _, false))) = shard.which_shard().await {
-                found.push(of_shard(
-                    "it has not finished joining, and refuses its keys",
-                    Some("vtq shards join"),
-                ));
+                let says = "it has not finished joining, and refuses its keys";
+                found.push(Diagnosis::error("database", says, Some("vtq shards join")));
             }
             Ok(found)
         };
         let mut all = Vec::new();
         for (place, found) in self.on_present(examine).await?.into_iter().enumerate() {
-            let away =
-                || vec![of_shard("it does not answer: its messages wait, and its keys cannot be sent", None)];
+            let says = "it does not answer: its messages wait, and its keys cannot be sent";
+            let away = || vec![Diagnosis::error("database", says, None)];
             let name = |one: Diagnosis| Diagnosis { says: format!("on shard {place}, {}", one.says), ..one };
             all.extend(found.unwrap_or_else(away).into_iter().map(name));
         }
@@ -83,7 +92,9 @@ async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diag
     match schema_state(client).await {
         Ok(SchemaState::Current) => found.extend(changed(&functions::changed(client).await?)),
         Ok(SchemaState::Behind) => found.push(behind()),
-        Err(error) if error.kind() == ErrorKind::NewerSchema => found.push(newer(&error)),
+        Err(error) if error.kind() == ErrorKind::NewerSchema => {
+            found.push(Diagnosis::error("schema vtq", error.to_string(), None))
+        }
         // Such a role cannot call `vtq.doctor` either, which is reported below.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
         Err(error) => return Err(error),
@@ -119,15 +130,6 @@ async fn diagnoses<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Di
     rows.iter().map(diagnosis).collect()
 }
 
-fn of_shard(says: &str, remedy: Option<&str>) -> Diagnosis {
-    Diagnosis {
-        severity: Severity::Error,
-        object: "database".into(),
-        says: says.into(),
-        remedy: remedy.map(Into::into),
-    }
-}
-
 fn server(major: i32) -> Option<Diagnosis> {
     let (severity, says) = match major {
         ..OLDEST => (Severity::Error, format!("it is PostgreSQL {major}, and vtq needs {OLDEST} or newer")),
@@ -142,44 +144,28 @@ fn server(major: i32) -> Option<Diagnosis> {
 }
 
 fn behind() -> Diagnosis {
-    Diagnosis {
-        severity: Severity::Error,
-        object: "schema vtq".into(),
-        says: format!("it is missing, or not that of vtq {VERSION}: no worker of this version starts"),
-        remedy: Some(MIGRATE.into()),
-    }
+    let says = format!("it is missing, or not that of vtq {VERSION}: no worker of this version starts");
+    Diagnosis::error("schema vtq", says, Some(MIGRATE))
 }
 
 /// Reports functions that are missing or altered, as happens after a restore or on the advice of a security linter.
 fn changed(functions: &[String]) -> Option<Diagnosis> {
     let named: Vec<String> = functions.iter().take(5).map(|name| format!("vtq.{name}")).collect();
     let more = if functions.len() > named.len() { " and others" } else { "" };
-    (!functions.is_empty()).then(|| Diagnosis {
-        severity: Severity::Error,
-        object: "functions".into(),
-        says: format!(
-            "{}{more} are missing, or are not as vtq installed them: another text, other settings, or run as their owner",
-            named.join(", ")
-        ),
-        remedy: Some(MIGRATE.into()),
-    })
-}
-
-fn newer(error: &Error) -> Diagnosis {
-    let (object, says) = ("schema vtq".into(), error.to_string());
-    Diagnosis { severity: Severity::Error, object, says, remedy: None }
+    let says = format!(
+        "{}{more} are missing, or are not as vtq installed them: another text, other settings, or run as their owner",
+        named.join(", ")
+    );
+    (!functions.is_empty()).then(|| Diagnosis::error("functions", says, Some(MIGRATE)))
 }
 
 /// Reports a role that may not call `vtq.doctor`.
 async fn refused<C: Caller>(client: &C, error: &Error) -> Result<Diagnosis> {
     let role: String = call::value(client, "ask for the role", crate::sql::ROLE, &[]).await?;
     let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
-    Ok(Diagnosis {
-        severity: Severity::Error,
-        object: format!("role {role}"),
-        says: format!("it may not use vtq{cause}. The owner of a queue can grant that"),
-        remedy: Some(format!("vtq grant {role} --to read --queue QUEUE")),
-    })
+    let says = format!("it may not use vtq{cause}. The owner of a queue can grant that");
+    let remedy = format!("vtq grant {role} --to read --queue QUEUE");
+    Ok(Diagnosis::error(&format!("role {role}"), says, Some(&remedy)))
 }
 
 /// Reports a transaction pooler. It is only a note, since workers may listen on another address; deaf workers are
