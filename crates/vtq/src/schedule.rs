@@ -124,8 +124,7 @@ impl Schedule {
 
     /// Sets the backoff of the messages. Default: the queue's.
     pub fn backoff(mut self, backoff: &Backoff) -> Self {
-        let value = serde_json::to_value(backoff).expect("a backoff is plain data");
-        self.policy.insert("backoff".into(), value);
+        self.policy.insert("backoff".into(), backoff.json());
         self
     }
 
@@ -231,11 +230,8 @@ impl Vtq {
 /// Adds or changes a schedule, and works out its next tick, which need not wait for a worker.
 async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
     let what = format!("add schedule `{}`", schedule.name);
-    let object = |what, map: &Map<String, Value>| match map.is_empty() {
-        true => Ok(None),
-        false => payload::encode(what, map).map(Some),
-    };
-    let (headers, policy) = (object("headers", &schedule.headers)?, object("policy", &schedule.policy)?);
+    let headers = payload::encode_unless_empty("headers", &schedule.headers)?;
+    let policy = payload::encode_unless_empty("policy", &schedule.policy)?;
     let (missed, cap) = schedule.missed.to_sql();
     let params: Params<'_> = &[
         &schedule.name,

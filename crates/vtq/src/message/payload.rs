@@ -3,6 +3,7 @@
 //! PostgreSQL would refuse it too, but by a text that names neither the message nor the place.
 
 use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
 
@@ -22,6 +23,11 @@ pub(crate) fn encode(what: &str, value: &(impl Serialize + ?Sized)) -> Result<St
         .map_err(|error| Error::payload(format!("{what} cannot be written as JSON: {error}")))?;
     check(what, &text)?;
     Ok(text)
+}
+
+/// Like [`encode`], but returns `None` for an object without keys, so that NULL is sent in its place.
+pub(crate) fn encode_unless_empty(what: &str, object: &Map<String, Value>) -> Result<Option<String>> {
+    if object.is_empty() { Ok(None) } else { encode(what, object).map(Some) }
 }
 
 /// Checks JSON text that comes from a caller: that it is JSON, and that a `jsonb` can hold it.

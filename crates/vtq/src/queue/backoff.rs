@@ -91,6 +91,11 @@ impl Backoff {
         self.on_deadline = Some(choice);
         self
     }
+
+    /// Returns the object that the SQL functions take.
+    pub(crate) fn json(&self) -> serde_json::Value {
+        serde_json::to_value(self).expect("a backoff is plain data")
+    }
 }
 
 impl Serialize for Backoff {

@@ -48,7 +48,7 @@ pub struct Rate {
 
 impl Rate {
     fn json(self) -> Value {
-        serde_json::json!({"limit": self.limit, "interval": self.interval.as_secs_f64()})
+        json!({"limit": self.limit, "interval": self.interval.as_secs_f64()})
     }
 }
 
@@ -84,8 +84,7 @@ impl QueueOptions {
 
     /// Sets the backoff. Default: exponential from 5 s to 300 s with a jitter of 15 percent.
     pub fn backoff(self, backoff: &Backoff) -> Self {
-        let value = serde_json::to_value(backoff).expect("a backoff is plain data");
-        self.with("backoff", value)
+        self.with("backoff", backoff.json())
     }
 
     /// Sets how long one run may take; `None`: no limit. Default: 15 min.

@@ -17,7 +17,7 @@ pub use self::key::{OnConflict, SendOutcome, SendReport, UniqueUntil};
 pub use self::options::SendOptions;
 pub use self::outgoing::Outgoing;
 use crate::error::{Error, ErrorKind, Result};
-use crate::message::MessageId;
+use crate::message::{MessageId, payload};
 use crate::name::QueueName;
 use crate::sql;
 use crate::sql::call::{self, Caller};
@@ -45,7 +45,8 @@ struct Shared<'a> {
 
 impl<'a> Shared<'a> {
     fn of(options: &'a SendOptions) -> Result<Self> {
-        let (sender, headers) = (Sender::current(), options.headers_text()?);
+        let sender = Sender::current();
+        let headers = payload::encode_unless_empty("headers", &options.headers)?;
         Ok(Self {
             headers: sender.inject(headers.as_deref()).map(Cow::into_owned),
             sender,

@@ -122,8 +122,7 @@ impl Queue {
         qty: u16,
         before: Option<(DateTime<Utc>, MessageId)>,
     ) -> Result<Vec<DeadLetter>> {
-        run!(self on all, "list dead letters of", causes::dlq_find, &self.name, &RedriveFilter::new(), qty, before)
-            .map(first(qty))
+        self.dlq_find(&RedriveFilter::new(), qty, before).await
     }
 
     /// Lists the dead letters that fit, the last one to die first; `before` is the last row of the page before.

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use serde_json::{Map, Value};
 
 use super::key::{Keys, OnConflict, UniqueUntil};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::message::payload;
 use crate::queue::backoff::Backoff;
 
@@ -151,17 +151,11 @@ impl SendOptions {
     pub(super) fn policy(&self) -> Result<Option<String>> {
         let mut policy = Map::new();
         if let Some(backoff) = &self.backoff {
-            let value =
-                serde_json::to_value(backoff).map_err(|error| Error::invalid(format!("backoff: {error}")))?;
-            policy.insert("backoff".into(), value);
+            policy.insert("backoff".into(), backoff.json());
         }
         if let Some(timeout) = self.timeout {
             policy.insert("timeout".into(), timeout.map(|limit| limit.as_secs_f64()).into());
         }
-        if policy.is_empty() { Ok(None) } else { payload::encode("policy", &policy).map(Some) }
-    }
-
-    pub(super) fn headers_text(&self) -> Result<Option<String>> {
-        if self.headers.is_empty() { Ok(None) } else { payload::encode("headers", &self.headers).map(Some) }
+        payload::encode_unless_empty("policy", &policy)
     }
 }
