@@ -94,12 +94,22 @@ pub(crate) fn reason(error: &serde_json::Error) -> String {
     }
 }
 
+/// Returns how deeply the arrays and objects of a checked JSON text are nested.
+pub(crate) fn depth(text: &str) -> usize {
+    let mut scan = Scan::new(text);
+    // A checked text has no fault, so the scan runs to its end.
+    scan.first_fault();
+    scan.deepest
+}
+
 /// A scanner over JSON text that tracks the current path.
 struct Scan<'a> {
     text: &'a str,
     bytes: &'a [u8],
     at: usize,
     path: Vec<Step>,
+    /// The greatest length that `path` has had.
+    deepest: usize,
 }
 
 enum Step {
@@ -111,16 +121,17 @@ type Fault = (String, &'static str);
 
 impl<'a> Scan<'a> {
     fn new(text: &'a str) -> Self {
-        Self { text, bytes: text.as_bytes(), at: 0, path: Vec::new() }
+        Self { text, bytes: text.as_bytes(), at: 0, path: Vec::new(), deepest: 0 }
     }
 
     /// The text is JSON, so its brackets match and its strings end: only strings and numbers are looked into.
-    fn first_fault(mut self) -> Option<Fault> {
+    fn first_fault(&mut self) -> Option<Fault> {
         while let Some(&byte) = self.bytes.get(self.at) {
             match byte {
                 b'{' => self.path.push(Step::Key { start: 0, end: 0, expects_key: true }),
                 b'[' => self.path.push(Step::Index(0)),
                 b'}' | b']' => {
+                    self.deepest = self.deepest.max(self.path.len());
                     self.path.pop();
                 }
                 b',' => self.next_member(),
@@ -140,10 +151,8 @@ impl<'a> Scan<'a> {
                 }
                 b'-' | b'0'..=b'9' => {
                     if self.number() {
-                        return Some((
-                            self.place(),
-                            "a number that is out of range for PostgreSQL's numeric",
-                        ));
+                        let fault = "a number that is out of range for PostgreSQL's numeric";
+                        return Some((self.place(), fault));
                     }
                     continue;
                 }

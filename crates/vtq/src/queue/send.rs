@@ -360,27 +360,9 @@ fn with_conflict_index(error: Error) -> Error {
 /// Sets the index of a payload error, which the database does not report. The client checks everything but nesting
 /// depth, so the most deeply nested message is the cause.
 fn with_deepest_index(messages: &[Outgoing], error: Error) -> Error {
-    let deepest = messages.iter().enumerate().max_by_key(|(_, message)| depth(&message.body));
+    let deepest = messages.iter().enumerate().max_by_key(|(_, message)| payload::depth(&message.body));
     match deepest {
         Some((index, _)) => error.at(index),
         None => error,
     }
-}
-
-fn depth(text: &str) -> usize {
-    let (mut depth, mut deepest, mut in_string, mut is_escaped) = (0_usize, 0, false, false);
-    for byte in text.bytes() {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' if in_string => is_escaped = true,
-            b'"' => in_string = !in_string,
-            b'[' | b'{' if !in_string => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
 }
