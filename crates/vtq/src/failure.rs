@@ -3,7 +3,6 @@
 mod convert;
 mod reason;
 
-use std::borrow::Cow;
 use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
@@ -263,13 +262,9 @@ impl StdError for Report {}
 
 /// Cuts a text on a character boundary and takes out what `jsonb` cannot store, so that recording never fails.
 pub(crate) fn clean(text: &str) -> String {
-    let cut = if text.len() <= LONGEST { Cow::Borrowed(text) } else { Cow::Owned(cut_text(text)) };
-    cut.replace('\0', "\u{FFFD}")
-}
-
-fn cut_text(text: &str) -> String {
-    let end = (0..=LONGEST).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
-    format!("{}…", &text[..end])
+    let end = (0..=text.len().min(LONGEST)).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
+    let marker = if end < text.len() { "…" } else { "" };
+    text[..end].replace('\0', "\u{FFFD}") + marker
 }
 
 #[cfg(test)]

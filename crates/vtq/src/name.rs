@@ -16,7 +16,8 @@ const RULE: &str = "a queue name is 1 to 47 bytes of a-z, 0-9, `_` and `-`, begi
 /// The name of a queue, known to be valid.
 ///
 /// 1 to 47 bytes, `^[a-z0-9][a-z0-9_-]*$`, not ending in `_dlq`, `_archive` or `_attempts`. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("{_0:?}")]
 pub struct QueueName(Arc<str>);
 
 impl QueueName {
@@ -45,12 +46,6 @@ impl QueueName {
 impl fmt::Display for QueueName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
-    }
-}
-
-impl fmt::Debug for QueueName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::error::Error as StdError;
-use std::fmt;
 use std::future::Future;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -291,13 +290,9 @@ fn is_about_the_name(error: &tokio_postgres::Error) -> bool {
 }
 
 /// A value that the driver cannot show in its log, where it writes the parameters of a statement that has a name.
+#[derive(derive_more::Debug)]
+#[debug("...")]
 struct Unlogged<'a>(&'a (dyn ToSql + Sync));
-
-impl fmt::Debug for Unlogged<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("...")
-    }
-}
 
 impl ToSql for Unlogged<'_> {
     fn to_sql(&self, of: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn StdError + Sync + Send>> {

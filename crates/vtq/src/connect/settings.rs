@@ -58,7 +58,8 @@ pub(crate) enum Address {
 }
 
 /// A password, or what may hold one; `Debug` does not show it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq)]
+#[debug("***")]
 pub(crate) struct Secret(pub(crate) String);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,12 +162,6 @@ impl fmt::Display for Target {
             Address::Tcp { addr: Some(addr), .. } => write!(f, "{addr}:{}", self.port),
             Address::Tcp { .. } => write!(f, "localhost:{}", self.port),
         }
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
     }
 }
 

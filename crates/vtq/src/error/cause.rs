@@ -25,6 +25,8 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
 }
 
 /// A source error reduced to text that contains no row data.
+#[derive(derive_more::Debug)]
+#[debug("{text}")]
 pub(super) struct Cause {
     text: String,
     next: Option<Box<Cause>>,
@@ -68,12 +70,6 @@ pub(crate) fn without_value(code: &str, message: &str) -> String {
 }
 
 impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl fmt::Debug for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
