@@ -9,8 +9,6 @@ use crate::error::{Error, Result};
 /// A host is a name, an address, the folder of a Unix socket, or an abstract socket (`@name`).
 pub(super) fn check(host: &str) -> Result<()> {
     let name = host.strip_prefix('@').unwrap_or(host);
-    let is_name =
-        |text: &str| !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
     match host.starts_with('/') || is_name(name) || is_address(host) {
         true => Ok(()),
         false => Err(Error::config(format!("the host is neither a name nor an address: {}", cause(host)))),
@@ -20,9 +18,11 @@ pub(super) fn check(host: &str) -> Result<()> {
 /// An address of IPv6, perhaps with the network interface that it belongs to: `fe80::1%eth0`.
 fn is_address(host: &str) -> bool {
     let (address, zone) = host.split_once('%').unwrap_or((host, "0"));
-    address.parse::<Ipv6Addr>().is_ok()
-        && !zone.is_empty()
-        && zone.chars().all(|c| c.is_alphanumeric() || "._-".contains(c))
+    address.parse::<Ipv6Addr>().is_ok() && is_name(zone)
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "._-".contains(c))
 }
 
 /// Explains which character makes the host invalid, and the likely mistake.

@@ -145,16 +145,8 @@ pub(crate) fn choice<T: Copy>(params: &Params, name: &'static str, words: &[(&st
     choice_by(params, name, words, |word, given| word == given)
 }
 
-/// Reads a parameter that is one of a few words, in capitals or not.
-pub(crate) fn choice_of_any_case<T: Copy>(
-    params: &Params,
-    name: &'static str,
-    words: &[(&str, T)],
-) -> Result<Option<T>> {
-    choice_by(params, name, words, str::eq_ignore_ascii_case)
-}
-
-fn choice_by<T: Copy>(
+/// Like [`choice`], with another way to compare the words.
+pub(crate) fn choice_by<T: Copy>(
     params: &Params,
     name: &'static str,
     words: &[(&str, T)],

@@ -18,8 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 pub(crate) use self::explain::explain;
 use self::files::Roots;
 use self::verify::Verifier;
-use super::params::Params;
-use super::params::{choice, choice_of_any_case};
+use super::params::{Params, choice, choice_by};
 use crate::error::{Error, Result};
 
 /// The parameters about TLS, checked; no file has been read.
@@ -122,6 +121,7 @@ impl TlsSettings {
         }
         let certs =
             [("disable", SendsCert::Never), ("allow", SendsCert::IfThere), ("require", SendsCert::Always)];
+        let version = |name| choice_by(params, name, &VERSIONS, str::eq_ignore_ascii_case);
         Ok(Self {
             mode,
             is_direct: is_direct.unwrap_or(false),
@@ -132,10 +132,7 @@ impl TlsSettings {
             key: params.get("sslkey").map(PathBuf::from),
             sends_cert: choice(params, "sslcertmode", &certs)?.unwrap_or(SendsCert::IfThere),
             sends_name: choice(params, "sslsni", &[("0", false), ("1", true)])?.unwrap_or(true),
-            versions: [
-                choice_of_any_case(params, "ssl_min_protocol_version", &VERSIONS)?,
-                choice_of_any_case(params, "ssl_max_protocol_version", &VERSIONS)?,
-            ],
+            versions: [version("ssl_min_protocol_version")?, version("ssl_max_protocol_version")?],
         })
     }
 

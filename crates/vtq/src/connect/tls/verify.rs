@@ -11,7 +11,7 @@ use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_an
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, CertificateRevocationListDer, IpAddr, ServerName,
-    SubjectPublicKeyInfoDer, UnixTime,
+    SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -118,12 +118,8 @@ impl Revocation {
         if list.next_update.is_some_and(|next| next.to_unix_duration().as_secs() < now.as_secs()) {
             return Err(CertificateError::ExpiredRevocationList.into());
         }
-        match list
-            .revoked_certificates
-            .iter()
-            .flatten()
-            .any(|revoked| revoked.serial_number == leaf.serial_number)
-        {
+        let mut revoked = list.revoked_certificates.iter().flatten();
+        match revoked.any(|one| one.serial_number == leaf.serial_number) {
             true => Err(CertificateError::Revoked.into()),
             false => Ok(()),
         }
@@ -149,16 +145,14 @@ impl Verifier {
         now: UnixTime,
     ) -> TlsResult<()> {
         let parsed = parse(leaf)?;
+        let revocation = trust.revocation.as_ref();
         let is_own_root = is_self_signed(&parsed) && trust.roots.iter().any(|root| root == leaf);
         if is_own_root || parsed.tbs_certificate.version == Version::V1 {
             match is_own_root {
                 true => check_dates(&parsed, now)?,
                 false => self.check_signed_by_a_root(trust, &parsed, now)?,
             }
-            return trust
-                .revocation
-                .as_ref()
-                .map_or(Ok(()), |revocation| revocation.check_alone(&parsed, now));
+            return revocation.map_or(Ok(()), |lists| lists.check_alone(&parsed, now));
         }
         let intermediates: Vec<_> = intermediates.iter().chain(&trust.intermediates).cloned().collect();
         verify_server_cert_signed_by_trust_anchor(
@@ -168,10 +162,7 @@ impl Verifier {
             now,
             self.algorithms.all,
         )?;
-        trust
-            .revocation
-            .as_ref()
-            .map_or(Ok(()), |revocation| revocation.check_chain(leaf, &intermediates, host, now))
+        revocation.map_or(Ok(()), |lists| lists.check_chain(leaf, &intermediates, host, now))
     }
 
     /// A version 1 certificate has no extensions; its dates and the signature of a root are all there is to check.
@@ -181,16 +172,13 @@ impl Verifier {
         let signature = leaf.signature.as_bytes().ok_or(CertificateError::BadEncoding)?;
         let is_signer = |root: &Certificate| {
             let key = &root.tbs_certificate.subject_public_key_info;
-            let mut fitting = self.algorithms.all.iter().filter(|algorithm| {
-                is_same(&key.algorithm, &algorithm.public_key_alg_id())
-                    && is_same(&leaf.signature_algorithm, &algorithm.signature_alg_id())
-            });
+            let algorithms = self.algorithms.all.iter();
+            let mut fitting =
+                algorithms.filter(|one| is_same(&leaf.signature_algorithm, &one.signature_alg_id()));
             root.tbs_certificate.subject == leaf.tbs_certificate.issuer
                 && may_sign(root)
                 && check_dates(root, now).is_ok()
-                && fitting.any(|a| {
-                    a.verify_signature(key.subject_public_key.raw_bytes(), &signed, signature).is_ok()
-                })
+                && fitting.any(|algorithm| is_signed_by(key, *algorithm, &signed, signature))
         };
         match trust.roots.iter().filter_map(|root| parse(root).ok()).any(|root| is_signer(&root)) {
             true => Ok(()),
@@ -231,17 +219,9 @@ impl ServerCertVerifier for Verifier {
         };
         let of_scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let is_valid = of_scheme.is_some_and(|(_, algorithms)| {
-            algorithms.iter().any(|algorithm| {
-                is_same(&key.algorithm, &algorithm.public_key_alg_id())
-                    && algorithm
-                        .verify_signature(key.subject_public_key.raw_bytes(), message, signed.signature())
-                        .is_ok()
-            })
+            algorithms.iter().any(|algorithm| is_signed_by(&key, *algorithm, message, signed.signature()))
         });
-        match is_valid {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
-        }
+        handshake_verdict(is_valid)
     }
 
     fn verify_tls13_signature(
@@ -256,10 +236,7 @@ impl ServerCertVerifier for Verifier {
                 && algorithm
                     .verify_signature(key.subject_public_key.raw_bytes(), message, signed.signature())
                     .is_ok();
-            return match is_valid {
-                true => Ok(HandshakeSignatureValid::assertion()),
-                false => Err(CertificateError::BadSignature.into()),
-            };
+            return handshake_verdict(is_valid);
         }
         let Some(key) = key_of_version_1(cert) else {
             return crypto::verify_tls13_signature(message, cert, signed, &self.algorithms);
@@ -272,6 +249,21 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes().into_iter().chain(algorithms::of_pss_keys()).collect()
     }
+}
+
+/// Returns whether `algorithm` is one for keys of this type, and accepts the signature.
+fn is_signed_by(
+    key: &SubjectPublicKeyInfoOwned,
+    algorithm: &dyn SignatureVerificationAlgorithm,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    is_same(&key.algorithm, &algorithm.public_key_alg_id())
+        && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
+}
+
+fn handshake_verdict(is_valid: bool) -> TlsResult<HandshakeSignatureValid> {
+    is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
 }
 
 /// Checks that the certificate names the host. The common name counts only if there is no alternative name of the
