@@ -226,11 +226,8 @@ impl Cluster {
         if !self.data_dir().join("standby.signal").exists() {
             return Err(Error::new("this cluster is not a standby"));
         }
-        self.running()?;
-        let Some(mut server) = self.server.take() else { return Ok(()) };
-        let promoted = server.promote(&self.launch_plan());
-        self.server = Some(server);
-        promoted
+        let launch = self.launch_plan();
+        self.running()?.promote(&launch)
     }
 
     /// Leaves the server running and its folder in place, also after this process has ended.
@@ -260,9 +257,9 @@ impl Cluster {
         Ok(())
     }
 
-    fn launch_plan(&self) -> Launch<'_> {
+    fn launch_plan(&self) -> Launch {
         Launch {
-            account: &self.account,
+            account: self.account.clone(),
             postgres: self.binaries.folder.join("postgres"),
             data: self.data_dir(),
             log: self.folder.log(),

@@ -8,9 +8,7 @@ type Source = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// `Display` is one line that names the thing; the cause, such as the last lines of the server's log, is its
 /// `source()`. `Debug` prints both, so that an `expect` in a test shows all there is to know.
-pub struct Error(Box<Repr>);
-
-struct Repr {
+pub struct Error {
     message: String,
     source: Option<Source>,
     not_installed: bool,
@@ -18,33 +16,33 @@ struct Repr {
 
 impl Error {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self(Box::new(Repr { message: message.into(), source: None, not_installed: false }))
+        Self { message: message.into(), source: None, not_installed: false }
     }
 
     pub(crate) fn caused(message: impl Into<String>, source: impl Into<Source>) -> Self {
-        Self(Box::new(Repr { message: message.into(), source: Some(source.into()), not_installed: false }))
+        Self { source: Some(source.into()), ..Self::new(message) }
     }
 
     pub(crate) fn not_installed(message: impl Into<String>) -> Self {
-        Self(Box::new(Repr { message: message.into(), source: None, not_installed: true }))
+        Self { not_installed: true, ..Self::new(message) }
     }
 
     /// Whether no usable PostgreSQL is installed; the message then holds the command that installs one.
     pub fn is_not_installed(&self) -> bool {
-        self.0.not_installed
+        self.not_installed
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.message)
+        f.write_str(&self.message)
     }
 }
 
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.message)?;
-        match &self.0.source {
+        f.write_str(&self.message)?;
+        match &self.source {
             Some(source) => write!(f, ": {source}"),
             None => Ok(()),
         }
@@ -53,7 +51,7 @@ impl fmt::Debug for Error {
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.0.source.as_deref().map(|source| source as _)
+        self.source.as_deref().map(|source| source as _)
     }
 }
 

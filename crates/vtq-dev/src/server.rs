@@ -26,8 +26,8 @@ const TAIL_BYTES: u64 = 64 * 1024;
 
 /// What it takes to start the server.
 #[derive(Debug)]
-pub(crate) struct Launch<'a> {
-    pub(crate) account: &'a Account,
+pub(crate) struct Launch {
+    pub(crate) account: Account,
     pub(crate) postgres: PathBuf,
     pub(crate) data: PathBuf,
     pub(crate) log: PathBuf,
@@ -43,7 +43,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts the server and waits until it accepts connections.
-    pub(crate) fn start(launch: &Launch<'_>) -> Result<Self, Error> {
+    pub(crate) fn start(launch: &Launch) -> Result<Self, Error> {
         let failed = |error: io::Error| Error::caused("cannot start postgres", error);
         let log = OpenOptions::new().create(true).append(true).open(&launch.log).map_err(failed)?;
         let child = launch
@@ -71,7 +71,7 @@ impl Server {
     /// and a connection would need a client here.
     fn wait_until(
         &mut self,
-        launch: &Launch<'_>,
+        launch: &Launch,
         goal: &str,
         condition: impl Fn(&Self) -> bool,
     ) -> Result<(), Error> {
@@ -100,7 +100,7 @@ impl Server {
     }
 
     /// Ends recovery, as `pg_ctl promote` does, and waits until the server is a primary.
-    pub(crate) fn promote(&mut self, launch: &Launch<'_>) -> Result<(), Error> {
+    pub(crate) fn promote(&mut self, launch: &Launch) -> Result<(), Error> {
         File::create(launch.data.join("promote"))
             .map_err(|error| Error::caused("cannot ask the standby to promote", error))?;
         self.signal(Signal::SIGUSR1)?;
