@@ -4,11 +4,12 @@ use anyhow::{Context, Result};
 use tokio_postgres::Client;
 
 use crate::cluster::{Bench, connect};
+use crate::load::batches;
 use crate::peer::Peer;
 pub(crate) use crate::terms::Backlog;
 
 /// The most messages in one statement.
-const BATCH: u32 = 10_000;
+const BATCH: usize = 10_000;
 
 impl Backlog {
     pub(crate) fn name(self) -> &'static str {
@@ -43,13 +44,10 @@ impl Backlog {
         // A bulk load does not need to wait for each commit to reach the disk.
         client.batch_execute("SET synchronous_commit = off").await?;
         let statements = peer.fill(self).with_context(|| format!("{} has no such backlog", peer.name()))?;
-        let mut left = count;
-        while left > 0 {
-            let batch = left.min(BATCH);
+        for batch in batches(count as usize, BATCH) {
             for statement in statements {
                 client.batch_execute(&statement.replace(":count", &batch.to_string())).await?;
             }
-            left -= batch;
         }
         Ok(())
     }

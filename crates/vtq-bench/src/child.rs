@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{self, ChildStdin, Command};
 
 use crate::load::Load;
+use crate::machine::kib;
 use crate::peer::{Consume, OnAck, Peer};
 use crate::scenario::{ConsumerConfig, Scenario};
 use crate::tally::{Handler, Tally};
@@ -94,13 +95,9 @@ impl Child {
         let pid = self.process.id().context("a consumer's process has ended")?;
         let status =
             std::fs::read_to_string(format!("/proc/{pid}/status")).context("cannot ask for its memory")?;
-        let kib: f64 = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))
-            .and_then(|rest| rest.split_whitespace().next())
-            .and_then(|number| number.parse().ok())
-            .context("the system does not say how much memory a process holds")?;
-        Ok(kib * 1024.0 / 1e6)
+        let held =
+            kib(&status, "VmRSS:").context("the system does not say how much memory a process holds")?;
+        Ok(held as f64 * 1024.0 / 1e6)
     }
 
     /// Ends it; an error if it failed.

@@ -110,18 +110,17 @@ async fn poll<V: Verbs>(mut verbs: V, consume: &Consume, maintains: bool) -> Res
             continue;
         }
         let leases: Vec<(i64, i32)> = batch.iter().map(|taken| (taken.id, taken.read_ct)).collect();
-        handle(batch, consume).await?;
+        handle(batch, consume).await;
         verbs.settle(&leases).await?;
     }
 }
 
-async fn handle(batch: Vec<Taken>, consume: &Consume) -> Result<()> {
+async fn handle(batch: Vec<Taken>, consume: &Consume) {
     if consume.handler.is_instant() {
         for taken in batch {
             consume.handler.handle(taken.body).await;
         }
-        return Ok(());
+    } else {
+        join_all(batch.into_iter().map(|taken| consume.handler.handle(taken.body))).await;
     }
-    join_all(batch.into_iter().map(|taken| consume.handler.handle(taken.body))).await;
-    Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -77,12 +77,9 @@ impl Load {
 
     /// Sends `count` messages, and waits for it.
     pub(crate) async fn fill(&self, producer: &Producer, count: usize) -> Result<()> {
-        let mut left = count;
-        while left > 0 {
-            let batch = left.min(FILL_BATCH);
+        for batch in batches(count, FILL_BATCH) {
             let first = self.sent.fetch_add(i64::try_from(batch)?, Ordering::Relaxed);
             producer.send(Body::batch(first, batch)).await?;
-            left -= batch;
         }
         Ok(())
     }
@@ -108,30 +105,30 @@ impl Load {
         });
     }
 
-    /// Lets them work for a while.
+    /// Runs the tasks for `span`.
     pub(crate) async fn work(&mut self, span: Duration) -> Result<()> {
         tokio::select! {
-            ended = self.tasks.join_next(), if !self.tasks.is_empty() => early(ended).map(drop),
+            Some(ended) = self.tasks.join_next() => {
+                ended??;
+                bail!("a producer or a consumer ended before it was told to")
+            }
             () = tokio::time::sleep(span) => Ok(()),
         }
     }
 
-    /// Runs the tasks until `is_done` or for at most `limit`, and returns the last value of `is_done`.
-    pub(crate) async fn work_until(&mut self, limit: Duration, is_done: impl Fn() -> bool) -> Result<bool> {
+    /// Runs the tasks until `is_done`, or for at most `limit`.
+    pub(crate) async fn work_until(&mut self, limit: Duration, is_done: impl Fn() -> bool) -> Result<()> {
         let until = Instant::now() + limit;
         loop {
             let left = until.saturating_duration_since(Instant::now());
             if is_done() || left.is_zero() {
-                return Ok(is_done());
+                return Ok(());
             }
-            tokio::select! {
-                ended = self.tasks.join_next(), if !self.tasks.is_empty() => return early(ended),
-                () = tokio::time::sleep(left.min(Duration::from_millis(5))) => {}
-            }
+            self.work(left.min(Duration::from_millis(5))).await?;
         }
     }
 
-    /// Ends them, and waits.
+    /// Stops the tasks, and waits for their end.
     pub(crate) async fn end(mut self) -> Result<()> {
         self.stop.cancel();
         while let Some(ended) = self.tasks.join_next().await {
@@ -141,9 +138,7 @@ impl Load {
     }
 }
 
-fn early(ended: Option<Result<Result<()>, JoinError>>) -> Result<bool> {
-    if let Some(ended) = ended {
-        ended??;
-    }
-    bail!("a producer or a consumer ended before it was told to")
+/// Cuts `count` into batches of `size`. The last one has the rest.
+pub(crate) fn batches(count: usize, size: usize) -> impl Iterator<Item = usize> {
+    (0..count).step_by(size).map(move |before| size.min(count - before))
 }

@@ -30,11 +30,11 @@ pub(crate) async fn describe(client: &Client) -> Result<String> {
 
 fn memory_gib() -> Result<u64> {
     let text = fs::read_to_string("/proc/meminfo").context("cannot ask for the memory")?;
-    let kib: u64 = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))
-        .and_then(|rest| rest.split_whitespace().next())
-        .and_then(|number| number.parse().ok())
-        .context("/proc/meminfo does not say how much memory there is")?;
-    Ok(kib.div_ceil(1024 * 1024))
+    let total = kib(&text, "MemTotal:").context("/proc/meminfo does not say how much memory there is")?;
+    Ok(total.div_ceil(1024 * 1024))
+}
+
+/// Reads a size from a file of `/proc` with lines such as `MemTotal:  8000 kB`.
+pub(crate) fn kib(text: &str, label: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
 }

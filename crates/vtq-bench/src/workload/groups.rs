@@ -11,11 +11,13 @@ use super::percentiles;
 use crate::args::Args;
 use crate::cluster::{Bench, connect};
 use crate::figure::{Figures, Metric, Section};
+use crate::load::batches;
 use crate::peer::{OnAck, Peer};
 
 const READERS: usize = 8;
 const QTY: i32 = 10;
 const EACH: u32 = 100;
+const FILL_BATCH: usize = 50_000;
 /// How long all of it may take.
 const LIMIT: Duration = Duration::from_secs(1800);
 
@@ -81,23 +83,15 @@ async fn fill(url: &str, messages: u32, has_huge: bool) -> Result<u32> {
     let huge = if has_huge { messages / 2 } else { 0 };
     let groups = ((messages - huge) / EACH).max(1);
     let small = groups * EACH;
-    let send = |count: u32, key: String| {
-        format!(
-            "SELECT count(*) FROM vtq.send_batch('bench', \
-             ARRAY(SELECT to_jsonb({key}) FROM generate_series(1, {count}) AS n), \
-             group_keys => ARRAY(SELECT {key} FROM generate_series(1, {count}) AS n))"
-        )
-    };
-    const BATCH: u32 = 50_000;
-    let mut left = huge;
-    while left > 0 {
-        client.batch_execute(&send(left.min(BATCH), "'huge'::text".into())).await?;
-        left -= left.min(BATCH);
-    }
-    let mut left = small;
-    while left > 0 {
-        client.batch_execute(&send(left.min(BATCH), format!("'small ' || n % {groups}"))).await?;
-        left -= left.min(BATCH);
+    for (total, key) in [(huge, "'huge'::text".to_owned()), (small, format!("'small ' || n % {groups}"))] {
+        for count in batches(total as usize, FILL_BATCH) {
+            let send = format!(
+                "SELECT count(*) FROM vtq.send_batch('bench', \
+                 ARRAY(SELECT to_jsonb({key}) FROM generate_series(1, {count}) AS n), \
+                 group_keys => ARRAY(SELECT {key} FROM generate_series(1, {count}) AS n))"
+            );
+            client.batch_execute(&send).await?;
+        }
     }
     client.batch_execute("VACUUM ANALYZE").await?;
     Ok(small)
