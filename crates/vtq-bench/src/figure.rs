@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use anyhow::{Context, Result};
+
 use crate::peer::Peer;
 
 /// What a value is.
@@ -82,6 +84,17 @@ impl Figures {
         let Figure { case, who, .. } = &figure;
         let _ = writeln!(std::io::stderr(), "run {}: {case}, {who}: {}", self.run, values.join("; "));
         self.all.push(figure);
+    }
+
+    /// Adds what a measurement returned, or names the case and the peer in its error.
+    pub(crate) fn try_add(
+        &mut self,
+        case: &str,
+        peer: Peer,
+        values: Result<Vec<(Metric, f64)>>,
+    ) -> Result<()> {
+        self.add(case, peer, values.with_context(|| format!("{case}, {}", peer.name()))?);
+        Ok(())
     }
 
     pub(crate) fn into_vec(self) -> Vec<Figure> {

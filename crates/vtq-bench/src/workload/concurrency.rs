@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use futures_util::future::join_all;
 
 use crate::args::Args;
@@ -51,9 +51,7 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
         let case = format!("{slots} slots");
         figures.add(&*case, ALONE, vec![(Metric::Rate, alone(slots, args.span()).await)]);
         for peer in Peer::ALL.into_iter().filter(|peer| !peer.is_sql() && args.wants(*peer)) {
-            let values =
-                drain(bench, args, peer, slots).await.with_context(|| format!("{case}, {}", peer.name()))?;
-            figures.add(&*case, peer, values);
+            figures.try_add(&case, peer, drain(bench, args, peer, slots).await)?;
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::args::Args;
 use crate::cluster::{Bench, connect, hold_snapshot};
@@ -45,10 +45,7 @@ pub(super) fn section(args: &Args) -> Section {
 pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -> Result<()> {
     for peer in PEERS.into_iter().filter(|peer| args.wants(*peer)) {
         for case in [FREE, HELD] {
-            let values = steady(bench, args, peer, case == HELD)
-                .await
-                .with_context(|| format!("{case}, {}", peer.name()))?;
-            figures.add(case, peer, values);
+            figures.try_add(case, peer, steady(bench, args, peer, case == HELD).await)?;
         }
     }
     Ok(())

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::args::Args;
 use crate::backlog::Backlog;
 use crate::cluster::{Bench, connect, hold_snapshot};
 use crate::figure::{Figures, Metric, Ratio, Section};
-use crate::meter::Reading;
 use crate::peer::{OnAck, Peer};
 use crate::scenario::{ConsumerConfig, Scenario};
 
@@ -63,16 +62,13 @@ pub(super) fn section(args: &Args) -> Section {
 pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -> Result<()> {
     for case in CASES {
         for peer in peers(&case).iter().copied().filter(|peer| args.wants(*peer)) {
-            let reading = flat_out(bench, args, peer, case)
-                .await
-                .with_context(|| format!("{}, {}", case.name, peer.name()))?;
-            figures.add(case.name, peer, reading.values());
+            figures.try_add(case.name, peer, flat_out(bench, args, peer, case).await)?;
         }
     }
     Ok(())
 }
 
-async fn flat_out(bench: &Bench, args: &Args, peer: Peer, case: Case) -> Result<Reading> {
+async fn flat_out(bench: &Bench, args: &Args, peer: Peer, case: Case) -> Result<Vec<(Metric, f64)>> {
     let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
     let other = connect(&scenario.url).await?;
     if case.in_flight > 0 {
@@ -87,5 +83,5 @@ async fn flat_out(bench: &Bench, args: &Args, peer: Peer, case: Case) -> Result<
     scenario.consume(config, scenario.handler(Duration::ZERO));
     let reading = scenario.measure(if case.is_held { args.long_span() } else { args.span() }).await?;
     scenario.end().await?;
-    Ok(reading)
+    Ok(reading.values())
 }

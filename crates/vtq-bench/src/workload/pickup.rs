@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::args::Args;
 use crate::body::{Body, now_us};
@@ -75,10 +75,7 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
     );
     for (case, (every, batch, span)) in cases().zip(paces) {
         for peer in peers().filter(|peer| args.wants(*peer)) {
-            let values = pick_up(bench, peer, every, batch, span)
-                .await
-                .with_context(|| format!("{case}, {}", peer.name()))?;
-            figures.add(&*case, peer, values);
+            figures.try_add(&case, peer, pick_up(bench, peer, every, batch, span).await)?;
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::percentiles;
 use crate::args::Args;
@@ -44,8 +44,7 @@ pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -
                 Peer::Pgmq => read_one::<PgmqSql>(args, &url).await,
                 _ => read_one::<VtqSql>(args, &url).await,
             };
-            let values = values.with_context(|| format!("{}, {}", backlog.name(), peer.name()))?;
-            figures.add(backlog.name(), peer, values);
+            figures.try_add(backlog.name(), peer, values)?;
         }
     }
     Ok(())

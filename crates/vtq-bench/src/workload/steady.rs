@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::args::Args;
 use crate::cluster::Bench;
@@ -56,9 +56,7 @@ fn cases() -> impl Iterator<Item = (&'static str, ConsumerConfig, Peer)> {
 
 pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -> Result<()> {
     for (case, config, peer) in cases().filter(|(_, _, peer)| args.wants(*peer)) {
-        let values =
-            steady(bench, args, config, peer).await.with_context(|| format!("{case}, {}", peer.name()))?;
-        figures.add(case, peer, values);
+        figures.try_add(case, peer, steady(bench, args, config, peer).await)?;
     }
     Ok(())
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::args::Args;
 use crate::cluster::Bench;
 use crate::figure::{Figures, Metric, Ratio, Section};
-use crate::meter::Reading;
 use crate::peer::{OnAck, Peer};
 use crate::scenario::{ConsumerConfig, Scenario};
 
@@ -57,29 +56,25 @@ pub(super) fn section(args: &Args) -> Section {
 pub(super) async fn measure(bench: &Bench, args: &Args, figures: &mut Figures) -> Result<()> {
     for (case, on_ack) in CASES {
         for peer in Peer::ALL.into_iter().filter(|peer| args.wants(*peer) && peer.can(on_ack)) {
-            let reading = flat_out(bench, args, peer, on_ack)
-                .await
-                .with_context(|| format!("{case}, {}", peer.name()))?;
-            figures.add(case, peer, reading.values());
+            figures.try_add(case, peer, flat_out(bench, args, peer, on_ack).await)?;
         }
     }
     for peer in SENDERS.into_iter().filter(|peer| args.wants(*peer)) {
-        let reading = sends(bench, args, peer).await.with_context(|| format!("{SENDS}, {}", peer.name()))?;
-        figures.add(SENDS, peer, reading.values());
+        figures.try_add(SENDS, peer, sends(bench, args, peer).await)?;
     }
     Ok(())
 }
 
-async fn sends(bench: &Bench, args: &Args, peer: Peer) -> Result<Reading> {
+async fn sends(bench: &Bench, args: &Args, peer: Peer) -> Result<Vec<(Metric, f64)>> {
     let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
     scenario.flat_out(args.producers.into(), BATCH).await?;
     scenario.load.count_sent(scenario.tally.clone());
     let reading = scenario.measure(args.span()).await?;
     scenario.end().await?;
-    Ok(reading)
+    Ok(reading.values())
 }
 
-async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Result<Reading> {
+async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Result<Vec<(Metric, f64)>> {
     let mut scenario = Scenario::fresh(bench, peer, on_ack).await?;
     scenario.flat_out(args.producers.into(), BATCH).await?;
     let config =
@@ -87,5 +82,5 @@ async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Resu
     scenario.consume(config, scenario.handler(Duration::ZERO));
     let reading = scenario.measure(args.span()).await?;
     scenario.end().await?;
-    Ok(reading)
+    Ok(reading.values())
 }
