@@ -37,7 +37,7 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// Starts it.
+    /// Starts the cluster, with a synchronous standby if `has_standby`.
     pub(crate) async fn start(has_standby: bool) -> Result<Self> {
         let mut builder = Cluster::builder().durable();
         for (name, value) in SETTINGS {
@@ -89,7 +89,7 @@ impl Bench {
             let url = self.cluster.url_for(&template);
             peer.install(&url).await.with_context(|| format!("cannot install {}", peer.name()))?;
         }
-        // A clone fails while anyone, such as an autovacuum worker, is connected to the original.
+        // A clone fails while any session, such as an autovacuum worker, is connected to the original.
         self.admin
             .batch_execute(&format!(
                 "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = '{template}'"

@@ -13,7 +13,7 @@ pub(crate) enum Metric {
     CpuPerMessage,
     WalPerMessage,
     CpuPercent,
-    /// Server CPU less what the same sends took while nobody read.
+    /// Server CPU less what the same sends took without a consumer.
     CpuWithoutSends,
     P50,
     P99,

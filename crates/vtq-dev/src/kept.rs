@@ -32,7 +32,7 @@ impl Kept {
     pub fn stop_line(&self) -> String {
         let folder = shell::path(&self.folder);
         // The process id is read again: someone may have restarted the server. INT is a fast shutdown, which removes
-        // the file at its end; the process itself may stay as a zombie where nobody waits for orphans.
+        // the file at its end; the process itself may stay as a zombie if no process reaps orphans.
         format!(
             "cd {folder}/data && pid=$(head -n 1 postmaster.pid) && kill -INT \"$pid\" && \
              while [ -e postmaster.pid ] && kill -0 \"$pid\" 2>/dev/null; do sleep 0.1; done; \

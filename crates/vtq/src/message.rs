@@ -17,7 +17,7 @@ pub type MessageId = i64;
 
 /// The right to settle one delivery of a message.
 ///
-/// It is good until the message is settled or delivered again, also past the visibility timeout when nobody else
+/// It is good until the message is settled or delivered again, also past the visibility timeout when no other reader
 /// was given the message. SQS calls it a receipt handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Lease {

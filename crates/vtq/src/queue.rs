@@ -317,7 +317,7 @@ impl Queue {
         run!(self, "dead-letter in", dead_letter::dead_letter, &self.name, lease, reason, error)
     }
 
-    /// Removes a live message, whoever holds it; its holder learns at its next heartbeat. False when it is not there.
+    /// Removes a live message, even one in flight; its holder learns at its next heartbeat. False when it is not there.
     ///
     /// # SQL
     /// `sql/steer.sql`
@@ -444,7 +444,7 @@ impl Queue {
         run!(self on any, "look up", lint::time_to_dead_letter, &self.name)
     }
 
-    /// Tells which keys are in use, up to `qty` (1 to 1000) of them, the most waited for first; or who has one `key`.
+    /// Tells which keys are in use, up to `qty` (1 to 1000) of them, the most waited for first; or the use of one `key`.
     ///
     /// # SQL
     /// `sql/keys/in_use.sql`

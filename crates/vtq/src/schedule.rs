@@ -86,7 +86,7 @@ impl Schedule {
         self
     }
 
-    /// Sets what becomes of ticks that nobody sent in time. Default: they are skipped.
+    /// Sets what becomes of ticks that were not sent in time. Default: they are skipped.
     pub fn missed(mut self, missed: Missed) -> Self {
         self.missed = missed;
         self

@@ -420,7 +420,7 @@ q.paused_until IS NOT NULL AND q.paused_until > clock_timestamp(), \
 CASE WHEN isfinite(q.paused_until) THEN q.paused_until END, q.pause_reason \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";
 pub(crate) const WORKER_STOPS: &str = "SELECT vtq._worker_stops($1)";
-/// Asks for a notification on a channel of this connection's own: whoever can hear it can hear the others.
+/// Notifies a channel of the listener's own. A connection that receives this notification also receives those of queues.
 pub(crate) const NOTIFY: &str = "SELECT pg_notify($1, '')";
 
 /// The channel that is notified when a schedule was added or resumed. No queue's channel is called so.

@@ -166,7 +166,7 @@ pub async fn enqueued_on<J: Job>(client: &impl GenericClient) -> Result<Vec<J>> 
 
 async fn enqueued_by<J: Job, C: call::Caller>(client: &C) -> Result<Vec<J>> {
     let queue = QueueName::new(J::QUEUE)?;
-    // Only for its error: it says that there is no such queue, and not that there is no such table.
+    // This call is only for its error, which names a missing queue. That of the SELECT would name a table.
     manage::options(client, &queue).await?;
     let what = format!("look into queue `{queue}`");
     let bodies: Vec<RawJson> = call::values(client, &what, &sql::bodies(queue.as_str()), &[]).await?;

@@ -22,33 +22,33 @@ use crate::error::{Error, Result};
 use crate::sql::call::Caller;
 use crate::sql::param::{Params, with_types};
 
-/// Past so many statements with names a connection forgets them: the plan of each takes memory of the server's, and somebody
-/// may have thousands of queues.
+/// A connection forgets its named statements when it has more than this many. The plan of each takes memory on the
+/// server, and a database may have thousands of queues.
 const MOST: usize = 100;
 
 const HELD: &str = "a client is held until it is dropped";
 
 /// Which statements get a name. Shared by all connections of a handle.
 ///
-/// Behind a transaction pooler the next statement may meet another session, where that name means nothing, or another
-/// statement. So there are names only where nobody is in between. Nor can a session be set up there: see `session.rs`.
+/// Behind a transaction pooler the next statement may run in another session, where the name is unknown or stands for
+/// another statement. So only direct connections use names, and only their sessions are set up: see `session.rs`.
 #[derive(Default)]
 pub(super) struct Names {
-    /// What ran before: one that runs once is not worth the round trip that a name costs.
+    /// The statements that have run before. A statement that runs once is not worth the round trip that a name costs.
     seen: Mutex<HashSet<String>>,
     has_pooler: AtomicBool,
-    /// The oldest release among the servers, such as 17; 0 as long as none has said.
+    /// The oldest major version among the servers, such as 17, or 0 until a server has reported one.
     server_version: AtomicU32,
 }
 
 impl Names {
-    /// Takes note of the release of a server that has let us in; 0 if it has not said.
+    /// Records the major version of a server that accepted a connection. 0 means that it reported none.
     pub(super) fn met(&self, release: u32) {
         let oldest = |known: u32| [known, release].into_iter().filter(|one| *one > 0).min();
         let _ = self.server_version.fetch_update(Ordering::Relaxed, Ordering::Relaxed, oldest);
     }
 
-    /// Tells whether a statement comes again, and takes note of it.
+    /// Tells whether a statement has run before, and records that it runs now.
     fn comes_again(&self, text: &str) -> bool {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.contains(text) {
@@ -62,13 +62,13 @@ impl Names {
     }
 }
 
-/// A connection that gives names to the statements it runs more than once, and cancels those that nobody waits for.
+/// A connection that gives names to the statements it runs more than once, and cancels those that are abandoned.
 pub(crate) struct NamingClient {
-    /// There until this is dropped.
+    /// It is `None` only during `drop`.
     client: Option<Client>,
     settings: Arc<Settings>,
     names: Arc<Names>,
-    /// Work that was begun and has not come to its end.
+    /// How many calls were begun that the server has not answered.
     under_way: Arc<AtomicUsize>,
     is_cancelled: AtomicBool,
     lock_timeout: String,
@@ -99,7 +99,7 @@ impl NamingClient {
         }
     }
 
-    /// Has statements fail that have waited so long for a lock. For a connection on which nothing has run yet.
+    /// Makes statements fail that wait this long for a lock. Call it before the first statement runs.
     pub(crate) fn lock_timeout(mut self, limit: String) -> Self {
         self.lock_timeout = limit;
         self
@@ -110,12 +110,12 @@ impl NamingClient {
             .get_or_init(|| Setup::new(self.names.server_version.load(Ordering::Relaxed), &self.lock_timeout))
     }
 
-    /// Finds out whether nobody else uses the session, and sets it up then.
+    /// Finds out whether the connection is direct, so that no other client shares its session, and if so sets it up.
     async fn is_own(&self) -> Result<bool, tokio_postgres::Error> {
         if self.names.has_pooler.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        // That a name was given before proves that nobody is in between.
+        // Only direct connections name statements, so a named statement rules out a pooler.
         if self.statement_cache.size() > 0 {
             return Ok(true);
         }
@@ -149,13 +149,13 @@ impl NamingClient {
     pub(super) async fn begin_sql(&self) -> Result<&str, tokio_postgres::Error> {
         let is_own = self.is_own().await?;
         if is_own && self.statement_cache.size() == 0 {
-            // A name, so that the next one who has this connection need not ask again.
+            // A named statement marks the connection as direct, so that its next user need not ask again.
             self.prepare_cached("SELECT 1").await?;
         }
         Ok(if is_own { BEGIN } else { &self.setup().begin })
     }
 
-    /// Returns what runs statements in a transaction that has begun.
+    /// Returns a caller that runs statements in a transaction that has begun.
     pub(crate) fn in_transaction(&self) -> InTransaction<'_> {
         InTransaction(self)
     }
@@ -166,8 +166,8 @@ impl NamingClient {
         Work(self.under_way.clone())
     }
 
-    /// Waits for a verb that runs on this connection, as long as `limit`. After that the connection is good for nothing:
-    /// the next statement would wait behind this one.
+    /// Waits up to `limit` for a verb that runs on this connection. After a timeout the connection must not be used
+    /// again: the next statement would wait behind this one.
     pub(crate) async fn bounded<T>(
         &self,
         limit: Duration,
@@ -192,12 +192,12 @@ impl NamingClient {
     /// Asks the server to stop what this connection is doing.
     pub(super) async fn cancel(&self) {
         cancel_and_wait(self, &self.settings).await;
-        // Not before: should nobody wait for this any more, the connection's end sees to it.
+        // The flag is set last: if this future is dropped earlier, dropping the connection cancels the statement.
         self.is_cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Runs a statement, by its name where it may have one. `begin` says what its transaction begins with, if it is to have
-    /// one, on a session that is our own or not.
+    /// Runs a statement, by its name if it may have one. `begin` is told whether the connection is direct, and returns
+    /// the SQL that begins the statement's transaction, or `None` if it needs none.
     async fn run(
         &self,
         begin: impl FnOnce(bool) -> Option<String>,
@@ -206,7 +206,7 @@ impl NamingClient {
     ) -> Result<Vec<Row>, tokio_postgres::Error> {
         let comes_again = self.names.comes_again(text);
         let cache = &self.statement_cache;
-        // A statement that runs once is not worth the question.
+        // A statement that runs once is not worth the round trip that checks for a pooler.
         let is_own = if comes_again { self.is_own().await? } else { cache.size() > 0 };
         let begin = begin(is_own);
         if !is_own || !comes_again {
@@ -248,7 +248,7 @@ impl NamingClient {
     }
 }
 
-// The futures are on the heap, as the driver has them for its own trait: they would make that of every verb larger.
+// The futures are boxed, as in the driver's own trait. Otherwise they would enlarge the future of every verb.
 
 impl Caller for NamingClient {
     async fn call(&self, text: &str, params: Params<'_>) -> Result<Vec<Row>, tokio_postgres::Error> {
@@ -273,8 +273,8 @@ impl Caller for With<'_> {
     }
 }
 
-/// Runs statements in a transaction that has begun. They have no names: to give one takes an answer of the server's, and what
-/// ends the transaction may be on its way by then.
+/// Runs statements in a transaction that has begun. They get no names: naming one waits for an answer from the server,
+/// and the statement that ends the transaction may have been sent by then.
 pub(crate) struct InTransaction<'a>(&'a NamingClient);
 
 impl Caller for InTransaction<'_> {
@@ -283,8 +283,8 @@ impl Caller for InTransaction<'_> {
     }
 }
 
-/// Whether a statement was refused before it ran: somebody discarded it, has one of that name, or an upgrade changed what
-/// it answers.
+/// Whether a named statement was refused before it ran, because it was discarded, its name is taken, or an upgrade
+/// changed the columns that it returns.
 fn is_about_the_name(error: &tokio_postgres::Error) -> bool {
     error.code().is_some_and(|state| ["26000", "42P05", "0A000"].contains(&state.code()))
 }
@@ -324,7 +324,7 @@ impl DerefMut for NamingClient {
 impl Drop for NamingClient {
     fn drop(&mut self) {
         let Some(client) = self.client.take().filter(|_| self.is_cut_short()) else { return };
-        // Out of the pool.
+        // The connection is still busy, so it must not return to the pool.
         let client = Object::take(client);
         if !*self.is_cancelled.get_mut() {
             let settings = self.settings.clone();

@@ -1,4 +1,4 @@
-//! Which keys are in use, who has them, and how many wait.
+//! Which keys are in use, which messages have them, and how many wait.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;

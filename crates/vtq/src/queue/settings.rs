@@ -63,7 +63,7 @@ impl Queue {
 
     /// Gives the queue another name, with all that is in it and all that refers to it, and returns the handle on it.
     ///
-    /// Whoever uses the old name is told the new one.
+    /// A call with the old name fails with an error that gives the new one.
     ///
     /// # Errors
     /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) when there is one of that name, or PGMQ's clients know this one.

@@ -1,6 +1,6 @@
 //! The policy for ticks that were not sent in time.
 
-/// What becomes of ticks that nobody sent in time: no worker ran, the schedule was paused, or its queue was missing.
+/// What becomes of ticks that were not sent in time: no worker ran, the schedule was paused, or its queue was missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Missed {
     /// They are skipped; the schedule goes on with the next tick.

@@ -145,7 +145,7 @@ impl Vtq {
 
     /// Returns all shards, once each has answered: a change does not begin while one is away.
     pub(crate) async fn all(&self) -> Result<Vec<Self>> {
-        // The first shard is the first to know of new ones.
+        // A join records new shards on the first shard before the others, so ask that one.
         self.verify(0).await?;
         try_join_all((0..self.count().await?).map(|place| self.reach(place))).await
     }
@@ -156,7 +156,7 @@ impl Vtq {
         F: Future<Output = Result<T>>,
     {
         let run = |(place, shard)| verb(shard).map_err(move |error| self.blame(place, error));
-        // An error of one does not cut the others short.
+        // All shards run to their end, even if one of them fails.
         join_all(self.all().await?.into_iter().enumerate().map(run)).await.into_iter().collect()
     }
 

@@ -19,13 +19,13 @@ use self::windows::Signals;
 /// The exit code after a second signal, which is what a shell reports for Ctrl-C.
 const FORCED_EXIT_CODE: i32 = 130;
 
-/// Whether a shutdown was requested. It is global, so that callers who start waiting later see it too.
+/// Whether a shutdown was requested. It is global, so that callers that start waiting later see it too.
 static ASKED: OnceLock<watch::Receiver<bool>> = OnceLock::new();
 
 /// Ends when the program is asked to stop: at the first Ctrl-C or SIGTERM; on Windows at Ctrl-C alone.
 ///
 /// Made for [`Worker::run`](crate::Worker::run), which then drains, and for whatever else the program has to end; all
-/// who wait hear of the same signal. A second signal ends the process at once, with exit code 130, as it does
+/// callers see the same signal. A second signal ends the process at once, with exit code 130, as it does
 /// `vtq start`: messages in hand come back by their visibility timeout.
 ///
 /// The signals are caught from the call on, not from the first poll. One that the process was started to ignore, as by
@@ -89,7 +89,7 @@ async fn until_second_signal(mut signals: Signals, asked: watch::Sender<bool>) {
     signals.next().await;
 }
 
-#[expect(clippy::exit, reason = "whoever asks twice does not want to wait for anybody")]
+#[expect(clippy::exit, reason = "a second signal asks to leave without waiting")]
 fn exit() {
     process::exit(FORCED_EXIT_CODE)
 }

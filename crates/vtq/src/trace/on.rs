@@ -49,7 +49,7 @@ impl Sender {
     }
 }
 
-/// The span of a run, in the trace of whoever sent the message.
+/// The span of a run, in the trace in which the message was sent.
 pub(crate) struct RunSpan(Context);
 
 impl RunSpan {

@@ -35,7 +35,7 @@ impl Queue {
         run!(self on all, "count messages of", find::count, &self.name, filter)
     }
 
-    /// Removes up to `qty` (1 to 10000) live messages that fit, whoever holds them, the first one sent first.
+    /// Removes up to `qty` (1 to 10000) live messages that fit, even those in flight, the first one sent first.
     ///
     /// `after` is [`BatchReport::last`] of the batch before; go on until that is `None`. Give the filter
     /// [`sent_before`](MessageFilter::sent_before) the start of the loop, and it ends while others go on sending.
