@@ -11,7 +11,7 @@
 --            SQLSTATE and the sentence, if the verb was refused. The outcome is then null, and nothing has changed; but a
 --            message that the dead letters do not take is kept by vtq._fail_without_dlq, and its outcome is 'retry'
 --   writes   what the verbs write
---   raises   what concerns them all or may pass, such as a missing right or a lock timeout
+--   raises   what concerns them all or may pass, such as a missing queue or a lock timeout
 -- Each delivery has a subtransaction, so that one that is refused does not stop the others.
 CREATE OR REPLACE FUNCTION vtq._fail_many(queue text, deliveries jsonb, is_resting boolean, holder integer)
 RETURNS TABLE (place bigint, outcome text, vt timestamptz, refusal_code text, refusal text)
@@ -36,28 +36,37 @@ BEGIN
         BEGIN
             CASE
                 WHEN d.verb = 'fail' AND is_resting THEN
-                    SELECT * INTO outcome, vt FROM vtq._fail_resting(queue, d.msg_id, d.read_ct, d.error, d.wait, holder);
+                    SELECT v.outcome, v.vt INTO outcome, vt
+                    FROM vtq._fail_resting(queue, d.msg_id, d.read_ct, d.error, d.wait, holder) AS v;
                 WHEN d.verb = 'fail' THEN
-                    SELECT * INTO outcome, vt FROM vtq.fail(queue, d.msg_id, d.read_ct, d.error, d.wait, holder);
+                    SELECT v.outcome, v.vt INTO outcome, vt
+                    FROM vtq.fail(queue, d.msg_id, d.read_ct, d.error, d.wait, holder) AS v;
                 WHEN d.verb = 'defer' THEN
-                    SELECT * INTO outcome, vt FROM vtq.defer(queue, d.msg_id, d.read_ct, d.wait, d.reason, holder);
+                    SELECT v.outcome, v.vt INTO outcome, vt
+                    FROM vtq.defer(queue, d.msg_id, d.read_ct, d.wait, d.reason, holder) AS v;
                 WHEN d.verb = 'dead_letter' THEN
                     outcome := vtq.dead_letter(queue, d.msg_id, d.read_ct, d.reason, d.error, holder);
             END CASE;
         EXCEPTION WHEN OTHERS THEN
-            IF SQLSTATE = 'VT004' THEN
+            -- A missing right may concern only the messages that die.
+            IF NOT (vtq._is_refusal(SQLSTATE) OR SQLSTATE IN ('VT004', '42501')) THEN
+                RAISE;
+            END IF;
+            refusal_code := SQLSTATE;
+            refusal := SQLERRM;
+        END;
+        IF refusal_code = 'VT004' THEN
+            BEGIN
                 -- A message that is put off dies only of its deadline.
                 d.reason := CASE d.verb WHEN 'defer' THEN 'expired' ELSE d.reason END;
                 outcome := CASE
                     WHEN vtq._fail_without_dlq(queue, d.msg_id, d.read_ct, d.reason, d.error, holder) THEN 'retry'
                     ELSE 'stale'
                 END;
-            ELSIF NOT vtq._is_refusal(SQLSTATE) THEN
-                RAISE;
-            END IF;
-            refusal_code := SQLSTATE;
-            refusal := SQLERRM;
-        END;
+            EXCEPTION WHEN OTHERS THEN
+                -- The outcome stays null, so the worker reports the refusal and tries again.
+            END;
+        END IF;
         RETURN NEXT;
     END LOOP;
 END;

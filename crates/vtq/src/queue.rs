@@ -210,7 +210,7 @@ impl Queue {
     /// Shows what a read would hand out, and changes nothing. `qty` 1 to 10000.
     ///
     /// # SQL
-    /// `sql/read.sql`
+    /// `sql/peek.sql`
     pub async fn peek(&self, qty: usize) -> Result<Vec<Message>> {
         run!(self, "peek into", read::peek, &self.name, qty)
     }

@@ -17,7 +17,7 @@ use crate::sql::param::{Param, Params};
 use crate::sql::wire::{Interval, Json};
 
 /// Whether a lease was still held.
-#[must_use = "a lost lease means that somebody else may be running the message"]
+#[must_use = "a lost lease means that another reader may be running the message"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Settled {
     /// It was, and the call did what it says.
@@ -27,7 +27,7 @@ pub enum Settled {
 }
 
 /// What became of a message that failed or was deferred.
-#[must_use = "a lost lease means that somebody else may be running the message"]
+#[must_use = "a lost lease means that another reader may be running the message"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     /// It is due again at this instant.

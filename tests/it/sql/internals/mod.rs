@@ -3,6 +3,7 @@
 
 mod ack;
 mod breaker;
+mod fail_many;
 mod figures;
 mod front;
 mod plans;
