@@ -1,13 +1,13 @@
--- What keeps a queue small.
+-- Maintenance, which keeps a queue's tables small.
 
--- vtq.maintain: what keeps a queue small: retention, archive partitions, compaction.
+-- vtq.maintain: applies a queue's retention, creates its archive partitions, and compacts its table.
 --   queue    queue name
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}; ran is false
 --            when another session is maintaining the queue
 --   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it
--- Any worker runs it now and then; one at a time by a lock that ends with the transaction. Rows go in batches of
--- 10000, so that no call holds its locks for long: call it again while attempts_removed or dead_removed is 10000.
+-- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
+-- of 10000, so that no call holds its locks for long: call it again while attempts_removed or dead_removed is 10000.
 CREATE OR REPLACE FUNCTION vtq.maintain(queue text)
 RETURNS jsonb
 LANGUAGE plpgsql
@@ -31,8 +31,8 @@ BEGIN
         RETURN jsonb_build_object('ran', false);
     END IF;
 
-    -- This has the caller's own rights. With those of the owner, a role that may write dead letters could have the ids
-    -- run out.
+    -- Runs with the caller's rights. With the owner's, a role that may write dead letters could insert a huge msg_id
+    -- and so exhaust the sequence.
     PERFORM vtq._advance_ids(queue);
     PERFORM vtq._archive_ahead(queue);
     -- A queue whose table of dead letters is missing is maintained all the same.
@@ -40,7 +40,7 @@ BEGIN
         dead_ct := vtq.dlq_purge(queue, older_than => setting.dlq_retention);
     END IF;
     PERFORM vtq._fix_priority(queue);
-    -- Last, for compaction locks the queue until the transaction ends.
+    -- Last, because compaction locks the queue until the transaction ends.
     report := CASE WHEN is_owner THEN vtq._maintain_tables(queue) ELSE vtq._maintain_tables_as_owner(queue) END;
     RETURN report || jsonb_build_object('ran', true, 'dead_removed', dead_ct);
 END;
@@ -48,11 +48,11 @@ $$;
 
 COMMENT ON FUNCTION vtq.maintain(text) IS 'Retention, archive partitions and compaction of a queue. Workers call it; so may you.';
 
--- vtq._maintain_tables: the part of vtq.maintain that takes the rights of the queue's owner.
+-- vtq._maintain_tables: the part of vtq.maintain that needs the rights of the queue's owner.
 --   queue    queue name; the retentions are those of its row in the catalogue, whichever role asks
 --   returns  {"partitions_dropped", "attempts_removed", "compacted", "compaction"}, as in vtq.maintain
 --   writes   vtq.<queue>, its attempts, its archive and vtq._<queue>_removed; vtq._queue, vtq._taken, vtq._figure
--- The rows of vtq._queue and the queue's name are all that it goes by.
+-- Its only inputs are the queue's name and vtq._queue, so a caller cannot choose what is removed.
 CREATE OR REPLACE FUNCTION vtq._maintain_tables(queue text)
 RETURNS jsonb
 LANGUAGE plpgsql
@@ -84,7 +84,7 @@ BEGIN
 END;
 $$;
 
--- vtq._maintain_tables_as_owner: does vtq._maintain_tables for a role that may work in the queue and does not own it.
+-- vtq._maintain_tables_as_owner: runs vtq._maintain_tables for a role that may work in the queue but does not own it.
 --   queue    queue name
 --   returns, writes   as vtq._maintain_tables
 --   raises   as vtq._check_worker and vtq._lock_own; 55P03 when another session is maintaining the queue
@@ -110,10 +110,10 @@ $$;
 --   queue    queue name
 --   returns  'done', or why not: 'small' · 'recent' · 'many live rows' · 'busy'
 --   writes   vtq.<queue>: its live rows are copied aside, the table truncated, the rows put back; vtq._queue
--- Vacuum keeps what an old snapshot may still see; TRUNCATE does not. So a transaction forgotten somewhere in the
--- cluster bloats a busy queue without bound, unless the table is truncated. If such a transaction reads the queue
--- afterwards, it finds it empty (https://www.postgresql.org/docs/current/mvcc-caveats.html). A backup that has begun on
--- the table holds its lock, and then this function gives up.
+-- Vacuum keeps rows that an old snapshot may still see; TRUNCATE does not. So a transaction left open somewhere in the
+-- cluster bloats a busy queue without bound, unless the table is truncated. If that transaction reads the queue
+-- afterwards, it sees an empty table (https://www.postgresql.org/docs/current/mvcc-caveats.html). A running backup
+-- holds a lock on the table, and this function then gives up.
 CREATE OR REPLACE FUNCTION vtq._compact(queue text)
 RETURNS text
 LANGUAGE plpgsql
@@ -164,12 +164,12 @@ BEGIN
 END;
 $$;
 
--- vtq._drop_archive: drops the archive's days that are past their retention.
+-- vtq._drop_archive: drops the archive's daily partitions that are past their retention.
 --   queue      queue name
 --   retention  how long a settled message is kept; null: for ever
 --   returns  how many partitions were dropped
 --   writes   vtq.<queue>_archive
--- Dropping needs the archive to itself for an instant. If it is not free within 100 ms, the day stays until next time.
+-- DROP needs a brief exclusive lock on the archive. Without that lock within 100 ms, the partition stays until next time.
 CREATE OR REPLACE FUNCTION vtq._drop_archive(queue text, retention interval)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -191,8 +191,8 @@ BEGIN
             -- Keeps the names of all other tables away from the cast below, whatever the plan.
             OFFSET 0
         ) AS p
-        -- The name's last eight digits are the day; it is over when the next one begins. What somebody else has
-        -- attached under another name is not ours to drop.
+        -- The name's last eight digits are the partition's day, and retention counts from the end of that day.
+        -- Partitions that a user has attached under other names are left alone.
         WHERE CASE WHEN p.relname ~ '[.][0-9]{8}$'
             THEN right(p.relname, 8)::date + 1 <= (clock_timestamp() - retention)::timestamp END
         ORDER BY p.relname
@@ -274,12 +274,12 @@ BEGIN
 END;
 $$;
 
--- vtq._fix_priority: gives messages whose priority is no level of the queue the last level, where readers find them.
+-- vtq._fix_priority: moves messages whose priority is not a level of the queue to the last level, where readers find them.
 --   queue    queue name
 --   returns  how many were changed
 --   writes   vtq.<queue>
 --   index    _<queue>_line: one probe above, below and between the levels
--- They come from a plain INSERT, or from a send that ran at the same time as vtq.set_queue.
+-- Such messages come from a plain INSERT, or from a send that raced with vtq.set_queue.
 CREATE OR REPLACE FUNCTION vtq._fix_priority(queue text)
 RETURNS bigint
 LANGUAGE plpgsql

@@ -1,4 +1,4 @@
--- A look at what a read would hand out.
+-- Previewing a read.
 
 -- vtq.peek: shows the messages that a read would hand out now, and changes nothing.
 --   queue    queue name
@@ -7,7 +7,7 @@
 --            them
 --   index    _<queue>_line
 --   raises   VT001, 22023
--- A paused queue shows what it holds back.
+-- A pause is ignored: the messages of a paused queue are shown too.
 CREATE OR REPLACE FUNCTION vtq.peek(queue text, qty integer DEFAULT 1)
 RETURNS TABLE (
     msg_id bigint,

@@ -1,16 +1,17 @@
--- A worker's short cut for reading: the quick claim. It hands out what vtq.read would, and costs the server less.
+-- The quick claim: a cheaper read for workers, which returns the same messages as vtq.read.
 
--- vtq._create_quick_claim: builds a queue's own quick claim, which a worker calls where it goes on from its read positions.
+-- vtq._create_quick_claim: builds a queue's own quick claim, which a worker calls to continue from its read positions.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.quick_claim"; its arguments and its answer are those of the queue's own read, but the
 --            messages of a level come in any order
--- It leases messages that were never delivered, in a queue where nothing holds them back. All else it leaves to the
--- queue's own read (sql/read.sql), which has the rules and raises the errors. It saves in three ways:
+-- The quick claim leases only messages that were never delivered, and only if no pause, limit or admission applies.
+-- Otherwise it calls the queue's own read (sql/read.sql), which has the rules and raises the errors. It is cheaper in
+-- three ways:
 -- * Its statements are short. The server prepares their expressions anew for each call.
--- * It begins after what the other workers were given: see vtq._create_front. A read position without a msg_id opts out.
--- * It first picks without row locks, because they are a thirteenth of what a message writes to the WAL. An advisory lock lets
---   one worker at a time do so. A row that is locked between the check and the update is waited for, so the caller sets a short
---   lock_timeout (vtq._as_worker), and reads instead if that runs out.
+-- * It skips the messages that other workers were given: see vtq._create_front. A read position without a msg_id opts out.
+-- * It first picks rows without locking them, because row locks are a thirteenth of a message's WAL. An advisory lock
+--   allows only one worker at a time to do that. If another session locks a row between the check and the update, the
+--   update waits. So the caller sets a short lock_timeout (vtq._as_worker), and falls back to the read when it expires.
 -- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
 CREATE OR REPLACE FUNCTION vtq._create_quick_claim(queue text)
 RETURNS void
@@ -30,13 +31,13 @@ BEGIN
             wanted integer := qty;
             setting record;
             length interval;
-            -- Whether the short cut can do all that is to be done.
+            -- False if the queue's own read has to do all or part of the work.
             is_plain boolean;
             place integer := 1;
             is_locking boolean;
             picked record;
             got integer;
-            -- An assignment needs no plan, as PERFORM would.
+            -- Takes the result of setval: unlike PERFORM, an assignment needs no query plan.
             ignored bigint;
         BEGIN
             SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
@@ -56,10 +57,10 @@ BEGIN
             length := {length};
 
             IF setting.front > started THEN
-                -- The clock was put back.
+                -- The clock was set back.
                 setting.front := 'epoch';
             ELSIF after_msg_id[1] IS NOT NULL AND setting.front > coalesce(after_ready_at[1], 'epoch') THEN
-                -- Other workers have been further. Messages with the ready_at of the front may be left.
+                -- Other workers are further ahead. Start at the front, not after it: more messages may have that ready_at.
                 after_ready_at := ARRAY[setting.front];
                 after_msg_id := '{0}';
             END IF;
@@ -98,7 +99,8 @@ BEGIN
                 GET DIAGNOSTICS got = ROW_COUNT;
                 wanted := wanted - got;
 
-                -- A message that was picked and not leased needs a row lock, or else the read. No lower level may overtake it.
+                -- A picked message that was not leased needs a row lock, or else the full read. No lower level may
+                -- overtake it.
                 IF got = cardinality(picked.tids) THEN
                     place := place + 1;
                 ELSIF NOT is_locking THEN
@@ -117,9 +119,9 @@ BEGIN
 END;
 $$;
 
--- vtq._create_front: builds the sequence by which the workers of a queue know how far its line is handed out.
+-- vtq._create_front: builds the sequence in which a queue's workers share how far they have read (the front).
 --   queue    queue name, checked; without its table nothing is built
---   writes   the sequence vtq."_<queue>_front", which goes with the queue's table
+--   writes   the sequence vtq."_<queue>_front", which is dropped with the queue's table
 -- A worker starts after the last message that it was given itself. Without this sequence, each worker would walk past
 -- all messages that the others were given meanwhile, and past the rows that they have locked right now. Other sessions
 -- see a sequence change without waiting for a commit, and it leaves no dead row behind.

@@ -1,4 +1,4 @@
--- Messages are read, which hides them for their visibility timeout. At its core a read is this statement:
+-- Reading messages, which hides them for their visibility timeout. At its core a read is this statement:
 --
 --     UPDATE vtq.orders SET vt = <now> + <timeout>, read_ct = read_ct + 1
 --     WHERE ctid IN (
@@ -6,7 +6,7 @@
 --     )
 --
 -- vtq._create_read runs it for each priority level, within the queue's limits, and records the leases that it finds lapsed.
--- vt = ready_at says that no delivery is open. Otherwise one is unsettled, and its lease has lapsed once vt is past.
+-- vt = ready_at means that no delivery is open. Otherwise a delivery is unsettled, and its lease lapses when vt passes.
 
 -- vtq.read: leases visible messages and hides them for the visibility timeout.
 --   queue               queue name
@@ -15,12 +15,12 @@
 --   after_ready_at, after_msg_id
 --                       read positions, for workers only: start after this place in the line. One element per priority
 --                       level, in the order of the queue's levels; null: from the start of the line
---   holder              a worker's number in vtq._worker. A worker tells with its heartbeat which runs have started: a
---                       delivery that lapses before that does not count as an attempt. Null: the run counts as started
---                       by the read
+--   holder              a worker's number in vtq._worker. A worker reports in its heartbeat which runs have started; a
+--                       delivery that lapses before that does not count as an attempt. Null: the read counts as the
+--                       start of the run
 --   returns  up to qty rows in hand-out order: by level, then the one that has been ready longest first.
 --            (msg_id, read_ct) is the lease; attempt is 1 on the first run; timeout is the limit for this run;
---            is_suspect says that the delivery before left no outcome
+--            is_suspect is true if the previous delivery was never settled
 --   writes   vtq.<queue> (HOT, touches no index); vtq.<queue>_attempts for a delivery that left no outcome; what
 --            vtq.sweep writes, if it meets messages that can no longer run; vtq._worker where the setting vtq.worker names
 --            the reader
@@ -75,10 +75,11 @@ COMMENT ON FUNCTION vtq.read(text, interval, integer, timestamptz[], bigint[], i
 -- vtq._create_read: builds a queue's own read, which vtq.read hands over to.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.read"; its arguments are those of vtq.read, its answer is in vtq._read_parts
--- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces. Workers take a short cut
--- for most of their reads, so a new rule that holds messages back must make sql/quick_claim.sql leave them to this read.
--- The lease is written into each row. One record for the whole batch would be less work, but every other function
--- would have to look there too, and vtq.<queue> would show running messages as ready.
+-- sql/queue/own.sql explains why a queue has functions of its own, and the placeholders in braces. Workers do most of
+-- their reads through sql/quick_claim.sql, so any new rule that holds messages back must also make the quick claim fall
+-- back to this read.
+-- The lease is written into each row. One record for the whole batch would be less work, but every other function would
+-- have to check that record too, and vtq.<queue> would show running messages as ready.
 CREATE OR REPLACE FUNCTION vtq._create_read(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -98,13 +99,13 @@ BEGIN
             length interval;
             allowed integer := qty;
             wanted integer;
-            -- The levels that are read first because of the queue's aging, by their places in its list.
+            -- The levels that aging moves to the front, as indexes into the queue's priorities.
             aged integer[] := '{}';
             place integer;
             due_by timestamptz;
             picked record;
         BEGIN
-            -- 1. What the queue allows.
+            -- 1. Check the arguments, the pause and the limits of the queue.
             SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
                 q.paused_until, num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited, {has_arrivals} AS has_arrivals
             INTO setting
@@ -122,7 +123,7 @@ BEGIN
             END IF;
             IF setting.has_arrivals THEN
                 PERFORM {queue.admit}();
-                -- The admitted messages are due from an instant after the beginning of this call.
+                -- Take the time again: the admitted messages became due after this call began.
                 started := clock_timestamp();
             END IF;
             IF setting.is_limited THEN
@@ -135,7 +136,7 @@ BEGIN
                 aged := ARRAY({aged_levels});
             END IF;
 
-            -- 2. Lock what is next in the line, and lease it: first the aged messages of each level that has some, then each level.
+            -- 2. Lock and lease the next messages: first the aged messages of each level, then all levels by priority.
             wanted := allowed;
             FOR pass IN 1..cardinality(aged) + cardinality(setting.priorities) LOOP
                 place := coalesce(aged[pass], pass - cardinality(aged));
@@ -162,15 +163,16 @@ BEGIN
                 PERFORM vtq._limit_use({name}, q, allowed - wanted, started) FROM vtq._queue AS q WHERE q.queue = {name};
             END IF;
 
-            -- 3. Where no worker runs, nothing else would sweep, or look for lanes that stand still. So a read from the start
-            -- does, if it found less than it asked for; and one in twenty of the full reads of a reader that is no worker.
+            -- 3. Without workers, nothing else would sweep or look for stalled lanes. So a read from the start of the
+            -- line does that if it found fewer messages than it asked for. So does one full read in twenty, unless the
+            -- reader is a worker.
             IF NOT (after_ready_at IS NULL AND (wanted > 0 OR reader IS NULL AND random() < 0.05)) THEN
                 RETURN;
             ELSIF {has_leftovers} THEN
                 PERFORM vtq.sweep({name}, 100);
             ELSIF {queue.free}(100) > 0 AND wanted > 0 THEN
-                -- A lane stood still, and its messages are read now. The empty read positions keep this second read from
-                -- looking for more such lanes: each one that is freed keeps a lock until the commit.
+                -- A stalled lane was restarted: read its messages now. The empty read positions keep this second read
+                -- from looking for more stalled lanes, because each restarted lane stays locked until the commit.
                 RETURN QUERY SELECT * FROM {queue.read}(visibility_timeout, wanted, '{}', '{}', reader);
             END IF;
         END;
@@ -180,7 +182,7 @@ END;
 $$;
 
 -- vtq._read_parts: the named pieces of a queue's own read, which its quick claim and the reads in schema pgmq share.
---   returns  parts for vtq._build_own. They are about a row m, and use the variables of vtq._create_read
+--   returns  parts for vtq._build_own. They refer to a row m, and use the variables of vtq._create_read
 CREATE OR REPLACE FUNCTION vtq._read_parts()
 RETURNS jsonb
 LANGUAGE sql
@@ -188,7 +190,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT jsonb_build_object(
-        -- As vtq.read, and has_lane: whether other messages may wait for the end of this one; max_attempts: the limit for attempt.
+        -- The columns of vtq.read, plus has_lane (other messages may be waiting for this one to end) and max_attempts.
         'signature', $sql$(
             visibility_timeout interval, qty integer, after_ready_at timestamptz[], after_msg_id bigint[], holder integer
         )
@@ -205,14 +207,14 @@ AS $$
             m.is_suspect, m.lane IS NOT NULL, coalesce(m.max_attempts, setting.max_attempts)::integer
         $sql$,
 
-        -- How long the lease lasts. A worker names the timeout that it reckons with, which is mostly the queue's.
+        -- How long the lease lasts. A worker always passes a timeout, usually the queue's own, which needs no check.
         'length', $sql$CASE
             WHEN (visibility_timeout <> setting.visibility_timeout) IS NOT TRUE THEN setting.visibility_timeout
             ELSE vtq._check_length('visibility_timeout', visibility_timeout, '1 ms', '12 hours')
         END$sql$,
 
-        -- The messages that are next in the level at this place of the queue's list, after its read position. A position
-        -- that lies in the future is ignored: the clock was put back.
+        -- The next messages of the level priorities[place], after that level's read position. A position in the future
+        -- is ignored: the clock was set back.
         'next_in_line', $sql$
             FROM {queue} AS m
             WHERE m.priority = setting.priorities[place]
@@ -233,7 +235,7 @@ AS $$
             read_ct = m.read_ct + 1,
             last_read_at = started,
             holder = reader,
-            -- A worker tells later that the run has started. For any other reader it has with the read.
+            -- A worker reports the start of the run later. For any other reader, the read counts as the start.
             started_read_ct = CASE WHEN reader IS NULL THEN m.read_ct + 1 ELSE m.started_read_ct END,
             -- A delivery that lapsed before its run had started is no attempt, and is counted in unstarted_ct.
             refunded_ct = m.refunded_ct + {is_unstarted}::integer,
@@ -243,8 +245,8 @@ AS $$
             is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
         $sql$,
 
-        -- Whether messages are due and visible, and yet cannot run: exhausted, expired or superseded. After a full read, only
-        -- those count that hold up a lane. Reads pass them over, so they lie at the start of the line.
+        -- Whether any message is due and visible but cannot run: exhausted, expired or superseded. After a full read,
+        -- only messages that block a lane count. Reads skip such messages, so they collect at the start of the line.
         'has_leftovers', $sql$EXISTS (
             SELECT FROM unnest(setting.priorities) AS l (level)
             CROSS JOIN LATERAL (

@@ -1,9 +1,9 @@
--- Messages are sent.
+-- Sending messages.
 --
 -- vtq.send_batch_report (sql/keys/send.sql) is the general send. Without keys or retry_until, vtq.send and vtq.send_batch
 -- take a short cut: the queue's own functions, which only insert.
 
--- vtq.send: puts one message into a queue. It is there when the caller's transaction commits.
+-- vtq.send: puts one message into a queue. Readers see it when the caller's transaction commits.
 --   queue         queue name
 --   message       any JSON but SQL null: an object, array, string, number, true, false, null
 --   headers       null or an object; keys that begin with vtq_ are reserved
@@ -19,9 +19,9 @@
 --   unique_for    the key stays taken this long after success as well
 --   on_conflict   when the key is taken: skip (default): nothing is sent, the msg_id that has it is returned · replace:
 --                 the waiting message takes the new payload and headers · error: VT007
---   max_wait      with replace and a delay: how far later sends may put the message off, counted from its first send
+--   max_wait      with replace and a delay: how far later sends may postpone the message, counted from its first send
 --   group_key     messages of one group run one after the other, in order
---   exclusive_key  at most so many messages of one key run at once, in no order; see the queue's exclusive_limit
+--   exclusive_key  at most exclusive_limit (an option of the queue) messages of one key run at once, in no order
 --   returns  the msg_id
 --   writes   vtq.<queue>
 --   raises   VT001, VT004, VT007, VT008, 22023
@@ -192,14 +192,14 @@ COMMENT ON FUNCTION vtq.send_report(
 --   queue    queue name, checked
 --   writes   the functions vtq."_<queue>.send" and vtq."_<queue>.send_batch"; their arguments and their answers are those
 --            of the verbs
--- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
+-- sql/queue/own.sql explains why a queue has functions of its own, and the placeholders in braces.
 CREATE OR REPLACE FUNCTION vtq._create_send(queue text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    -- Finds the place in the line that both give their messages: sent_at, due and level.
+    -- Shared by send and send_batch: sets sent_at, due and level, which give the messages their place in the line.
     find_place text := $sql$IF num_nonnulls(delay, visible_at, priority, max_attempts, policy, expires_at) > 0 THEN
                 SELECT c.enqueued_at, c.ready_at, c.level INTO sent_at, due, level
                 FROM vtq._check_send({name}, delay, visible_at, priority, max_attempts, policy, expires_at) AS c;
@@ -281,9 +281,8 @@ BEGIN
             THEN
                 PERFORM vtq._check_batch(messages, headers);
             END IF;
-            -- In a SELECT list, unnest passes each row on as it makes it, and so does INSERT. In FROM, unnest would
-            -- copy every message once more. So would a sort of the messages or the msg_ids by place, and it would
-            -- change nothing.
+            -- In a SELECT list, unnest streams its rows into the INSERT. In FROM, it would copy every message once
+            -- more. A sort by position would copy too, and the rows are already in order.
             RETURN QUERY
             INSERT INTO {queue} AS m (
                 enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message
@@ -297,7 +296,7 @@ BEGIN
 END;
 $$;
 
--- vtq._check_send: checks what a send says about its messages, and finds their place in the line.
+-- vtq._check_send: validates the options of a send, and computes the messages' place in the line.
 --   queue .. expires_at   as given to vtq.send
 --   returns  enqueued_at: now · ready_at: when they are due · level: their priority
 --   raises   VT001, 22023
@@ -337,7 +336,7 @@ BEGIN
         ready_at := enqueued_at + vtq._check_length('delay', delay, interval '0', interval '36500 days');
     ELSIF visible_at IS NOT NULL THEN
         PERFORM vtq._check_instant('visible_at', visible_at);
-        -- An instant that is past means now: it does not let a message in at the front of the line.
+        -- A past instant means now, so that a message cannot jump the line.
         ready_at := greatest(enqueued_at, visible_at);
     END IF;
 
@@ -393,8 +392,8 @@ BEGIN
             RAISE EXCEPTION 'headers has % elements, but must have one for each of the % messages',
                 cardinality(headers), cardinality(messages) USING ERRCODE = '22023';
         END IF;
-        -- vtq._check_headers raises the error. To call it for every message would cost more than the insert, so the
-        -- condition picks the headers that it refuses.
+        -- vtq._check_headers raises the error. Calling it for every message would cost more than the insert, so the
+        -- WHERE clause selects only the headers that it would refuse.
         PERFORM vtq._check_headers(h.headers, h.place)
         FROM unnest(headers) WITH ORDINALITY AS h (headers, place)
         WHERE CASE jsonb_typeof(h.headers)

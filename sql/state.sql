@@ -8,11 +8,11 @@
 --   expires_at                 its deadline: see vtq._deadline
 --   at                         the instant to judge at
 --   returns  ready · in_flight · delayed · retrying · waiting, for its turn in a lane · exhausted · expired
--- A delivery is open while vt <> ready_at, and its run has not started while started_read_ct < read_ct. If it lapses in
--- that state, it is no attempt. Such deliveries are counted in unstarted_ct until a run reports how it ended. They use
--- up the budget together with the attempts, and five of them exhaust the message in any case. So a crash loop ends, and
--- a message that kills its worker does not start more often than it has attempts.
--- A plain SQL expression without SET, so that the planner folds it into the statement that uses it.
+-- A delivery is open while vt <> ready_at, and its run has not started while started_read_ct < read_ct. A delivery that
+-- lapses before it starts is not an attempt. Such deliveries are counted in unstarted_ct, which is reset when a run
+-- reports an outcome. They are added to the attempts when max_attempts is checked, and five of them always exhaust the
+-- message. So a crash loop ends, and a message that kills its worker starts at most max_attempts times.
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._state(
     ready_at timestamptz,
     vt timestamptz,
@@ -34,7 +34,7 @@ AS $$
         WHEN ready_at > at AND read_ct = refunded_ct THEN 'delayed'
         WHEN ready_at > at THEN 'retrying'
         WHEN vt > at THEN 'in_flight'
-        -- The fence cannot rise past the largest integer: such a message has no delivery left.
+        -- read_ct would overflow, so the message cannot be delivered again.
         WHEN read_ct = 2147483647 THEN 'exhausted'
         WHEN read_ct - refunded_ct + unstarted_ct >= max_attempts THEN 'exhausted'
         WHEN vt <> ready_at AND started_read_ct < read_ct AND unstarted_ct >= 4 THEN 'exhausted'
@@ -66,9 +66,9 @@ $$;
 
 -- vtq._deadline: the instant after which a live message is not started any more; null: none.
 --   ready_at .. retry_until   the columns of the message
--- retry_until applies from the second run on, and never stops the first. A delivery that lapsed before its run had
--- started was no run.
--- A plain SQL expression without SET, so that the planner folds it into what uses it.
+-- retry_until applies from the second run on, and never stops the first. A delivery that lapsed before it started does
+-- not count as a run.
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._deadline(
     ready_at timestamptz,
     vt timestamptz,
@@ -91,12 +91,11 @@ AS $$
     END
 $$;
 
--- vtq._ready_condition: the condition by which a queue's own read tells what may be handed out.
+-- vtq._ready_condition: the condition that a queue's own read uses to decide whether a message is ready.
 --   returns  SQL about a row m that is due and visible, with {name} for the queue, a record setting with max_attempts,
 --            and an instant started
--- For nearly every message a few columns show that it is ready, and its state need not be worked out. The state would
--- give the right answer for every message, but the server prepares an expression anew for each statement, and that of
--- the state is long.
+-- For nearly every message a few columns show that it is ready. Computing the full state would always be correct, but
+-- that expression is long, and the server prepares it again for each statement.
 CREATE OR REPLACE FUNCTION vtq._ready_condition()
 RETURNS text
 LANGUAGE sql
@@ -158,8 +157,8 @@ $$;
 --   policy     the message's policy; null passes
 --   otherwise  the queue's timeout
 --   returns  the length; null: no limit
--- vtq.send checks a policy; a plain INSERT does not. What cannot be read counts as absent: one such message must
--- not stop the readers of all the others.
+-- vtq.send validates a policy; a plain INSERT does not. An invalid timeout is ignored, so that one bad message cannot
+-- make every read fail.
 CREATE OR REPLACE FUNCTION vtq._own_timeout(policy jsonb, otherwise interval)
 RETURNS interval
 LANGUAGE plpgsql
@@ -181,8 +180,8 @@ $$;
 --   setting  its row of the catalogue
 --   wanted   how many the read asks for
 --   at       now
---   returns  0 to wanted. 0 also while another session's read of a limited queue has not committed: what that one hands
---            out cannot be seen yet
+--   returns  0 to wanted. Also 0 while another session's read of this queue is uncommitted, because its leases are not
+--            visible yet
 CREATE OR REPLACE FUNCTION vtq._limit_available(queue text, setting vtq._queue, wanted integer, at timestamptz)
 RETURNS integer
 LANGUAGE plpgsql
@@ -201,8 +200,8 @@ BEGIN
     IF setting.rate_limit IS NOT NULL THEN
         SELECT r.used_until INTO used FROM vtq._rate AS r WHERE r.queue = _limit_available.queue AND r.lane = '';
         IF used > at + setting.rate_interval THEN
-            -- The bucket lacks more tokens than it can hold: the interval was longer before, or the clock was put back.
-            -- It is set to empty, and fills from now on.
+            -- The bucket is more than empty: the interval was shortened, or the clock was set back. Reset it to empty,
+            -- so that it refills from now on.
             used := at + setting.rate_interval;
             UPDATE vtq._rate AS r SET used_until = used WHERE r.queue = _limit_available.queue AND r.lane = '';
         END IF;
@@ -214,15 +213,15 @@ BEGIN
 END;
 $$;
 
--- vtq._limit_use: takes tokens out of a queue's bucket for what a read has handed out, and notes that it has.
+-- vtq._limit_use: takes a token from the queue's rate bucket for each message that a read has leased.
 --   queue    queue name
 --   setting  its row of the catalogue
 --   taken    how many messages; 0 changes nothing
 --   at       now
 --   writes   vtq._rate. The caller holds the lock of vtq._limit_available
--- A queue with max_in_flight and no rate gets a row, too. A reader under REPEATABLE READ does not see what other
--- readers were given since its transaction began, and would hand out more messages than may run. It writes to the same
--- row, and is refused with 40001.
+-- A queue with max_in_flight and no rate gets a row too. A reader under REPEATABLE READ cannot see leases taken since
+-- its transaction began, and would exceed the limit. Because all readers write this row, that reader fails with 40001
+-- instead.
 CREATE OR REPLACE FUNCTION vtq._limit_use(queue text, setting vtq._queue, taken integer, at timestamptz)
 RETURNS void
 LANGUAGE plpgsql
@@ -233,7 +232,7 @@ DECLARE
     length interval := coalesce(setting.rate_interval / setting.rate_limit * taken, '0');
 BEGIN
     IF taken = 0
-        -- A role that was granted its part by hand may have no right to the table, which only a rate needs.
+        -- A role whose privileges were granted by hand may lack those on vtq._rate, which only a rate limit requires.
         OR setting.rate_limit IS NULL AND (
             SELECT bool_and(has_table_privilege('vtq._rate', v)) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) AS v
         ) IS NOT TRUE
@@ -251,7 +250,7 @@ $$;
 --   setting  its row of the catalogue, which has a max_in_flight
 --   at       now
 --   index    _<queue>_line
--- Messages in flight lie at the front of the line; it is looked at 10000 places deep, as a sweep does.
+-- Messages in flight are at the start of the line, so only the first 10000 of each level are checked, as in a sweep.
 CREATE OR REPLACE FUNCTION vtq._count_in_flight(queue text, setting vtq._queue, at timestamptz)
 RETURNS integer
 LANGUAGE plpgsql
@@ -279,10 +278,10 @@ BEGIN
 END;
 $$;
 
--- vtq._next_token: when the rate of a queue lets the next message go.
+-- vtq._next_token: when the queue's rate limit allows the next message.
 --   setting  its row of the catalogue, which has a rate
 --   at       now
---   returns  an instant, at the least now; null: its bucket is full
+--   returns  an instant, now at the earliest; null: the bucket is full
 CREATE OR REPLACE FUNCTION vtq._next_token(setting vtq._queue, at timestamptz)
 RETURNS timestamptz
 LANGUAGE sql

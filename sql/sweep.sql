@@ -1,16 +1,16 @@
 -- The sweep removes messages that can no longer run from their queue, and records the leases that lapsed.
 
--- vtq.sweep: dead-letters the exhausted and the expired, records deliveries that left no outcome, and lets groups and
---   exclusive keys go on that stand still.
+-- vtq.sweep: dead-letters exhausted and expired messages, records abandoned deliveries, and restarts stalled groups and
+--   exclusive keys.
 --   queue    queue name
 --   qty      how many messages at the most, 1 to 10000
 --   returns  dead: moved to the dead letters · abandoned: deliveries recorded
 --   writes   vtq.<queue>, vtq.<queue>_dlq, vtq.<queue>_attempts
 --   index    _<queue>_line
 --   raises   VT001, 22023
--- It looks at the front of each level, 10000 places deep. Every message that was ever read is there, and messages that
--- expire further back get there in time. So a backlog of a million costs it no more than one of ten thousand. Of the
--- groups and exclusive keys in which messages wait it looks at 3000, others each time.
+-- The sweep checks only the first 10000 due messages of each level. Messages that have been read are there, and those
+-- that expire further back get there eventually. So a backlog of a million costs no more than one of ten thousand. It
+-- also checks up to 3000 lanes, starting from a random one.
 CREATE OR REPLACE FUNCTION vtq.sweep(queue text, qty integer DEFAULT 1000, OUT dead bigint, OUT abandoned bigint)
 RETURNS record
 LANGUAGE plpgsql
@@ -66,8 +66,8 @@ BEGIN
                     AND m.ready_at <= $2 AND m.vt <= $2
                 FOR UPDATE SKIP LOCKED
             ),
-            -- The deliveries that lapsed have just been recorded as abandoned. If one of them succeeds after all, its
-            -- ack corrects that record, but looks for it only where is_suspect is set.
+            -- This statement records lapsed deliveries as abandoned. If such a run succeeds after all, its ack corrects
+            -- the record; is_suspect makes the ack look for it.
             marked AS (
                 UPDATE vtq.%1$I AS m
                 SET is_suspect = true
@@ -80,7 +80,7 @@ BEGIN
                     WHEN l.has_lapsed AND l.is_unstarted THEN 'never_started'
                     WHEN l.has_lapsed THEN 'worker_died'
                     ELSE coalesce((
-                        -- The reason that its holder gave, if it could not be moved then: see vtq._fail_without_dlq.
+                        -- The holder's own reason, if moving the message failed earlier: see vtq._fail_without_dlq.
                         SELECT min(coalesce(a.reason, r.reason))
                         FROM vtq.%2$I AS a JOIN vtq._reasons() AS r ON r.outcome = a.outcome
                         WHERE l.unstarted_ct > 0 AND a.msg_id = l.msg_id AND a.read_ct = l.read_ct
@@ -126,11 +126,11 @@ $$;
 COMMENT ON FUNCTION vtq.sweep(text, integer)
     IS 'Dead-letters the exhausted and the expired, records deliveries that left no outcome, and lets lanes go on that stand still.';
 
--- vtq._move_each_to_dlq: moves messages to the dead letters one by one, after one of them has made a common move fail.
+-- vtq._move_each_to_dlq: moves messages to the dead letters one by one, after moving them together has failed.
 --   queue            queue name
 --   msg_ids, reasons paired by position; the caller holds the rows' locks
 --   returns  how many were moved
---   writes   as vtq._move_to_dlq; those that cannot be moved are held back, with a WARNING that says why
+--   writes   as vtq._move_to_dlq; messages that cannot be moved are postponed, with a WARNING that says why
 CREATE OR REPLACE FUNCTION vtq._move_each_to_dlq(queue text, msg_ids bigint[], reasons text[])
 RETURNS bigint
 LANGUAGE plpgsql
@@ -160,13 +160,13 @@ BEGIN
 END;
 $$;
 
--- vtq._postpone_without_dlq: hides messages from readers that cannot be moved to the dead letters.
+-- vtq._postpone_without_dlq: hides messages that cannot be moved to the dead letters.
 --   queue    queue name
 --   msg_ids  messages locked by the caller
---   writes   vtq.<queue>: hidden for as long again as since the last delivery, from 5 s up to an hour
--- A message is never destroyed because there is no place to put it, and never stops the others. If it has no lease, its
--- ready_at moves as well: a vt that differs from ready_at would look like a lease, and make that of a settled delivery
--- good again.
+--   writes   vtq.<queue>: each is hidden for the time elapsed since its last delivery, from 5 s up to an hour
+-- A message is never deleted because it has nowhere to go, and never blocks other messages. If it has no lease,
+-- ready_at changes too: a vt that differs from ready_at looks like a lease, so an old delivery could settle the message
+-- again.
 CREATE OR REPLACE FUNCTION vtq._postpone_without_dlq(queue text, msg_ids bigint[])
 RETURNS void
 LANGUAGE plpgsql
@@ -193,14 +193,14 @@ BEGIN
 END;
 $$;
 
--- vtq._sweep_superseded: takes out messages whose worker died and that a newer copy has superseded meanwhile.
+-- vtq._sweep_superseded: archives messages whose worker died and that a newer copy has superseded meanwhile.
 --   queue    queue name
 --   at       the instant to judge at
 --   qty      how many at the most
 --   writes   vtq.<queue>, vtq.<queue>_archive, vtq.<queue>_attempts
---   index    _<queue>_freed: the messages whose key is free, and no other: those in flight, and a few that have expired
--- No statement runs when a lease lapses, and reads pass such messages over, so a sweep takes them out. Messages that
--- have expired are left out here: the sweep finds them in the line and moves them to the dead letters.
+--   index    _<queue>_freed, which holds only messages whose key is free: those in flight, and a few expired ones
+-- No statement runs when a lease lapses, and reads skip such messages, so the sweep has to remove them. Expired
+-- messages are excluded here: the sweep finds them in the line and moves them to the dead letters.
 CREATE OR REPLACE FUNCTION vtq._sweep_superseded(queue text, at timestamptz, qty integer)
 RETURNS void
 LANGUAGE plpgsql

@@ -1,4 +1,4 @@
--- The send that can do everything: keys, deadlines for retries, and a report on each message.
+-- The general send, which supports keys and retry_until, and reports on each message.
 
 -- vtq.send_batch_report: as vtq.send_batch, and says of each message whether it is new.
 --   queue .. exclusive_keys   as in vtq.send_batch
@@ -7,7 +7,7 @@
 --   writes   vtq.<queue>, vtq.<queue>_archive
 --   index    _<queue>_unique, _taken_pk
 --   raises   VT001, VT004, VT008, 22023, VT007 naming the message by its place; nothing is sent then
--- One statement sends whatever it can; only messages whose key is taken are looked at one by one.
+-- One statement inserts all messages whose unique key is free; only the others are handled one by one.
 -- Two transactions that send the same keys in opposite orders wait for each other, and one gets 40P01: send the keys
 -- of a batch in one order everywhere.
 CREATE OR REPLACE FUNCTION vtq.send_batch_report(
@@ -41,7 +41,7 @@ DECLARE
     message record;
     has_keys boolean := num_nonnulls(VARIADIC unique_keys) > 0;
     conflict_action text := coalesce(on_conflict, 'skip');
-    -- A debounce promises that the latest payload wins: a message that runs already must not hold the key.
+    -- A debounce promises that the latest payload wins, so a message that is already running must not hold the key.
     until text := coalesce(unique_until, CASE WHEN on_conflict = 'replace' AND delay IS NOT NULL THEN 'started' ELSE 'done' END);
     ids bigint[];
     keys text[];
@@ -65,7 +65,7 @@ BEGIN
         CASE WHEN has_keys THEN unique_keys END, until, unique_for, max_wait, group_keys, exclusive_keys
     ) AS i;
     FOR message IN
-        -- Of several messages with one key the first was sent. Messages without a key got their ids in order of place.
+        -- Of several messages with one key, only the first was inserted. Messages without a key got ids in input order.
         SELECT a.place, a.message, a.headers, a.unique_key, a.group_key, a.exclusive_key, g.msg_id
         FROM (
             SELECT b.*, row_number() OVER (PARTITION BY b.unique_key ORDER BY b.place) AS nth
@@ -103,7 +103,7 @@ BEGIN
                 max_attempts, policy, expires_at, retry_until, ARRAY[message.unique_key], until, unique_for, max_wait,
                 ARRAY[message.group_key], ARRAY[message.exclusive_key]
             ) AS i;
-            -- Null: another session took the key between the look and the insert, and has committed by now. Look again.
+            -- A null msg_id: another session took the key between the check and the insert, and has committed. Loop again.
             IF taken.outcome = 'superseded' AND msg_id IS NOT NULL THEN
                 PERFORM vtq._supersede(queue, taken.msg_id, msg_id);
             END IF;
@@ -119,7 +119,7 @@ COMMENT ON FUNCTION vtq.send_batch_report(
 )
     IS 'As vtq.send_batch, and says of each message whether it is new: sent, superseded, skipped or replaced.';
 
--- vtq._check_keys: checks what a send says about keys and about the deadline for retries.
+-- vtq._check_keys: validates the keys and the retry_until of a send.
 --   message_ct          how many messages are sent
 --   retry_until         as given to vtq.send
 --   due                 when the messages are due
@@ -202,9 +202,9 @@ BEGIN
 END;
 $$;
 
--- vtq._check_deadlines: refuses a deadline for retries that contradicts what else is said of the message.
+-- vtq._check_deadlines: refuses a retry_until that contradicts the message's other options.
 --   queue         queue name
---   due           when the message is due; vtq._check_keys has seen that retry_until is later
+--   due           when the message is due; vtq._check_keys has checked that retry_until is later
 --   expires_at .. policy   as given to vtq.send
 --   raises   22023 naming both settings and their values
 CREATE OR REPLACE FUNCTION vtq._check_deadlines(
@@ -244,14 +244,15 @@ BEGIN
 END;
 $$;
 
--- vtq._insert_keyed: puts messages into a queue, but those whose unique key is taken.
+-- vtq._insert_keyed: inserts messages into a queue, except those whose unique key is taken.
 --   queue .. exclusive_keys   as in vtq.send_batch_report, checked; unique_keys null where no message has one
 --   returns  ids, in the order of the messages · keys, the unique_key of each
 --   writes   vtq.<queue>
 --   index    _<queue>_unique, _taken_pk
--- jit is off because the trigger looks at an empty table, which enable_seqscan = off makes seem expensive. The server
--- would compile that, which takes 0.3 s.
--- It waits for another sender of a key whose transaction is open: only its end tells whether the key is taken.
+-- jit is off because the wake trigger scans an empty table, which looks expensive under enable_seqscan = off. The
+-- server would JIT-compile that query, which takes 0.3 s.
+-- If an open transaction has sent the same key, the insert waits for it: the key is taken only if that transaction
+-- commits.
 CREATE OR REPLACE FUNCTION vtq._insert_keyed(
     queue text,
     messages jsonb[],
@@ -335,7 +336,7 @@ BEGIN
     IF unique_keys IS NULL OR ids IS NULL THEN
         RETURN;
     END IF;
-    -- The message that had the key may have succeeded while the statement ran, and have left the key taken.
+    -- The message that had the key may have succeeded during the insert, and left the key reserved in vtq._taken.
     SELECT array_agg(s.msg_id) INTO late
     FROM unnest(ids, keys) AS s (msg_id, unique_key)
     JOIN vtq._taken AS t ON t.queue = _insert_keyed.queue AND t.unique_key = s.unique_key AND t.until > at;

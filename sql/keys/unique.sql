@@ -1,12 +1,12 @@
 -- Unique keys: at most one live message has each.
 
--- vtq._take_unique: what becomes of a send whose unique key may be taken.
+-- vtq._take_unique: resolves the conflict between a new message and the current holder of its unique key.
 --   queue .. headers   of the new message
 --   delay              how long from now it would be due; null: it has no delay
---   max_wait           how far a message that waits may be put off, from its first send
---   returns  no row while the key is free · msg_id, outcome skipped or replaced: the message that has the key, and the
---            send is done · msg_id, outcome superseded: a retry that has given its key away; the caller sends, and then
---            takes it out
+--   max_wait           how far a waiting message may be postponed, counted from its first send
+--   returns  no row if the key is free · msg_id, outcome skipped or replaced: that message has the key, and nothing is
+--            to be inserted · msg_id, outcome superseded: that message awaited a retry and has released the key; the
+--            caller inserts the new message and then calls vtq._supersede
 --   writes   vtq.<queue>
 --   index    _<queue>_unique, _taken_pk
 -- A send that only skips locks nothing, unless the message that has the key has expired. A row is changed only if it is
@@ -29,7 +29,7 @@ AS $$
 DECLARE
     at timestamptz;
     holder record;
-    -- Whether the message that has the key has run already, and gives way to the new one for that.
+    -- Whether the key's holder has already run, and must therefore give way to the new message.
     has_run boolean;
     due timestamptz;
     changed_ct bigint;
@@ -40,8 +40,8 @@ BEGIN
         EXECUTE format($sql$
             SELECT m.msg_id, m.read_ct, m.vt, m.ready_at, m.enqueued_at, m.unique_until, m.debounce_until,
                 m.vt <> m.ready_at AND m.vt > $2 AS is_in_flight,
-                -- retry_until does not count while a lease is held: the message may yet be given back, and is due again
-                -- then.
+                -- retry_until does not apply while a lease is held: the message may still be released, and is then due
+                -- again.
                 m.expires_at <= $2 OR m.retry_until <= $2 AND m.read_ct > m.refunded_ct AND m.vt = m.ready_at AS is_expired
             FROM vtq.%1$I AS m
             WHERE m.unique_key = $1 AND m.unique_key IS NOT NULL AND NOT m.is_key_free
@@ -56,9 +56,9 @@ BEGIN
             END IF;
             EXIT;
         ELSIF (has_run OR holder.is_expired) AND NOT holder.is_in_flight THEN
-            -- The message gives its key to the new one. If it has run already, it does not take the new payload: it leaves
-            -- the queue, and the new message has a budget of its own. If it has expired, it will not run again, and a
-            -- sweep moves it to the dead letters.
+            -- The holder releases its key to the new message. If it has already run, it does not take the new payload:
+            -- it leaves the queue, and the new message gets its own attempts. If it has expired, it will not run again,
+            -- and a sweep moves it to the dead letters.
             outcome := CASE WHEN has_run THEN 'superseded' END;
             EXECUTE format(
                 'UPDATE vtq.%I AS m SET is_key_free = true'
@@ -69,8 +69,7 @@ BEGIN
             outcome := 'replaced';
             due := least(at + delay, coalesce(holder.debounce_until, holder.enqueued_at + max_wait));
             due := CASE WHEN due > at THEN due ELSE least(holder.ready_at, at) END;
-            -- A message that waits in a lane is due when its turn comes. A delay can put it off only until it has its
-            -- place there.
+            -- A message in a lane is due when its turn comes. A delay can postpone it only before it is admitted.
             EXECUTE format($sql$
                 UPDATE vtq.%1$I AS m
                 SET message = $4, headers = $5,
@@ -95,13 +94,13 @@ BEGIN
 END;
 $$;
 
--- vtq._keep_key: what a success means for the unique key of its message.
+-- vtq._keep_key: records the unique key of a message that succeeded, if the key still matters.
 --   queue .. unique_for   of the message, which the caller's statement is removing
 --   done_at               the instant of the success
 --   returns  true
---   writes   vtq._taken, for unique_for, or when older copies of it run still
+--   writes   vtq._taken, if unique_for is set or older copies of the message are still running
 --   index    _taken_pk, _<queue>_freed
--- An older copy goes on running. But if it fails, it must not run again after this one, for it would undo its result.
+-- An older copy keeps running. But if it fails, it must not be retried, because that would overwrite the newer result.
 CREATE OR REPLACE FUNCTION vtq._keep_key(
     queue text,
     msg_id bigint,
@@ -133,7 +132,7 @@ $$;
 
 -- vtq._key_holder: which message has a unique key.
 --   queue, unique_key   the key
---   returns  the msg_id of the live message that has it, else of the one that succeeded and keeps it taken; null: none
+--   returns  the msg_id of the live message with the key, else of a successful one that still reserves it; null: none
 --   index    _<queue>_unique, _taken_pk
 CREATE OR REPLACE FUNCTION vtq._key_holder(queue text, unique_key text)
 RETURNS bigint
@@ -157,14 +156,14 @@ BEGIN
 END;
 $$;
 
--- vtq._retake_key: a message that was started waits again: it takes its key back, or gives way to a newer copy.
+-- vtq._retake_key: makes a started message that is to run again take its unique key back, or give way to a newer copy.
 --   queue    queue name
 --   msg_id   the message, locked by the caller; its lease has ended and its key is free
 --   returns  null when it has the key back, 'superseded' when a newer copy has it or has had it
 --   writes   vtq.<queue>, vtq.<queue>_archive, vtq.<queue>_attempts
 --   index    primary key, _<queue>_unique
 --   raises   40001
--- It waits for a sender of the same key whose transaction is open: only its end tells whether there is a newer copy.
+-- If an open transaction has sent the same key, this waits for it: a newer copy exists only if that transaction commits.
 CREATE OR REPLACE FUNCTION vtq._retake_key(queue text, msg_id bigint)
 RETURNS text
 LANGUAGE plpgsql
@@ -200,9 +199,9 @@ BEGIN
 END;
 $$;
 
--- vtq._look_again: after a unique_violation: whether looking again can show which message took the key.
+-- vtq._look_again: after a unique_violation, checks that a new query can see which message took the key.
 --   queue    queue name
---   raises   40001 in a transaction that sees the database as it was when it began: it must start anew
+--   raises   40001 under REPEATABLE READ and SERIALIZABLE, where it cannot: the transaction must be retried
 CREATE OR REPLACE FUNCTION vtq._look_again(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -217,7 +216,7 @@ BEGIN
 END;
 $$;
 
--- vtq._supersede: takes a message out of its queue for the sake of a newer copy: into the archive, marked so.
+-- vtq._supersede: moves a message to the archive, marked as superseded by a newer copy.
 --   queue    queue name
 --   msg_id   the message, locked by the caller
 --   newer    the msg_id of the newer copy
@@ -250,7 +249,7 @@ BEGIN
     $sql$, queue, vtq._archive_insert(queue, '$2', superseded_by => '$3')) INTO deliveries USING msg_id, at, newer;
     PERFORM vtq._promote(queue, ended.lanes, ended.places);
     IF deliveries > 0 THEN
-        -- The last delivery may have been told when the next run is due. There is no further run. See
+        -- The record of the last delivery may hold the due time of a next run, which will not happen now. See
         -- vtq._settled_before.
         EXECUTE format($sql$
             UPDATE vtq.%1$I AS a
@@ -261,7 +260,7 @@ BEGIN
 END;
 $$;
 
--- vtq._superseder: the newer copy that a message gives way to, if it should run again.
+-- vtq._superseder: the newer copy that a message must give way to instead of running again.
 --   queue .. unique_key   of a message whose key is free because it was started
 --   returns  the newer copy's msg_id: one that is live, or has succeeded; null when there is none
 --   index    _<queue>_unique, _<queue>_freed, _taken_pk

@@ -1,7 +1,7 @@
--- Messages that share a group or an exclusive key wait in a lane: how they get into it.
--- What stands in braces is put in for each queue: see sql/queue/own.sql.
+-- Messages that share a group or an exclusive key wait in a lane. This file admits them to it.
+-- sql/queue/own.sql explains the placeholders in braces.
 --
--- Two columns say how far a message of a lane has come:
+-- Two columns give the stage of a message in its lane:
 --
 --   stage      arrives_at       ready_at     next step
 --   arriving   when it is due   infinity     a read admits it
@@ -13,9 +13,9 @@
 
 -- vtq._lane: the lane that a message waits its turn in.
 --   group_key      the message's group
---   exclusive_key  or its key of which only so many run at once
+--   exclusive_key  or its exclusive key
 --   returns  null for a message that waits for no other
--- A plain SQL expression without SET, so that the planner folds it into what uses it.
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._lane(group_key text, exclusive_key text)
 RETURNS text
 LANGUAGE sql
@@ -28,10 +28,9 @@ $$;
 -- vtq._create_admit: builds a queue's own admit, which lets arrived messages take their place in their lanes.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.admit"(); vtq._queue is read, vtq.<queue> written
--- A message with a group_key or an exclusive_key is sent with ready_at = infinity, so that no reader walks past it. It
--- arrives when it is due, and the next read admits it to its lane. Only heads go into the line, so a million waiting
--- messages cost the reads nothing. The order in a lane is that of the commits as the admission sees them: by msg_id, and
--- behind what was admitted before.
+-- A message with a group_key or an exclusive_key is sent with ready_at = infinity, so that reads never scan it. It
+-- arrives when it is due, and the next read admits it to its lane. Only heads enter the line, so a million waiting
+-- messages cost reads nothing. Each admission appends the committed arrivals to the lane, in order of msg_id.
 -- An admission never waits. If another session has locked a lane, or a row that is needed, that lane is left to the next read.
 CREATE OR REPLACE FUNCTION vtq._create_admit(queue text)
 RETURNS void
@@ -58,9 +57,9 @@ BEGIN
             guards record;
             placed record;
         BEGIN
-            -- 1. Lock the lane of the oldest arrival and those that follow it in the index, which begins again after its
-            -- end. So no lane is left behind, and one with a million arrivals holds up no other. The number is limited
-            -- because each lock is held until the commit, and the server has room for some thousands.
+            -- 1. Lock the lane of the oldest arrival and the lanes after it in the index, wrapping around at the end.
+            -- So no lane starves, and a lane with a million arrivals blocks no other. At most 40 are locked, because
+            -- each lock is held until the commit and the server's lock table holds only a few thousand.
             SELECT m.lane INTO first_lane
             FROM {queue} AS m
             WHERE {is_arriving} AND m.arrives_at <= at
@@ -104,7 +103,7 @@ BEGIN
                             LIMIT 200 / cardinality(lanes)
                         ) AS due
                     ))
-                    -- The coalesce keeps the planner from the index of arrivals, which would lead past every message in it.
+                    -- The coalesce keeps the planner from using the index of arrivals, which would scan every entry.
                     AND coalesce(m.arrives_at <= at, false)
                 FOR UPDATE SKIP LOCKED
             ) AS a;
@@ -113,9 +112,9 @@ BEGIN
             END IF;
             lanes := arrivals.each_lane;
 
-            -- 3. A transaction that ends a head now cannot see the arrivals, and would find nothing to promote. It has to
-            -- wait for this admission, so rows that it needs are locked, the lane's guards: the last message of a group, all
-            -- heads of an exclusive key.
+            -- 3. A concurrent transaction that ends a head cannot see the arrivals, and would find nothing to promote.
+            -- To make it wait for this admission, lock the rows that it needs (the guards): the last message of a
+            -- group, or all heads of an exclusive key.
             SELECT q.exclusive_limit, q.key_rate_limit IS NULL AND q.group_on_dead = 'continue' AS is_plain INTO setting
             FROM vtq._queue AS q WHERE q.queue = {name};
             SELECT array_agg(l.lane) FILTER (WHERE locked.msg_id IS NULL) AS busy_lanes,
@@ -154,12 +153,14 @@ BEGIN
             planned AS (
                 SELECT a.msg_id, a.lane,
                     CASE
-                        -- A redriven message for which its group has waited has a place already. If another message of
-                        -- the group runs all the same, this one is next: when that one ends, the search begins at its place.
+                        -- A redriven message whose group was paused for it has a place already. If the group has a head
+                        -- anyway, the redriven message gets the head's place: promote searches from there, so it runs
+                        -- next.
                         WHEN a.place IS NOT NULL THEN greatest(a.place, e.head_place)
                         WHEN a.msg_id < e.last_place THEN e.last_place + 1
                     END AS place,
-                    -- Where nothing can hold them back, the first ones of an empty lane are heads at once: that saves a write.
+                    -- If no option can delay them, the first arrivals of an empty lane become heads at once, which
+                    -- saves a write.
                     setting.is_plain AND e.last_place IS NULL AS is_filled,
                     row_number() OVER (PARTITION BY a.lane ORDER BY coalesce(a.place, a.msg_id), a.msg_id) <= e.most_heads AS is_first
                 FROM unnest(arrivals.msg_ids, arrivals.lanes, arrivals.places) AS a (msg_id, lane, place)
@@ -181,9 +182,9 @@ BEGIN
                 PERFORM {queue.fill}(placed.unfilled);
             END IF;
 
-            -- 5. A transaction under REPEATABLE READ that ends a head may have begun before others came to wait behind it.
-            -- It would not see them, and nothing would let them run. So when the first message comes to wait, the heads are
-            -- written anew: PostgreSQL then refuses such a transaction with 40001, and it sees what waits when it is run again.
+            -- 5. A REPEATABLE READ transaction that ends a head may have begun before these messages were admitted. It
+            -- would not see them, so nothing would promote them. Therefore the heads are rewritten when a lane gets its
+            -- first waiting message: that transaction then fails with 40001, and its retry sees the waiting messages.
             IF guards.heads IS NOT NULL THEN
                 UPDATE {queue} AS h SET vt = h.vt
                 WHERE h.msg_id = ANY (guards.heads) AND array_position(ARRAY(
@@ -200,15 +201,13 @@ END;
 $$;
 
 -- vtq._sees_all: whether this transaction sees everything that has been committed.
---   returns  true under READ COMMITTED. Under REPEATABLE READ and SERIALIZABLE: true while no transaction has committed
---            since this one began to look
+--   returns  true under READ COMMITTED. Under REPEATABLE READ and SERIALIZABLE: true if no transaction has committed
+--            since this one took its snapshot
 -- A session that cannot see what others have admitted must not admit: it would give a lane a second head.
--- A statement of such a transaction sees the database as it was at the first one. But whether another transaction has
--- committed is told as it is now (https://www.postgresql.org/docs/current/functions-info.html#FUNCTIONS-INFO-SNAPSHOT).
--- So this function asks for each transaction that the old snapshot leaves out. If none of them has committed, a new
--- snapshot would show the same.
--- A caller that needs a lock for what it does next takes the lock first: what the last holder of the lock did is
--- committed by then.
+-- The snapshot is fixed, but pg_xact_status reports the current status of a transaction
+-- (https://www.postgresql.org/docs/current/functions-info.html#FUNCTIONS-INFO-SNAPSHOT). So this function checks each
+-- transaction that the snapshot does not see. If none of them has committed, a new snapshot would show the same rows.
+-- A caller that needs a lock must take it before this call, so that the check covers the commit of the lock's last holder.
 CREATE OR REPLACE FUNCTION vtq._sees_all()
 RETURNS boolean
 LANGUAGE plpgsql
@@ -236,7 +235,7 @@ BEGIN
         END LOOP;
         RETURN false;
     EXCEPTION WHEN invalid_parameter_value THEN
-        -- No transaction has that number yet: all of them have been asked for.
+        -- This transaction id is not assigned yet, so all transactions have been checked.
         RETURN true;
     END;
 END;

@@ -1,12 +1,12 @@
 -- Waiting messages become the heads of their lanes. admit.sql explains these stages.
--- What stands in braces is put in for each queue: see sql/queue/own.sql.
+-- sql/queue/own.sql explains the placeholders in braces.
 
 -- vtq._create_promote: builds a queue's own promote, which lets the next messages of lanes run.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.promote"(lanes, places); vtq.<queue>
--- It is called in the transaction that ends the heads, with the place that each of them had. Waiting messages lie
--- behind that place, so the search does not walk past messages that have ended before. The promoted message goes to the
--- end of the line, so that lanes take turns.
+-- Promote is called in the transaction that ends the heads, with the place that each head had. The search for waiting
+-- messages starts at that place, which skips the dead rows of earlier messages. The promoted message goes to the end of
+-- the line, so that lanes take turns.
 CREATE OR REPLACE FUNCTION vtq._create_promote(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -26,7 +26,7 @@ BEGIN
             has_promoted boolean := false;
             max_heads integer := (SELECT q.exclusive_limit FROM vtq._queue AS q WHERE q.queue = {name});
         BEGIN
-            -- In the order of the lanes, so that two sessions cannot wait for each other.
+            -- Sorted by lane, so that two sessions cannot deadlock.
             FOR ended IN SELECT e.lane, e.place FROM unnest(lanes, places) AS e (lane, place) ORDER BY e.lane, e.place LOOP
                 IF starts_with(ended.lane, 'g:') THEN
                     -- Waits for an admission that has this row locked.
@@ -85,10 +85,10 @@ BEGIN
 END;
 $$;
 
--- vtq._end_lanes: finds the lanes whose turn ends with messages that are about to go.
+-- vtq._end_lanes: finds the lanes whose heads are among messages that are about to be removed.
 --   queue    queue name
 --   msg_ids  messages locked by the caller
---   returns  the lanes whose head is among them, and the places that those have; nulls where there are none
+--   returns  those lanes, and the place of each head in its lane; nulls if there are none
 --   index    primary key
 CREATE OR REPLACE FUNCTION vtq._end_lanes(queue text, msg_ids bigint[], OUT lanes text[], OUT places bigint[])
 RETURNS record
@@ -107,16 +107,16 @@ BEGIN
 END;
 $$;
 
--- vtq._create_free: builds a queue's own free, which finds lanes that stand still and lets them go on.
+-- vtq._create_free: builds a queue's own free, which finds stalled lanes and restarts them.
 --   queue    queue name, checked
---   writes   the function vtq."_<queue>.free"(qty), which looks at so many lanes and returns how many messages it let
---            run; vtq.<queue>
--- A lane goes on when one of its messages ends. If that end was not noticed, the messages that wait would wait for
--- ever. This happens when a row was deleted by hand or lost in a copy, when an option that holds the lane back was
--- changed, or when a dead letter that a group was paused for was removed without vtq. The first message of such a lane
--- waits, while that of any other lane may run.
--- Only the first message of each lane is looked at, however many wait in it. If there are more lanes than qty, the
--- search begins at one chosen at random. A queue in which nothing waits costs three looks into an index.
+--   writes   the function vtq."_<queue>.free"(qty), which checks up to qty lanes and returns how many messages it made
+--            heads; vtq.<queue>
+-- A lane normally advances when one of its heads ends. If that promotion is missed, the waiting messages would wait for
+-- ever. This happens when a row was deleted by hand or lost in a copy, when an option that limits the lane was changed,
+-- or when the dead letter that paused a group was removed without vtq. A stalled lane is recognised by its first
+-- message, which is waiting instead of being a head.
+-- Only the start of each lane is checked, however many messages wait in it. If there are more lanes than qty, the
+-- search begins at a random one. A queue with no waiting messages costs three index lookups.
 CREATE OR REPLACE FUNCTION vtq._create_free(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -193,7 +193,7 @@ BEGIN
                                 WHERE f.ready_at = 'infinity'
                             )
                         )
-                        -- If messages have arrived in the lane, their admission lets it go on.
+                        -- Skip lanes with arrivals: the next admission restarts them.
                         AND NOT EXISTS (
                             SELECT FROM {queue} AS m
                             WHERE m.lane = w.lane AND {is_arriving} AND m.arrives_at <= at
@@ -211,8 +211,8 @@ BEGIN
             IF standing = '{}' OR NOT vtq._sees_all() THEN
                 RETURN 0;
             END IF;
-            -- The number is limited because each lock is held until the commit, and the server has room for some
-            -- thousands.
+            -- At most 40 lanes, because each lock is held until the commit and the server's lock table holds only a few
+            -- thousand.
             lanes := ARRAY(
                 SELECT s.lane FROM (SELECT DISTINCT unnest(standing[:40])) AS s (lane)
                 WHERE pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || {name} || '.' || s.lane, 0))
@@ -233,13 +233,14 @@ BEGIN
 END;
 $$;
 
--- vtq._create_fill: builds a queue's own fill, which lets the first messages of lanes run where fewer do than may.
+-- vtq._create_fill: builds a queue's own fill, which promotes waiting messages in lanes that have fewer heads than
+--   allowed.
 --   queue    queue name, checked
---   writes   the function vtq."_<queue>.fill"(lanes), which returns how many messages it let run; vtq.<queue>
--- The caller names each lane once, and has it locked as an admission has. So no other session can fill it at the same time.
--- A message that ends meanwhile still hands its own slot to the next one.
--- Messages that run are the first of their lane, so counting them ends soon. The whole lane is looked at only if none
--- of its messages runs.
+--   writes   the function vtq."_<queue>.fill"(lanes), which returns how many messages it made heads; vtq.<queue>
+-- The caller passes each lane once and holds its advisory lock, so no other session can fill it at the same time. A
+-- head that ends meanwhile still promotes its own successor.
+-- Heads are the first messages of their lane, so counting them is quick. The whole lane is scanned only if it lacks a
+-- head.
 CREATE OR REPLACE FUNCTION vtq._create_fill(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -263,7 +264,8 @@ BEGIN
             SELECT q.exclusive_limit, q.group_on_dead = 'pause' AS is_pausing INTO setting
             FROM vtq._queue AS q WHERE q.queue = {name};
             IF setting.is_pausing THEN
-                -- A group waits for its dead letter. It is left out first, since it has no head at which a count would end.
+                -- Exclude groups that are paused for a dead letter first: they have no head, so the count below would
+                -- scan them whole.
                 lanes := ARRAY(
                     SELECT l.lane FROM unnest(lanes) AS l (lane)
                     WHERE NOT starts_with(l.lane, 'g:')
@@ -281,7 +283,8 @@ BEGIN
                 ) AS now (heads)
                 WHERE now.heads < most.heads
             LOOP
-                -- If a group has waited for a redriven message, that one comes first, once it is admitted.
+                -- If the group was paused for a message that is now redriven, that message runs first, once it is
+                -- admitted.
                 IF setting.is_pausing THEN
                     CONTINUE WHEN EXISTS (
                         SELECT FROM {queue} AS m WHERE m.lane = vacant.lane AND {is_arriving} AND m.lane_place IS NOT NULL
@@ -308,15 +311,15 @@ BEGIN
 END;
 $$;
 
--- vtq._key_slot: takes a token of a lane's bucket, and says when it is good.
+-- vtq._key_slot: takes a token from a lane's rate bucket, and returns when the lane's next message may run.
 --   queue    queue name
 --   lane     the lane
 --   at       now
---   returns  at, or the later instant from which the rate allows one more; null while another transaction has taken a
---            token and not ended
+--   returns  at, or the later instant from which the rate allows one more message; null while another open transaction
+--            has taken a token
 --   writes   vtq._rate, where the queue has a key_rate
--- That transaction may be a handler's, which goes on for a minute after it has settled its message. The end of another
--- message must not wait for it, so the lane's next message stays where it is, and a later read lets it run: see
+-- That other transaction may belong to a handler and stay open for a minute after settling its message. Other messages
+-- must not wait for it to be settled, so the lane's next message keeps waiting until a later read promotes it: see
 -- vtq._create_free.
 CREATE OR REPLACE FUNCTION vtq._key_slot(queue text, lane text, at timestamptz)
 RETURNS timestamptz
@@ -329,8 +332,8 @@ DECLARE
     used timestamptz;
 BEGIN
     SELECT q.key_rate_limit AS ct, q.key_rate_interval AS length,
-        -- The latest used_until that a bucket can have: each message that may run has taken a token in advance. It is
-        -- later only if the interval was longer before, or the clock was put back.
+        -- The latest valid used_until: each head may have taken a token in advance. A later value means that the
+        -- interval was shortened, or the clock was set back.
         at + q.key_rate_interval + q.key_rate_interval / q.key_rate_limit * q.exclusive_limit AS latest
     INTO setting
     FROM vtq._queue AS q WHERE q.queue = _key_slot.queue;
@@ -356,12 +359,12 @@ BEGIN
 END;
 $$;
 
--- vtq._shorten_key_waits: brings forward what waits for the key_rate that its queue had before.
+-- vtq._shorten_key_waits: brings forward messages that were delayed by the queue's previous key_rate.
 --   queue    queue name
---   writes   vtq.<queue>: messages whose turn has come, and that no run has put off, are due within the interval of
---            today's key_rate, or now where there is none
+--   writes   vtq.<queue>: heads that have never been delivered become due within the interval of the current key_rate,
+--            or now if there is none
 --   index    _<queue>_line
--- Of each level it looks at the 10000 that are due next.
+-- Only the next 10000 messages to become due in each level are checked.
 CREATE OR REPLACE FUNCTION vtq._shorten_key_waits(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -395,10 +398,11 @@ BEGIN
 END;
 $$;
 
--- vtq._unpause_groups: lets groups go on whose dead letter is gone, in a queue where such a group pauses.
+-- vtq._unpause_groups: resumes groups whose dead letter is gone, in a queue with group_on_dead = pause.
 --   queue    queue name
 --   groups   their keys; null or empty: none
---   writes   vtq.<queue>: the first of each that waits arrives anew, so that the next read admits it
+--   writes   vtq.<queue>: the first waiting message of each group becomes an arrival again, so that the next read
+--            admits it
 --   index    _<queue>_lanes
 CREATE OR REPLACE FUNCTION vtq._unpause_groups(queue text, groups text[])
 RETURNS void
@@ -415,7 +419,7 @@ BEGIN
     END IF;
     EXECUTE format($sql$
         UPDATE vtq.%1$I AS m
-        -- It goes before messages that came later and have not been admitted yet.
+        -- Sort before later messages that have not been admitted yet.
         SET arrives_at = least($2, m.enqueued_at), lane_place = coalesce(m.lane_place, m.msg_id)
         WHERE m.ctid = ANY (ARRAY(
             SELECT w.ctid

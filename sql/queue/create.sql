@@ -1,12 +1,12 @@
--- Queues are created, removed and repaired.
+-- Creating, dropping and repairing queues.
 
--- vtq.create_queue: creates a queue, or repairs one that lacks a table or whose ids have begun again.
+-- vtq.create_queue: creates a queue, or repairs one that lacks a table or whose id sequence was reset.
 --   queue    queue name: 1 to 47 bytes, ^[a-z0-9][a-z0-9_-]*$, not ending in _dlq, _archive, _attempts
---   options  see vtq._default_options; what is left out is the default's
+--   options  see vtq._default_options; omitted options get their defaults
 --   returns  true when the queue was created, false when it was there
 --   writes   vtq._queue and the four tables of the queue
 --   raises   22023; VT002 when the queue exists and an option that is given differs from the one it has
--- Fifty sessions may call it at once. On the tables of a queue that lacks nothing it takes only the locks of a reader.
+-- Concurrent calls are safe. If the queue needs no repair, only read locks are taken on its tables.
 CREATE OR REPLACE FUNCTION vtq.create_queue(queue text, options jsonb DEFAULT '{}')
 RETURNS boolean
 LANGUAGE plpgsql
@@ -24,23 +24,23 @@ BEGIN
         PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || queue, 0));
         is_new := NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = create_queue.queue);
         IF is_new THEN
-            -- Options for all queues may be about to change.
+            -- Wait for any concurrent change of the default options.
             PERFORM pg_advisory_xact_lock_shared(hashtextextended('vtq.defaults', 0));
             PERFORM vtq._apply_options(queue, options);
         END IF;
         PERFORM vtq._create_missing(queue);
         IF is_new THEN
-            -- Workers may still sleep on a queue of this name that was dropped. Their announcements went with it, so no
-            -- send would notify them.
+            -- Workers may still be sleeping on a dropped queue of this name. Their announcements were dropped with it,
+            -- so no send would notify them.
             PERFORM pg_notify('vtq_' || queue, '');
         END IF;
     END IF;
     PERFORM vtq._confine_ids(queue);
-    -- A new message must not bear the id of one that died, ran or was archived before: the table may have been lost, or
-    -- come from another server without its sequence.
+    -- A new message must not reuse an id from the dead letters, the attempts or the archive. That could happen if the
+    -- table was lost, or was copied from another server without its sequence.
     PERFORM vtq._advance_ids(queue);
     IF NOT is_new THEN
-        -- The same call may be repeated. But an option that differs must not be ignored without a word.
+        -- Repeating the same call is fine, but an option that differs must not be silently ignored.
         SELECT format('%s is %s, asked for %s', o.key, vtq.queue_options(queue) -> o.key, o.value)
         INTO different
         FROM jsonb_each(options) AS o
@@ -69,7 +69,7 @@ COMMENT ON FUNCTION vtq.create_queue(text, jsonb)
 -- vtq.drop_queue: removes a queue with everything in it: live messages, dead letters, archive, attempts.
 --   queue    queue name
 --   returns  true when it was there, false when not
---   raises   22023; VT005 while another queue tells this one of its dead letters
+--   raises   22023; VT005 while another queue's option on_dead names this queue
 CREATE OR REPLACE FUNCTION vtq.drop_queue(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -108,9 +108,9 @@ $$;
 
 COMMENT ON FUNCTION vtq.drop_queue(text) IS 'Removes a queue with everything in it; false when there is none of that name.';
 
--- vtq._create_missing: builds those tables of a queue that are not there, its functions, its front and its trigger.
+-- vtq._create_missing: creates the missing tables of a queue, its functions, its front sequence and its trigger.
 --   queue    queue name; its row is in the catalogue and the caller holds the queue's lock
---   raises   VT004 for a table that somebody has moved to another schema: an empty one would take its place
+--   raises   VT004 if a table was moved to another schema, because an empty table would silently replace it
 --   writes   the tables of the queue, its functions, and the sequence vtq."_<queue>_front"
 CREATE OR REPLACE FUNCTION vtq._create_missing(queue text)
 RETURNS void
@@ -124,8 +124,8 @@ BEGIN
     FROM unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
     WHERE vtq._moved(queue || s.suffix) IS NOT NULL
     LIMIT 1;
-    -- If the queue is new, the table in the other schema is not its own: it is somebody else's, or belongs to an older
-    -- schema of vtq that was renamed.
+    -- If the queue is new, a table of that name in another schema is unrelated: it belongs to another application, or
+    -- to an older vtq schema that was renamed.
     IF gone IS NOT NULL AND to_regproc(vtq._own_function(queue, 'read')) IS NOT NULL THEN
         RAISE EXCEPTION 'a table of queue "%" has been moved: it is %', queue, gone
             USING ERRCODE = 'VT004', HINT = format('Move it back: ALTER TABLE %s SET SCHEMA vtq;', gone);
@@ -145,7 +145,7 @@ BEGIN
         PERFORM vtq._archive_ahead(queue);
     END IF;
     PERFORM vtq._create_removed(queue);
-    -- A function that is dropped takes the triggers along that call it.
+    -- Dropping vtq._wake with CASCADE also drops the triggers that call it.
     IF NOT EXISTS (
         SELECT FROM pg_catalog.pg_trigger AS t
         WHERE t.tgrelid = to_regclass(format('vtq.%I', queue)) AND t.tgfoid = to_regproc('vtq._wake')
@@ -159,9 +159,8 @@ BEGIN
 END;
 $$;
 
--- vtq._tell_pgmq: has the functions for PGMQ's clients follow what becomes of a queue, where `vtq migrate --pgmq` has
--- installed them.
---   verb     _detach: the queue is about to go · _repair: its tables were built anew
+-- vtq._tell_pgmq: tells schema pgmq about a change to a queue, if `vtq migrate --pgmq` has installed that schema.
+--   verb     _detach: the queue is about to be dropped · _repair: its tables were recreated
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._tell_pgmq(verb text, queue text)
 RETURNS void
@@ -203,10 +202,10 @@ AS $$
         )
 $$;
 
--- vtq._moved: where a table of vtq has gone that is not in its schema: somebody has moved it to another one.
+-- vtq._moved: finds a table of vtq that was moved to another schema.
 --   name     the table's name, without a schema
---   returns  the table with its schema; null: nobody has
--- It is known by the name of its primary key, which moves with it.
+--   returns  the table with its schema; null: it was not moved
+-- The table is recognised by the name of its primary key, which moves with it.
 CREATE OR REPLACE FUNCTION vtq._moved(name text)
 RETURNS regclass
 LANGUAGE sql
@@ -223,10 +222,10 @@ AS $$
 $$;
 
 -- vtq._repair: repairs queues that a restore, a cutover or a change by hand has left incomplete.
---   is_rebuilt   whether to build the functions that each queue has of its own anew
---   returns  a sentence for each thing that was mended, and for each that could not be, with the way out
+--   is_rebuilt   whether to rebuild every queue's own functions
+--   returns  a sentence for each repair, and for each failed repair with its remedy
 --   writes   what vtq.create_queue writes
--- `vtq migrate` ends with it. If the repair of one queue fails, the answer says so, and the others stay repaired.
+-- This is the last step of `vtq migrate`. If one queue cannot be repaired, the result says so and the other repairs stand.
 CREATE OR REPLACE FUNCTION vtq._repair(is_rebuilt boolean)
 RETURNS SETOF text
 LANGUAGE plpgsql
@@ -264,7 +263,7 @@ BEGIN
                 FROM (
                     SELECT format('vtq.%I', name || s.suffix) AS name FROM unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
                     UNION ALL
-                    -- Queues of an older vtq have none yet, and lack nothing.
+                    -- Queues from an older vtq do not have this table yet, so an upgrade does not report it as missing.
                     SELECT format('vtq.%I', '_' || name || '_removed') WHERE NOT is_rebuilt
                 ) AS t
                 WHERE to_regclass(t.name) IS NULL;
@@ -275,7 +274,7 @@ BEGIN
             ELSIF is_rebuilt THEN
                 PERFORM vtq._create_verbs(name);
             END IF;
-            -- A cutover brings the tables that were there when it was set up, and not the partitions made since.
+            -- Logical replication copies only the tables that existed when it was set up, not later partitions.
             PERFORM vtq._archive_ahead(name);
             PERFORM vtq._confine_ids(name);
             begins_at := vtq._advance_ids(name);

@@ -1,15 +1,15 @@
--- What a queue has beside its tables: functions of its own, a name that is checked, and a sequence for its ids.
+-- What a queue has besides its tables: its own functions, a validated name, and a sequence for its ids.
 --
--- The verbs that run all the time, and what they call, are a function for each queue: vtq."_orders.read" and so on.
--- Their statements name their table, so a session plans them once. One that is put together at each call is planned at
--- each call, which costs several times what it does. Each is one text for all queues, beside the verb that hands over
--- to it: vtq._create_read and the others that vtq._create_verbs lists. psql shows what was built: \sf vtq."_orders.read"
+-- The frequently called verbs and their helpers are generated for each queue: vtq."_orders.read" and so on. Their
+-- statements name the queue's table, so a session plans them once. Dynamic SQL is planned at each call, which costs
+-- several times as much as running it. Each function has one template, kept next to the public verb that calls it: see
+-- vtq._create_read and the others in vtq._create_verbs. psql shows the generated code: \sf vtq."_orders.read"
 
--- vtq._create_verbs: builds a queue's own functions, or builds them anew, and what they share.
+-- vtq._create_verbs: builds or rebuilds a queue's own functions, and creates its front sequence.
 --   queue    queue name; its four tables are there
 --   writes   the functions vtq."_<queue>.<verb>"; the sequence vtq."_<queue>_front"
 -- PUBLIC may execute them, so they need no grants of their own: the caller's rights on the tables decide.
--- A role that may install vtq need not own every queue's functions: what it may not replace is left as it is.
+-- The role that installs vtq may not own a queue's functions. They are then left unchanged, with a WARNING.
 CREATE OR REPLACE FUNCTION vtq._create_verbs(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -61,12 +61,11 @@ $$;
 --              {is_ready}                                             vtq._ready_condition
 --              {is_unstarted}                                         whether m has a delivery whose run has not started
 --              {place}                                                the place of a message m in its lane
---              {is_arriving} {is_admitted} {is_waiting} {is_head}     how far m has come there: see sql/lanes/admit.sql
+--              {is_arriving} {is_admitted} {is_waiting} {is_head}     the stage of m in its lane: see sql/lanes/admit.sql
 --              {most_heads}                                           how many heads the lane l.lane may have
---              {by_index}                                             the language, and settings by which rows are found
---                 through an index only. A table may be empty when a session plans and full a second later, so the
---                 statistics must not decide
---   parts      what else stands in braces there, by name. Parts may contain other parts, one level deep
+--              {by_index}                                             the language, and settings that force index scans.
+--                 A table may be empty when a session plans and full a second later, so the statistics must not decide
+--   parts      further placeholders, by name. Parts may contain other parts, one level deep
 --   writes     the function
 CREATE OR REPLACE FUNCTION vtq._build_own(queue text, template text, parts jsonb DEFAULT '{}')
 RETURNS void
@@ -110,7 +109,7 @@ $$;
 --   queue    queue name as given; null makes a name that no function has
 --   verb     one of vtq._own_verbs
 -- A leading "_" and a "." keep these names apart from those of any other function.
--- A plain SQL expression without SET, so that the planner folds it into what uses it.
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._own_function(queue text, verb text)
 RETURNS text
 LANGUAGE sql
@@ -120,8 +119,8 @@ AS $$
     SELECT 'vtq.' || quote_ident('_' || coalesce(queue, '') || '.' || verb)
 $$;
 
--- vtq._own_verbs: what a queue has functions of its own for. vtq._create_verbs builds each.
---   returns  the one list of them: what is built, looked for and dropped goes by it
+-- vtq._own_verbs: the verbs for which each queue has its own function. vtq._create_verbs builds them.
+--   returns  the only list of these verbs, used wherever the functions are built, checked or dropped
 CREATE OR REPLACE FUNCTION vtq._own_verbs()
 RETURNS text[]
 LANGUAGE sql
@@ -163,7 +162,7 @@ $$;
 
 -- vtq._no_queue: refuses a queue that does not exist, a name that no queue can have, or a queue without its functions.
 --   queue    queue name as given
---   raises   22023 for a name against the rule, VT001 for a queue that is not there, VT004 for one that is
+--   raises   22023 for an invalid name, VT001 if the queue does not exist, VT004 if it exists
 CREATE OR REPLACE FUNCTION vtq._no_queue(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -192,8 +191,8 @@ $$;
 --   queue    the name as given
 --   returns  the name
 --   raises   22023 with the rule
--- 47 bytes leave room for the longest name made from it, the daily archive partition. An allow-list: what it
--- lets through is safe in any identifier, and cannot collide with the catalogue, whose names start with "_".
+-- 47 bytes leave room for the suffixes of derived names within PostgreSQL's 63. The rule is an allow-list: a valid name
+-- is safe in any identifier, and cannot collide with the catalogue, whose names start with "_".
 CREATE OR REPLACE FUNCTION vtq._check_queue(queue text)
 RETURNS text
 LANGUAGE plpgsql
@@ -221,12 +220,12 @@ BEGIN
 END;
 $$;
 
--- vtq._advance_ids: has the ids of new messages go on behind the highest that a table of the queue has.
+-- vtq._advance_ids: advances the queue's id sequence past the highest msg_id in any of its tables.
 --   queue    queue name
---   returns  the id from which they go on; null: they did so before, or the caller may not change it
+--   returns  the next id; null: the sequence was already ahead, or the caller may not change it
 --   writes   the sequence vtq."_<queue>_seq", at once and for good, even if the transaction is rolled back
--- A cutover by logical replication copies rows and no sequences, and the usual script sets each to the highest id of
--- its own table, which is empty most of the time here. New messages would then bear the ids of dead letters.
+-- A cutover by logical replication copies rows but no sequences. The usual script sets each sequence to the highest id
+-- of its own table, and a queue's table is usually empty. New messages would then reuse the ids of dead letters.
 CREATE OR REPLACE FUNCTION vtq._advance_ids(queue text)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -237,8 +236,7 @@ DECLARE
     ids record;
     begins_at bigint;
 BEGIN
-    -- Two sessions at once would both set the sequence, and the second would set it back to before ids that were given
-    -- meanwhile.
+    -- Without the lock, a second session could set the sequence back below ids that were issued meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.ids.' || queue, 0));
     ids := vtq._ids(queue);
     IF ids.step > 0 AND ids.next_id <= ids.highest_id AND ids.highest_id < ids.last_id THEN
@@ -256,12 +254,12 @@ EXCEPTION
 END;
 $$;
 
--- vtq._ids: from which id a queue's new messages go on, and the highest that any of its tables has.
+-- vtq._ids: the next id of a queue's sequence, and the highest msg_id in any of its tables.
 --   queue    queue name
 --   returns  next_id: what the next message gets · highest_id: in the four tables; null when they are empty · step: how
 --            far apart ids are · last_id: the last that the sequence can give
 --   index    primary keys
---   raises   42501 for a role that may not look at one of them
+--   raises   42501 if the role may not read one of the tables or the sequence
 -- A table that is missing is left out.
 CREATE OR REPLACE FUNCTION vtq._ids(
     queue text,

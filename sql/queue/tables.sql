@@ -1,20 +1,20 @@
--- The tables of a queue that hold its live messages and its dead letters; the indexes of all four. The tables of attempts
--- and of the archive stand with what fills them: sql/settle/history.sql.
+-- The tables for a queue's live messages and dead letters, and the indexes of all four tables. The attempts and archive
+-- tables are defined next to the code that fills them: sql/settle/history.sql.
 
 -- vtq._create_live: builds the table of a queue's live messages.
 --   queue      queue name, checked
 --   is_unlogged  whether the table writes no WAL
 --   writes   the table vtq.<queue>, its indexes and its trigger
--- Names that are not of the four tables start with "_", so that no queue's name can collide with them.
+-- Indexes and sequences have names that start with "_", so that no queue's name can collide with them.
 -- fillfactor 45 keeps room on each page, so that a read rewrites its row there and touches no index (HOT). 50 would do
--- if the row did not grow by the columns that its first read sets. No index may ever hold vt, read_ct, last_read_at or
--- any other column that a read sets. Those columns stand side by side: the WAL of an update holds what lies between the
--- first and the last byte that it changed.
--- The table has no CHECK: the server would read each from the catalogue anew for every statement that writes, and
--- prepare it, which makes up a quarter of what sending one message costs it. The functions check what they are given.
--- The condition of the index line is always true. It is there for the planner, which does not know that for a statement
--- that names no level. Without it, in a queue that was analyzed when it was empty, all indexes would seem to cost the
--- same, and the planner would look for each msg_id of an ack by walking the whole line.
+-- if the first read did not make the row longer. No index may ever hold vt, read_ct, last_read_at or any other column
+-- that every read changes. These columns are adjacent because an update writes to the WAL everything between the first
+-- and the last changed byte.
+-- The table has no CHECK constraint: the server would load and prepare it again for every statement that writes, which
+-- is a quarter of the cost of sending one message. The functions validate their arguments instead.
+-- The predicate of the index _<queue>_line is always true. It keeps the planner from using that index for statements
+-- that do not filter by priority. Otherwise, in a queue that was analyzed while empty, all indexes would seem to cost
+-- the same, and an ack could scan the whole line for each msg_id.
 CREATE OR REPLACE FUNCTION vtq._create_live(queue text, is_unlogged boolean)
 RETURNS void
 LANGUAGE plpgsql
@@ -158,10 +158,10 @@ BEGIN
 END;
 $$;
 
--- vtq._indexes: the indexes of a queue's tables, but for their primary keys.
+-- vtq._indexes: the indexes of a queue's tables, except their primary keys.
 --   queue    queue name
 --   returns  relation: the table without its schema · index: its name · statement: what creates it
--- The one list of them: what builds the tables and what looks for a missing index go by it.
+-- This is the only list of them, used both to create the tables and to look for missing indexes.
 CREATE OR REPLACE FUNCTION vtq._indexes(queue text)
 RETURNS TABLE (relation text, index text, statement text)
 LANGUAGE sql
@@ -184,11 +184,11 @@ AS $$
     CROSS JOIN LATERAL (SELECT format('_%s_%s', r.relation, d.name) AS index) AS i
 $$;
 
--- vtq._add_columns: gives the tables of all queues the columns that those of a new queue have, and they lack.
+-- vtq._add_columns: adds to the tables of all queues the columns that a new queue has and they lack.
 --   writes   the tables of every queue that an older vtq has built
 --   raises   42501 for a table of another role, on which the functions would fail without the column
--- The columns stand in one place, the statements that create the tables: it builds those of a queue to compare with, and
--- removes them again.
+-- Only the CREATE TABLE statements list the columns. So this function creates the tables of a dummy queue, compares the
+-- real ones with them, and drops them again.
 CREATE OR REPLACE FUNCTION vtq._add_columns()
 RETURNS void
 LANGUAGE plpgsql

@@ -1,4 +1,4 @@
--- A message is done, or its lease is lengthened.
+-- Acknowledging messages, and extending leases.
 
 -- vtq.ack: settles messages as done: archives or deletes them, by the queue's on_ack.
 --   queue               queue name
@@ -42,7 +42,7 @@ COMMENT ON FUNCTION vtq.ack(text, bigint[], integer[], integer)
 --   returns  whether the lease was held. False: it was stale, overtaken or settled before, and nothing has changed
 --   writes, index   as vtq.ack
 --   raises   VT001, VT004, 22023
--- Not a second vtq.ack: PostgreSQL could not choose between the two for vtq.ack($1, $2, $3), as drivers send it.
+-- Not an overload of vtq.ack: PostgreSQL could not resolve vtq.ack($1, $2, $3) with the untyped parameters of drivers.
 CREATE OR REPLACE FUNCTION vtq.ack_one(queue text, msg_id bigint, read_ct integer, holder integer DEFAULT NULL)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -63,9 +63,9 @@ COMMENT ON FUNCTION vtq.ack_one(text, bigint, integer, integer)
 -- vtq._create_ack: builds a queue's own ack, which vtq.ack hands over to.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.ack"; its arguments and its answer are those of vtq.ack
--- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
--- A read could tell where its rows lie on disk, which would save an ack the search in the index. But each heartbeat
--- moves a row, and so does compaction.
+-- sql/queue/own.sql explains why a queue has functions of its own, and the placeholders in braces.
+-- A read could return each row's ctid to save the ack an index lookup, but every heartbeat and compaction changes the
+-- ctid.
 CREATE OR REPLACE FUNCTION vtq._create_ack(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -75,7 +75,7 @@ DECLARE
     template text := $template$
         CREATE OR REPLACE FUNCTION {queue.ack}(msg_ids bigint[], read_cts integer[], holder integer)
         RETURNS SETOF bigint
-        -- The index is the primary key, which is walked in its order: so locks are taken in the order of msg_id.
+        -- The primary key is scanned in order, so rows are locked in order of msg_id.
         {by_index}
         AS $body$
         #variable_conflict use_column
@@ -98,8 +98,9 @@ DECLARE
                 PERFORM vtq._archive_ahead({name});
             END IF;
 
-            -- 1. Most messages need only be removed. With this short cut, not all rows are locked in the order of msg_id.
-            -- A worker can afford that: whatever else locks several of its rows uses the same connection.
+            -- 1. Fast path: most messages only need to be deleted. Two statements mean that not all rows are locked in
+            -- order of msg_id. A worker cannot deadlock on that: all its statements that lock several rows share one
+            -- connection.
             IF reader IS NOT NULL OR cardinality(msg_ids) = 1 THEN
                 first_deliveries := CASE
                     WHEN 1 = ALL (read_cts) THEN msg_ids
@@ -115,7 +116,7 @@ DECLARE
                 END IF;
             END IF;
 
-            -- 2. Any other message whose lease is held, and what follows from its end.
+            -- 2. All other messages whose lease is held, with their effects on attempts, lanes and unique keys.
             IF cardinality(settled_ids) IS DISTINCT FROM cardinality(msg_ids) THEN
                 IF setting.on_ack = 'delete' THEN
                     WITH lease AS MATERIALIZED ({sorted_leases}),
@@ -128,8 +129,8 @@ DECLARE
                     SELECT s.* INTO done FROM ({summary}) AS s;
                 END IF;
                 IF done.late_ids IS NOT NULL THEN
-                    -- A sweep may have recorded that the lease lapsed. But no other reader got the message, and the run
-                    -- has succeeded. As to width_bucket, see vtq._held_condition.
+                    -- A sweep may have recorded the lease as lapsed. But no other reader got the message and the run
+                    -- succeeded, so correct the record. vtq._held_condition explains width_bucket.
                     UPDATE {queue_attempts} AS a
                     SET outcome = 'late_success', ended_at = called_at
                     WHERE a.msg_id = ANY (done.late_ids)
@@ -179,8 +180,8 @@ BEGIN
             ) AS o
         $sql$,
 
-        -- Lists the removed messages, their lanes and those that were late. The condition is always true: it writes down
-        -- the unique keys that stay taken.
+        -- Lists the removed messages, their lanes and the late ones. The WHERE clause is always true; it is there to
+        -- call vtq._keep_key, which records the unique keys that stay taken.
         'summary', $sql$
             SELECT array_agg(r.msg_id ORDER BY r.msg_id) AS msg_ids,
                 array_agg(r.lane) FILTER (WHERE r.lane IS NOT NULL) AS lanes,
@@ -205,8 +206,8 @@ $$;
 --   started             which of the runs have started, paired with the leases; null: not known
 --   holder              as in vtq.ack
 --   returns  the msg_ids still held, in order of msg_id; one that is missing was overtaken, settled or cancelled.
---            A message that another transaction has locked counts as held, without being lengthened: mostly its own
---            handler is about to settle it there
+--            A message that another transaction has locked counts as held, but is not extended: usually its own handler
+--            is settling it in that transaction
 --   writes   vtq.<queue> (HOT, touches no index); vtq._worker where the setting vtq.worker names the caller
 --   index    primary key
 --   raises   VT001, VT004, 22023
@@ -243,7 +244,7 @@ COMMENT ON FUNCTION vtq.extend(text, bigint[], integer[], interval, boolean[], i
 -- vtq._create_extend: builds a queue's own extend, which vtq.extend hands over to.
 --   queue    queue name, checked
 --   writes   the function vtq."_<queue>.extend"; its arguments and its answer are those of vtq.extend
--- See sql/queue/own.sql for why a queue has functions of its own, and what stands in braces.
+-- sql/queue/own.sql explains why a queue has functions of its own, and the placeholders in braces.
 CREATE OR REPLACE FUNCTION vtq._create_extend(queue text)
 RETURNS void
 LANGUAGE plpgsql

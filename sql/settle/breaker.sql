@@ -48,7 +48,7 @@ BEGIN
 END;
 $$;
 
--- vtq._rest_reason: how the reason begins of a delivery that failed while its queue rested.
+-- vtq._rest_reason: the prefix of the reason recorded for a delivery that failed while its queue rested.
 CREATE OR REPLACE FUNCTION vtq._rest_reason()
 RETURNS text
 LANGUAGE sql
@@ -58,13 +58,13 @@ AS $$
     SELECT 'the queue rests'
 $$;
 
--- vtq._untried: where in the line the first messages stand that have never run.
+-- vtq._untried: finds the first message of each level that has never run.
 --   queue    queue name
---   returns  for each priority level, in the order of the queue's levels, the ready_at of the first of them that is due;
---            now for a level that has none. Null when no level has one
+--   returns  for each priority level, in the order of the queue's levels, the ready_at of its first such message that
+--            is due; now for a level that has none. Null when no level has one
 --   index    _<queue>_line
--- A worker that lets a queue rest tries these first. Messages that fail by their own fault may stand in the line by
--- the thousand, due for their next run, and one that would succeed must not wait behind them.
+-- A worker probes a resting queue with these messages first. Thousands of broken messages may be due for a retry, and a
+-- message that would succeed must not wait behind them.
 CREATE OR REPLACE FUNCTION vtq._untried(queue text)
 RETURNS timestamptz[]
 LANGUAGE plpgsql
@@ -94,12 +94,12 @@ BEGIN
 END;
 $$;
 
--- vtq._rested: one sentence on a queue that rests, for a message of it that is ready.
+-- vtq._rested: a sentence that explains that a ready message is waiting because its queue rests.
 --   queue    queue name
 --   at       the instant to judge at
---   returns  null where no worker has let it rest within the last half a minute
+--   returns  null if no worker has let the queue rest in the last 30 s
 --   index    _<queue>_attempts_age
--- It goes by the failure that was written down last. A success leaves no trace there, so the sentence speaks of the past.
+-- This is inferred from the last recorded failure. A success is not recorded there, so the sentence is in the past tense.
 CREATE OR REPLACE FUNCTION vtq._rested(queue text, at timestamptz)
 RETURNS text
 LANGUAGE plpgsql

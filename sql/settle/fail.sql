@@ -1,4 +1,4 @@
--- A delivery has failed, is put off or given back.
+-- Failing, deferring and releasing deliveries.
 
 -- vtq.fail: settles a delivery as failed: the message is due again after a backoff, or dead.
 --   queue, msg_id, read_ct   the lease
@@ -6,11 +6,11 @@
 --   retry_after  the wait before the next run, 0 to 36500 days; never shortened by jitter.
 --                Default: vtq.backoff of the message's policy, else the queue's
 --   holder       as in vtq.ack
---   returns  outcome 'retry' with vt, when it is due again · 'dead' when no run is left: the budget is spent, or
---            the next run would come after expires_at or retry_until; a backoff with "on_deadline": "clamp" then has
---            one last try shortly before · 'superseded' when a newer copy of its unique_key, with unique_until started,
---            goes before it: it is in the archive · 'stale' when the lease is not held; nothing has changed.
---            The same call again changes nothing. It gets the same answer, as long as that is true of the message
+--   returns  outcome 'retry' with vt, when it is due again · 'dead' when no run is left: the attempts are used up, or
+--            the next run would come after expires_at or retry_until; a backoff with "on_deadline": "clamp" then gets
+--            one last try shortly before · 'superseded' when a newer message has taken its unique_key (unique_until
+--            started): it is in the archive · 'stale' when the lease is not held; nothing has changed. Repeating the
+--            call changes nothing, and gives the same answer for as long as that answer is true
 --   writes   vtq.<queue>, vtq.<queue>_attempts, vtq.<queue>_dlq
 --   index    primary key
 --   raises   VT001, 22023; VT004 when the message should die and vtq.<queue>_dlq is missing
@@ -132,7 +132,7 @@ $$;
 --   holder       as in vtq.ack
 --   returns  outcome 'deferred' with vt · 'dead' when the message would be due after its expires_at, or has run
 --            before and would be due after its retry_until · 'superseded' as in vtq.fail ·
---            'stale' when the lease is not held. The same call again gets the same answer, while it is true
+--            'stale' when the lease is not held. Repeating the call gives the same answer for as long as it is true
 --   writes   vtq.<queue>, vtq.<queue>_attempts, vtq.<queue>_dlq
 --   index    primary key
 --   raises   VT001, 22023, VT004
@@ -240,14 +240,15 @@ $$;
 COMMENT ON FUNCTION vtq.release(text, bigint[], integer[], text, integer)
     IS 'Gives deliveries back at once without spending an attempt, and returns the msg_ids released.';
 
--- vtq._last_try: when a message runs once more before its deadline, where the backoff would end past it.
+-- vtq._last_try: the time of one last run before the deadline, for a message whose backoff would end after it.
 --   deadline      its expires_at or retry_until, whichever is first
 --   enqueued_at   of the message
 --   at            now
 --   returns  an instant shortly before the deadline; null when it is too late for that
--- The last run is due at least one margin before the deadline, so that readers that are behind still reach it. A margin
--- is a twentieth of the time from sending to the deadline, at most 30 s. Messages that share a deadline are spread over
--- a second margin before the first. Once that has begun, no further run is granted, so there is only one last run.
+-- The last run is due at least one margin before the deadline, so that lagging readers still reach it. A margin is a
+-- twentieth of the time from sending to the deadline, at most 30 s. Messages that share a deadline are spread at random
+-- between two margins and one margin before it. Once that window has begun no run is granted, so there is only one last
+-- run.
 CREATE OR REPLACE FUNCTION vtq._last_try(deadline timestamptz, enqueued_at timestamptz, at timestamptz)
 RETURNS timestamptz
 LANGUAGE sql

@@ -1,7 +1,8 @@
--- What is written down: each delivery that did not succeed, in vtq.<queue>_attempts, and the messages that are done, in
--- vtq.<queue>_archive where the queue keeps them. Both tables, and the one statement that adds rows to each.
+-- A message's history: each delivery that did not succeed, in vtq.<queue>_attempts, and finished messages, in
+-- vtq.<queue>_archive if the queue keeps them. This file defines both tables, and the one statement that inserts into
+-- each.
 
--- vtq.attempts: the deliveries of one message that did not succeed, the first one first.
+-- vtq.attempts: the deliveries of one message that did not succeed, oldest first.
 --   queue    queue name
 --   msg_id   the message, live, dead, archived or gone
 --   returns  one row per delivery; see the comments of vtq.<queue>_attempts
@@ -41,7 +42,7 @@ $$;
 
 COMMENT ON FUNCTION vtq.attempts(text, bigint) IS 'The deliveries of one message that did not succeed, the first one first.';
 
--- vtq._record: writes down one delivery that did not succeed.
+-- vtq._record: records one delivery that did not succeed.
 --   queue .. read_ct   the delivery
 --   attempt, started   the attempt it was, and when it began
 --   outcome            how it ended; see the check on vtq.<queue>_attempts
@@ -70,13 +71,14 @@ BEGIN
 END;
 $$;
 
--- vtq._record_many: writes down deliveries that did not succeed. Nothing else adds rows to vtq.<queue>_attempts,
--- but for vtq.dlq_import, which copies them.
---   queue, msg_ids, read_cts   the deliveries, as all arrays that follow paired by position
+-- vtq._record_many: records deliveries that did not succeed. Nothing else inserts into vtq.<queue>_attempts, except
+--   vtq.dlq_import, which copies rows.
+--   queue, msg_ids, read_cts   the deliveries; these and all following arrays are paired by position
 --   attempts, outcomes         the attempt that each was, and how it ended; see the check on the table
 --   started_ats, ended_ats     when each began and ended
 --   vts                        when each message is due again; null: no further run is granted
---   reason                     what the holder said when it gave them back; in vtq._fail_without_dlq, why they are to die
+--   reason                     the holder's reason for giving them back; from vtq._fail_without_dlq, the dead-letter
+--                              reason
 --   error                      as given to vtq.fail
 --   returns  how many rows were written
 --   writes   vtq.<queue>_attempts
@@ -124,14 +126,14 @@ BEGIN
 END;
 $$;
 
--- vtq._record_lapses: writes down deliveries that left no outcome, which the next read or sweep notices.
+-- vtq._record_lapses: records deliveries that were never settled, when the next read or sweep finds them.
 --   queue    queue name
 --   msg_ids  messages whose leases have lapsed, locked by the caller and not leased anew yet
 --   vts      for each, when it is due again; null: no further run is granted
 --   returns  how many rows were written
 --   index    primary key
--- The table may refuse the row, if others have added a constraint, a trigger or a column to it. Then the row is missing
--- in the history, and a WARNING says so: readers must still get the message, and those that are read with it.
+-- The table may refuse the row if a user has added a constraint, a trigger or a column to it. The row is then missing
+-- from the history, with a WARNING, because the read must still return this message and the rest of its batch.
 CREATE OR REPLACE FUNCTION vtq._record_lapses(queue text, msg_ids bigint[], vts timestamptz[])
 RETURNS bigint
 LANGUAGE plpgsql
@@ -256,7 +258,7 @@ $$;
 --   headers         their headers, as an expression about a row r
 --   superseded_by   the newer copy that they gave way to, as an expression; default: they are done
 --   returns  SQL about a CTE removed, which has the columns of vtq.<queue> that the archive has as well
--- It is put into other statements as text, so that a message leaves its queue and gets into the archive in one of them.
+-- It is embedded in other statements as text, so that a single statement both deletes and archives a message.
 CREATE OR REPLACE FUNCTION vtq._archive_insert(
     queue text,
     at text,
@@ -313,12 +315,12 @@ $$;
 -- vtq._archive_ahead: makes the archive's partitions from today on.
 --   queue    queue name
 --   writes   partitions vtq."_<queue>.<yyyymmdd>", today's and the seven days after; vtq._queue.archive_until
--- SECURITY DEFINER, for an ack may be the first to need today's partition, and the role that acks does not own the
--- tables. It takes nothing from its caller but the name of a queue that exists; pg_temp
--- last in the path, since the caller's temporary types would else come first, and their checks run as the owner
+-- SECURITY DEFINER, because an ack may be the first to need today's partition, and the role that acks does not own the
+-- tables. The only input is the name of an existing queue. pg_temp is last in the path: otherwise the caller's
+-- temporary types would come first, and their checks would run as the owner
 -- (https://www.postgresql.org/docs/current/sql-createfunction.html#SQL-CREATEFUNCTION-SECURITY).
--- The partition is built beside its parent and attached, which locks out neither readers nor writers of it;
--- CREATE TABLE ... PARTITION OF would (https://www.postgresql.org/docs/current/sql-altertable.html).
+-- Each partition is created as a separate table and then attached, which blocks neither readers nor writers of the
+-- archive; CREATE TABLE ... PARTITION OF would (https://www.postgresql.org/docs/current/sql-altertable.html).
 -- A leading "_" keeps partitions out of \dt vtq.<queue>*, and no queue's name holds a ".".
 CREATE OR REPLACE FUNCTION vtq._archive_ahead(queue text)
 RETURNS void
@@ -335,8 +337,7 @@ DECLARE
     partition text;
 BEGIN
     PERFORM vtq._setting(queue);
-    -- One session at a time: two of them at midnight would otherwise collide on the name. The second one finds all
-    -- done.
+    -- One session at a time, or two of them would collide on the partition's name at midnight.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.archive.' || queue, 0));
     FOR day IN SELECT d::date FROM generate_series(today, today + 7, interval '1 day') AS d LOOP
         partition := format('vtq.%I', '_' || queue || '.' || to_char(day, 'YYYYMMDD'));
@@ -356,11 +357,11 @@ BEGIN
 END;
 $$;
 
--- vtq._check_plain: refuses a table of another role whose definition holds code, before a copy of it is made.
+-- vtq._check_plain: refuses to copy the definition of another role's table if that definition contains code.
 --   relation  the table
---   raises   42501; 25001 in a transaction that may not see the code
--- PostgreSQL works out constant parts of an index's condition while it builds the index, with the rights of the role
--- that makes the copy. What vtq.create_queue builds holds no expression. The lock keeps new expressions out until the
+--   raises   42501; 25001 unless under READ COMMITTED, since an older snapshot might not show the code
+-- PostgreSQL evaluates constant parts of an index predicate while it builds the index, with the rights of the role that
+-- makes the copy. An archive built by vtq.create_queue has no expressions. The lock keeps new ones out until the
 -- transaction ends.
 CREATE OR REPLACE FUNCTION vtq._check_plain(relation regclass)
 RETURNS void

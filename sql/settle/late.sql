@@ -1,14 +1,15 @@
--- What becomes of leases that lapsed, or are gone.
+-- Handling leases that lapsed or were lost.
 
--- vtq._record_late: writes down how runs ended whose leases were lost: the sign that a visibility timeout is too short.
+-- vtq._record_late: records the outcomes of runs whose leases were lost, which indicate that a visibility timeout is
+--   too short.
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
 --   outcomes            'late_success' or 'late_failure' for each
---   returns  how many were written down
---   writes   vtq.<queue>_attempts, where the delivery stands as one that left no outcome
+--   returns  how many were recorded
+--   writes   vtq.<queue>_attempts, where the delivery is recorded as abandoned or never started
 --   index    primary key of vtq.<queue>_attempts
 --   raises   VT001, 22023
--- A dead letter stays one, unlike after an ack: the run was told to stop, and its handler may report that as a success.
+-- Unlike an ack, this does not remove a dead letter: the run was cancelled, and its handler may report that as a success.
 CREATE OR REPLACE FUNCTION vtq._record_late(queue text, msg_ids bigint[], read_cts integer[], outcomes text[])
 RETURNS bigint
 LANGUAGE plpgsql
@@ -39,15 +40,15 @@ BEGIN
 END;
 $$;
 
--- vtq._endings: how deliveries ended whose leases are gone: their own handlers may have settled them.
+-- vtq._endings: for deliveries whose leases are gone, looks up whether and how their own handlers settled them.
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
 --   returns  those that were settled by the holder of the lease, in a transaction of its own · ending: done, retry,
 --            deferred, released, superseded or dead. One that is missing was overtaken, cancelled, or is still held
 --   index    primary keys
 --   raises   22023
--- A success leaves no trace but that the message is gone. Whatever else takes a message from its holder writes down the
--- delivery: the next reader, a sweep, vtq.cancel.
+-- A success leaves no record; the message is simply gone. Everything else that takes a message from its holder records
+-- the delivery: the next reader, a sweep, vtq.cancel.
 CREATE OR REPLACE FUNCTION vtq._endings(queue text, msg_ids bigint[], read_cts integer[])
 RETURNS TABLE (msg_id bigint, ending text)
 LANGUAGE plpgsql
@@ -68,7 +69,7 @@ BEGIN
                 WHEN coalesce(a.outcome, 'late_success') = 'late_success' THEN CASE WHEN m.msg_id IS NULL THEN 'done' END
                 WHEN a.outcome IN ('deferred', 'released') THEN a.outcome
                 WHEN a.outcome IN ('failed', 'panicked', 'timed_out')
-                    -- As to the reason, see vtq._settled_before.
+                    -- vtq._settled_before explains why a reason means superseded.
                     THEN CASE WHEN a.vt IS NOT NULL THEN 'retry' WHEN a.reason IS NULL THEN 'dead' ELSE 'superseded' END
                 WHEN a.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r) THEN 'dead'
             END AS ending
@@ -107,15 +108,16 @@ BEGIN
 END;
 $$;
 
--- vtq._ack_dead_letter: settles as done what a sweep made a dead letter while its run went on and succeeded.
+-- vtq._ack_dead_letter: acks messages that a sweep dead-lettered while their runs, which then succeeded, were still going.
 --   queue               queue name
---   msg_ids, read_cts   leases, paired by position, that the queue itself does not know
+--   msg_ids, read_cts   leases, paired by position, that were not found in vtq.<queue>
 --   returns  the msg_ids that were dead for no other reason than that this lease had lapsed; null: none
 --   writes   vtq.<queue>_dlq, vtq.<queue>_archive, vtq.<queue>_attempts; vtq.<queue> where a group was paused for one
 --   index    primary keys
--- A redrive of such a dead letter would run it a second time. A lapsed lease may settle its message until another
--- reader gets it. A move to the dead letters is no such reader.
--- A dead letter that another transaction has locked is left to that transaction: heartbeats wait for the end of an ack.
+-- Redriving such a dead letter would run it a second time. A lapsed lease may settle its message until another reader
+-- gets it, and a move to the dead letters does not count as a read.
+-- A dead letter that another transaction has locked is skipped: a worker's heartbeats would be delayed while its ack
+-- waits.
 CREATE OR REPLACE FUNCTION vtq._ack_dead_letter(queue text, msg_ids bigint[], read_cts integer[])
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -131,7 +133,7 @@ DECLARE
     archive text := '';
     done record;
 BEGIN
-    -- A role whose grants are older than this function may add dead letters and no more.
+    -- A role that got its grants before this function existed may have only INSERT on the dead letters.
     IF dlq IS NULL
         OR (SELECT bool_and(has_table_privilege(dlq, v)) FROM unnest('{SELECT,UPDATE,DELETE}'::text[]) AS v) IS NOT TRUE
     THEN
@@ -182,21 +184,20 @@ $$;
 
 -- vtq._renew_lapsed: after an outage, lengthens once more the leases that lapsed meanwhile.
 --   queue    queue name
---   away     how long the worker that asks could not reach the database
+--   away     how long the calling worker could not reach the database
 --   holder   its number in vtq._worker
 --   returns  how many leases were lengthened
 --   writes   vtq.<queue>
 --   index    _<queue>_line
 --   raises   VT001
--- While the database is away, no worker can say that it still holds its messages, nor that it has handled them. The
--- first worker to come back would be given these messages again. So it first lengthens their leases by 10 s, its own
--- and those of other workers, and then reads.
--- This is for workers that lived when the outage began: a worker that holds messages gives a sign of life every 15 s.
--- So the messages of a dead worker do not wait again at each outage that follows.
+-- During an outage no worker can extend its leases or settle its messages. The first worker to reconnect would be given
+-- those messages again. So before it reads, it extends the leases by 10 s, both its own and those of other workers.
+-- Only workers that were alive when the outage began qualify (a worker that holds messages gives a sign of life every
+-- 15 s). So the messages of a dead worker are not delayed again by each later outage.
 -- Leases that are about to lapse are lengthened too: those with less than half of the visibility timeout left, and at
 -- most 5 s. A worker that is connected lengthens its leases at least every third of the timeout, so they have more than
 -- half of it left. The 5 s are for workers whose timeout is shorter than the queue's.
--- Messages in flight lie at the front of the line; it is looked at 10000 places deep, as a sweep does.
+-- Messages in flight are at the start of the line, so only the first 10000 of each level are checked, as in a sweep.
 CREATE OR REPLACE FUNCTION vtq._renew_lapsed(queue text, away interval, holder integer)
 RETURNS bigint
 LANGUAGE plpgsql

@@ -1,10 +1,11 @@
--- A lease: whether it is good, which is the fence against workers that were overtaken, and how it ends.
+-- Leases: checking that one is still valid (the fence against workers that lost their message), and ending one.
 
 -- vtq._fence: whether the last delivery of a row m may still be settled or lengthened, as a condition for statements.
 --   reader   SQL for the caller's number as a worker; where that is null, the holder is not looked at
--- A statement finds the row by the msg_id and the read_ct of the lease, so it finds none once a later delivery has begun.
--- This is the rest of the rule: the message has been read, the delivery is not settled, which sets vt = ready_at, and it
--- is the caller's. The clock has no part in it: a lapsed lease is good until another reader gets the message.
+-- A statement finds the row by the msg_id and the read_ct of the lease, so it finds none once a later delivery has
+-- begun. This condition checks the rest: the message has been read, the delivery is not settled (settling sets vt =
+-- ready_at), and the caller is its holder. Time is not checked: a lapsed lease is valid until another reader gets the
+-- message.
 CREATE OR REPLACE FUNCTION vtq._fence(reader text)
 RETURNS text
 LANGUAGE sql
@@ -24,7 +25,7 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    -- A bare msg_id is no lease: without its read_ct a late worker would settle what another one holds.
+    -- A bare msg_id is not a lease: without the read_ct, a late worker could settle a message that another worker holds.
     IF msg_ids IS NULL OR read_cts IS NULL OR cardinality(msg_ids) <> cardinality(read_cts) THEN
         RAISE EXCEPTION 'msg_ids has % elements and read_cts %: they are leases, paired by position',
             coalesce(cardinality(msg_ids)::text, 'null'), coalesce(cardinality(read_cts)::text, 'null')
@@ -33,7 +34,7 @@ BEGIN
 END;
 $$;
 
--- vtq._lock_lease: locks the message of a lease and says what its holder needs to settle it.
+-- vtq._lock_lease: locks the message of a lease, and returns the values needed to settle it.
 --   queue, msg_id, read_ct, holder   the lease; holder as in vtq.ack
 --   returns  one row while the lease is held, none when it is stale
 --            max_attempts and backoff are the message's own where it has them, else the queue's
@@ -103,14 +104,15 @@ AS $$
                         AND $sql$ || vtq._fence('reader')
 $$;
 
--- vtq._settled_before: what a repeated settling call is to be told.
+-- vtq._settled_before: the result for a settling call that may be a repeat.
 --   queue, msg_id, read_ct   the lease of the call
 --   asked                    the kind of call: 'fail', 'defer' or 'dead_letter'
---   returns  outcome, vt as the first call was told them, if they are still true; 'stale' when they are not, or no such
+--   returns  outcome, vt as the first call returned them, if they are still true; 'stale' if they are not, or no such
 --            call was made
 --   index    primary keys
 -- A caller whose reply was lost calls again. The row in vtq.<queue>_attempts says what the first call did. Since then
--- the message may have been settled by another delivery, redriven, cancelled or purged, so it is looked for as well.
+-- the message may have been settled by another delivery, redriven, cancelled or purged, so its current state is checked
+-- too.
 CREATE OR REPLACE FUNCTION vtq._settled_before(
     queue text,
     msg_id bigint,
@@ -172,7 +174,7 @@ BEGIN
         EXECUTE format('SELECT EXISTS (SELECT FROM %s AS d WHERE d.msg_id = $1 AND d.read_ct = $2)', dlq)
         INTO is_dead USING msg_id, read_ct;
     ELSIF dlq IS NOT NULL THEN
-        -- A role whose grants are older than this function may lack the right to read the dead letters. It is told what
+        -- A role that got its grants before this function existed may not be able to read the dead letters. Return what
         -- the first call did.
         is_dead := recorded.vt IS NULL AND NOT is_superseded;
     END IF;
@@ -184,7 +186,7 @@ $$;
 --   queue, msg_id    the message, locked by the caller
 --   due              when it is due again
 --   is_refunded      whether this delivery does not count as an attempt
---   returns  null; 'superseded' when a newer copy of its unique_key goes before it, and it has left the queue
+--   returns  null; 'superseded' when a newer message with its unique_key has replaced it, and it has left the queue
 --   writes   vtq.<queue>; wakes sleeping workers
 --   index    primary key
 CREATE OR REPLACE FUNCTION vtq._end_lease(queue text, msg_id bigint, due timestamptz, is_refunded boolean)
@@ -220,7 +222,7 @@ BEGIN
     IF updated.is_exclusive THEN
         PERFORM vtq._promote(queue, ARRAY[updated.lane], ARRAY[updated.place]);
     END IF;
-    -- A sleeping worker has worked out when to wake, and must learn of an earlier due time.
+    -- A sleeping worker has already set its timer, and must learn of an earlier due time.
     PERFORM vtq._notify(queue);
     RETURN CASE WHEN updated.is_key_free THEN vtq._retake_key(queue, msg_id) END;
 END;

@@ -1,7 +1,7 @@
 -- A worker records its failures many at a time: when a service that all handlers need is down, thousands come at once,
 -- and each commit waits for the disk.
 
--- vtq._fail_many: settles deliveries that failed or were put off, each by its own verb.
+-- vtq._fail_many: settles a batch of failed or deferred deliveries, each with its own verb.
 --   queue        queue name
 --   deliveries   an array of objects: msg_id, read_ct; verb: fail, defer or dead_letter; and the arguments of that verb:
 --                error, wait (in seconds), reason
@@ -11,7 +11,7 @@
 --            SQLSTATE and the sentence, if the verb was refused. The outcome is then null, and nothing has changed; but a
 --            message that the dead letters do not take is kept by vtq._fail_without_dlq, and its outcome is 'retry'
 --   writes   what the verbs write
---   raises   what concerns them all or may pass, such as a missing queue or a lock timeout
+--   raises   errors that affect the whole batch or are transient, such as a missing queue or a lock timeout
 -- Each delivery has a subtransaction, so that one that is refused does not stop the others.
 CREATE OR REPLACE FUNCTION vtq._fail_many(queue text, deliveries jsonb, is_resting boolean, holder integer)
 RETURNS TABLE (place bigint, outcome text, vt timestamptz, refusal_code text, refusal text)
@@ -24,7 +24,7 @@ DECLARE
 BEGIN
     FOR d IN
         SELECT e.place, r.msg_id, r.read_ct, r.verb, r.error, r.reason,
-            -- A handler may ask for any wait, and there is no caller to refuse it to: one that is too long becomes the longest.
+            -- A handler may ask for any wait, and cannot be given an error any more, so an excessive wait is capped.
             make_interval(secs => CASE WHEN r.wait > longest THEN longest ELSE r.wait END) AS wait
         FROM jsonb_array_elements(deliveries) WITH ORDINALITY AS e (delivery, place)
         CROSS JOIN LATERAL jsonb_to_record(e.delivery)
@@ -57,7 +57,7 @@ BEGIN
         END;
         IF refusal_code = 'VT004' THEN
             BEGIN
-                -- A message that is put off dies only of its deadline.
+                -- A deferred message can only die by expiring.
                 d.reason := CASE d.verb WHEN 'defer' THEN 'expired' ELSE d.reason END;
                 outcome := CASE
                     WHEN vtq._fail_without_dlq(queue, d.msg_id, d.read_ct, d.reason, d.error, holder) THEN 'retry'
@@ -79,8 +79,8 @@ $$;
 --   returns  whether the lease was held
 --   writes   vtq.<queue>, vtq.<queue>_attempts
 --   index    primary key
--- The error is recorded, and no attempt is left. A sweep moves the message to the dead letters once their table is
--- there, and hides it until then.
+-- The error is recorded, and the message is marked as exhausted. A sweep moves it to the dead letters once their table
+-- exists, and hides it until then.
 CREATE OR REPLACE FUNCTION vtq._fail_without_dlq(
     queue text,
     msg_id bigint,
@@ -110,8 +110,8 @@ BEGIN
         ), NULL, reason, error
     );
     PERFORM vtq._end_lease(queue, msg_id, clock_timestamp() + interval '5 s', false);
-    -- The message must count as exhausted, and its attempts must stay true. Of the columns that vtq._state adds up, only
-    -- unstarted_ct is left for that.
+    -- vtq._state must see the message as exhausted, while its attempt count stays correct. Of the columns that
+    -- vtq._state adds up, only unstarted_ct can do that.
     EXECUTE format('UPDATE vtq.%I AS m SET unstarted_ct = $2 WHERE m.msg_id = $1', queue)
     USING msg_id, least(lease.max_attempts, 32767)::smallint;
     RETURN true;
