@@ -1,4 +1,4 @@
-//! What a worker is told before it runs.
+//! The configuration of a worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,10 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
 
-/// `Duration::MAX` is meant as "for ever", and becomes a hundred years: the clock can be asked for an instant that far
-/// ahead.
+/// The cap on all durations. `Duration::MAX` ("for ever") would overflow an `Instant`; a hundred years does not.
 const LONGEST: Duration = Duration::from_secs(36_500 * 86_400);
 
-/// Some queues that share a handler and a number of slots; inside it the queues go in order of priority.
+/// Queues that share a handler and a number of slots. They are served in the order in which they are given.
 #[derive(Debug, Clone)]
 pub struct Capsule {
     pub(super) queues: Vec<String>,
@@ -36,7 +35,7 @@ impl Capsule {
     }
 }
 
-/// How a worker that has nothing to do learns that there is something.
+/// How an idle worker learns that messages have arrived.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub enum WakeUp {
@@ -49,7 +48,7 @@ pub enum WakeUp {
     Poll,
 }
 
-/// What a worker is told before it runs. Made by [`Worker::builder`](crate::Worker::builder).
+/// The configuration of a worker. Made by [`Worker::builder`](crate::Worker::builder).
 #[derive(Debug, Clone)]
 #[must_use = "a builder does nothing until it is built"]
 pub struct WorkerBuilder {
@@ -123,8 +122,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the slowest poll of a worker that sleeps: the most a missed notification can cost. Default: 40 s while
-    /// the listener hears, 1 s without one.
+    /// Sets the longest interval between polls of a sleeping worker, which bounds the delay that a missed notification
+    /// causes. Default: 40 s while notifications arrive, otherwise 1 s.
     pub fn slowest_poll(mut self, interval: Duration) -> Self {
         self.settings.slowest_poll = Some(interval.min(LONGEST));
         self
@@ -136,23 +135,23 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets whether a queue rests when everything in it fails, as in an outage of what its handler needs. Default: yes.
+    /// Sets whether a queue rests when all its runs fail, as when a service that its handler needs is down. Default: yes.
     ///
-    /// It rests in this worker, which tries one message a second until one succeeds; waiting for that costs no attempts.
-    /// A worker that runs [`once`](Self::once) lets none rest.
+    /// While a queue rests, this worker tries one message a second until one succeeds; these retries cost no attempts.
+    /// A worker that runs [`once`](Self::once) has no circuit breaker.
     pub fn circuit_breaker(mut self, is_on: bool) -> Self {
         self.settings.has_breaker = is_on;
         self
     }
 
-    /// Makes the worker stop by itself once nothing is ready and nothing runs. What a limit of the queue holds back
-    /// stays.
+    /// Makes the worker stop by itself once no message is ready or running. Messages that a limit of the queue holds
+    /// back stay in the queue.
     pub fn once(mut self) -> Self {
         self.settings.is_once = true;
         self
     }
 
-    /// Sets what is called at each event. It runs on the engine's thread, and must not block.
+    /// Sets a hook that is called for each event. It runs on the engine's thread, and must not block.
     pub fn on_event(mut self, hook: impl Fn(&WorkerEvent) + Send + Sync + 'static) -> Self {
         self.settings.events = Events::new(hook);
         self
@@ -210,7 +209,7 @@ impl WorkerBuilder {
     }
 }
 
-/// Checks a heartbeat against a visibility timeout, once the queue has said what its timeout is.
+/// Checks the heartbeat interval against a queue's visibility timeout, which is known only after connecting.
 pub(super) fn check_heartbeat(
     queue: &QueueName,
     heartbeat: Duration,

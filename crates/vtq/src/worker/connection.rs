@@ -1,4 +1,4 @@
-//! A connection of the engine's own, which comes back by itself.
+//! A dedicated connection for one part of the engine, which reconnects automatically.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,22 +17,22 @@ use crate::worker::notice;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
 
-/// The least time that the settler's statements get. Recording a batch can take several round trips; on a slow network
-/// a shorter limit would break a connection that works, and making a new one costs more leases than waiting does.
+/// The minimum timeout of the settler's statements. Recording a batch can take several round trips. On a slow network a
+/// shorter timeout would drop a working connection, and reconnecting loses more leases than waiting does.
 const LEAST_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a worker's statement waits for a lock. A table that is locked must not hold up the other queues.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits that grow from 100 ms to a limit, each somewhere in the upper half of its length, so that the workers of a
-/// fleet do not come back together.
+/// Exponential backoff from 100 ms up to a limit. Each delay is jittered to 50–100 % of its length, so that the workers
+/// of a fleet do not retry together.
 #[derive(Debug)]
 pub(super) struct RetryDelay {
     next: Duration,
     most: Duration,
 }
 
-/// For a queue in trouble.
+/// The backoff for errors of a single queue.
 impl Default for RetryDelay {
     fn default() -> Self {
         Self::up_to(Duration::from_secs(8))
@@ -40,7 +40,7 @@ impl Default for RetryDelay {
 }
 
 impl RetryDelay {
-    /// For a database that is away: a worker is to be back soon after it.
+    /// The backoff for reconnecting. It stays short, so that a worker resumes soon after an outage.
     pub(super) fn to_connect() -> Self {
         Self::up_to(Duration::from_millis(700))
     }
@@ -56,11 +56,11 @@ impl RetryDelay {
     }
 }
 
-/// Waits before the next try to connect. The wait ends early when another connection of this program is made meanwhile.
-/// Others may be made all the time while this one is refused, so there is a least wait as well.
+/// Waits before the next attempt to connect. The wait ends early when this process makes another connection meanwhile.
+/// Other connections may keep succeeding while this one is refused, so there is also a minimum wait.
 ///
-/// `reached` is from before the try that failed. If a connection was made since, the next one is no news: the server lets
-/// sessions in and refuses their work, as a standby does.
+/// `reached` must be created before the failed attempt. If it has already fired, the wait does not end early: the
+/// server accepts connections but refuses their work, as a standby does.
 pub(super) async fn wait_to_connect(shared: &Shared, retry_delay: &mut RetryDelay, reached: Notified<'_>) {
     const LEAST: Duration = Duration::from_millis(200);
     let mut reached = std::pin::pin!(reached);
@@ -99,33 +99,33 @@ impl Part {
     }
 }
 
-/// One connection, made anew when it breaks.
+/// One connection, reopened when it breaks.
 pub(super) struct Session {
     shared: Arc<Shared>,
     part: Part,
     open: Option<Open>,
     /// When the last statement was sent.
     asked_at: Mutex<Moment>,
-    /// Since when the database does not answer on this connection.
+    /// When the database stopped answering on this connection.
     lost_at: Option<Moment>,
-    /// Since when the database was away for so long that leases may have lapsed, until `take_absence` has told that.
+    /// The start of an outage so long that leases may have lapsed. Cleared by `take_absence`.
     away_since: Option<Moment>,
-    /// The primary that the last connection went to, and since when connections do.
+    /// The primary that the last connection went to, and when this session first connected to it.
     primary: Option<(Primary, Moment)>,
-    /// Whether a statement came back since the connection was made.
+    /// Whether a statement has succeeded since the connection was made.
     has_worked: bool,
     retry_delay: RetryDelay,
 }
 
-/// A connection that was there when it was last looked at.
+/// A connection that was open when last checked.
 struct Open {
     client: Arc<NamingClient>,
     watcher: Arc<Watcher>,
 }
 
-/// What happens on a connection while no statement runs on it.
+/// Observes the connection itself: its primary, its notices and its end.
 struct Watcher {
-    /// When it broke. It may have been idle then, and the next statement comes much later.
+    /// When the connection broke. That may be long before the next statement notices.
     broke_at: OnceLock<Moment>,
     primary: OnceLock<Primary>,
     events: Events,
@@ -157,18 +157,18 @@ impl Open {
         Ok(Self { client: Arc::new(client), watcher })
     }
 
-    /// Waits until the synchronous standby, if there is one, has all that this server has committed.
+    /// Waits until the synchronous standby, if there is one, has everything that this server has committed.
     ///
-    /// A commit that was given up while it waited for the standby counts on this server all the same. Asked again, the server
-    /// would say that those messages are settled, though the standby that takes its place has them still. And each
-    /// claim that is given up that way uses up a delivery of messages that never ran.
+    /// A commit that the client abandoned while it waited for the standby is still committed on this server. A retry
+    /// would report those messages as settled, although they would reappear after a failover. And each claim that is
+    /// abandoned that way uses up a delivery of messages that never ran.
     async fn confirm(&self, shared: &Shared) -> Result<()> {
         let what = "wait for the synchronous standby";
         let params: Params<'_> = &[&&*shared.worker_id];
         let written = call::rows(&*self.client, what, sql::WAIT_FOR_STANDBY, params);
         match self.client.bounded(shared.vtq.statement_limit(), what, written).await {
             Err(error) if error.is_retryable() => Err(error),
-            // What waiting cannot mend is told by the statements that follow.
+            // A permanent error is reported by the statements that follow.
             _ => Ok(()),
         }
     }
@@ -189,7 +189,7 @@ impl Session {
         }
     }
 
-    /// Returns the connection, made if need be; waits for the database as long as it takes, or until its part is to end.
+    /// Returns the connection, connecting if necessary. Retries until it succeeds; `None` if this part is stopped first.
     pub(super) async fn client(&mut self) -> Option<Arc<NamingClient>> {
         loop {
             match &self.open {
@@ -202,8 +202,8 @@ impl Session {
             let (began, reached) = (Moment::now(), shared.vtq.reached());
             let opening = self.connect();
             let opened = match self.part {
-                // The settler finishes its try to connect even after `until`: it records the last outcomes when all
-                // else has ended.
+                // The settler finishes its attempt to connect even after `until` is cancelled: it still has to record
+                // the last outcomes.
                 Part::Settle => opening.await,
                 Part::Fetch | Part::Schedule => until.run_until_cancelled(opening).await?,
             };
@@ -232,7 +232,8 @@ impl Session {
     fn adopt(&mut self, open: Open) {
         if let Some(primary) = open.watcher.primary.get() {
             self.shared.connectivity.reached(primary);
-            // Nobody knows since when the old primary took no heartbeats: it may have answered this part to the last.
+            // After a failover it is unknown when heartbeats began to be lost, since the old primary may have kept
+            // answering this part. So the outage counts from the first connection to the old primary.
             if let Some((_, since)) = self.primary.take_if(|(known, _)| known.timeline != primary.timeline) {
                 self.away_since = Some(since);
             }
@@ -247,14 +248,14 @@ impl Session {
         if self.part == Part::Settle { LOCK_TIMEOUT.min(self.shared.heartbeat() / 2) } else { LOCK_TIMEOUT }
     }
 
-    /// Gives up a connection that is of no use since this moment at the latest.
+    /// Drops a connection that has been unusable since `at` or earlier.
     fn lose(&mut self, at: Moment) {
         self.has_worked = false;
         let broke_at = self.open.take().and_then(|open| open.watcher.broke_at.get().copied());
         self.lost_at.get_or_insert(broke_at.unwrap_or(at));
     }
 
-    /// Tells once since when the database was away, if it was for so long that leases may have lapsed.
+    /// Returns and clears the start of an outage, if it was so long that leases may have lapsed.
     pub(super) fn take_absence(&mut self) -> Option<Moment> {
         self.note_absence();
         self.away_since.take()
@@ -267,12 +268,12 @@ impl Session {
         }
     }
 
-    /// Gives the connection up. The next call of `client` makes a new one.
+    /// Drops the connection. The next call of `client` makes a new one.
     pub(super) fn disconnect(&mut self) {
         self.open = None;
     }
 
-    /// Runs a verb, connecting first if need be, and takes note of what its end says about the connection.
+    /// Runs a verb, connecting first if necessary, and updates the connection's state from the result.
     pub(super) async fn run<T, Verb>(
         &mut self,
         what: &str,
@@ -290,10 +291,10 @@ impl Session {
         answer
     }
 
-    /// Waits for a verb on the connection, as long as the statement limit allows.
+    /// Awaits a verb on the connection, with the statement limit as its timeout.
     ///
-    /// The settler also sends the heartbeats, so its statements have no longer than until the next one is due, or
-    /// `LEAST_LIMIT` if that is longer.
+    /// The settler also sends the heartbeats, so its timeout is at most the heartbeat interval, or `LEAST_LIMIT` if
+    /// that is longer.
     pub(super) async fn bounded<T>(&self, what: &str, verb: impl Future<Output = Result<T>>) -> Result<T> {
         let mut limit = self.shared.vtq.statement_limit();
         if self.part == Part::Settle {
@@ -306,11 +307,11 @@ impl Session {
         }
     }
 
-    /// Takes note of an error. If the database or the way to it is in trouble, answers how long to wait before the next
-    /// try. If the error is about the statement itself, answers nothing: other statements may still go through.
+    /// Handles an error. If the database or the network is at fault, returns how long to wait before the next try. If
+    /// only the statement is at fault, returns `None`: other statements may still succeed.
     ///
-    /// A connection on which a statement did not come back is dropped: the next one would wait behind it. So is one to
-    /// a server that has become read-only: another host may be the primary now.
+    /// The connection is dropped after a timeout, because the next statement would queue behind the stuck one. It is
+    /// also dropped if the server has become read-only: another host may be the primary now.
     pub(super) fn failed(&mut self, error: &Error) -> Option<Duration> {
         if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) {
             return None;
@@ -319,7 +320,7 @@ impl Session {
         let asked_at = *lock(&self.asked_at);
         self.lose(asked_at);
         if is_cut {
-            // Mostly the next connection is there at once.
+            // Reconnecting usually succeeds at once.
             self.shared.connectivity.cut(self.part.name(), error);
             return Some(Duration::ZERO);
         }
@@ -327,7 +328,7 @@ impl Session {
         Some(self.retry_delay.next())
     }
 
-    /// Takes note that a statement came back.
+    /// Records that a statement succeeded, which ends any outage.
     pub(super) fn worked(&mut self) {
         self.note_absence();
         self.lost_at = None;
@@ -341,7 +342,7 @@ impl Session {
 mod tests {
     use super::*;
 
-    /// The delay as it is after many tries, of a database that is away for long.
+    /// The backoff after many failed attempts, as in a long outage.
     fn tried() -> RetryDelay {
         let mut retry_delay = RetryDelay::to_connect();
         for _ in 0..10 {
@@ -396,7 +397,7 @@ mod tests {
         assert!(!ends(&shared, reached).await);
     }
 
-    /// Whether a wait comes to its end.
+    /// Whether `wait_to_connect` returns within a minute.
     async fn ends(shared: &Shared, reached: Notified<'_>) -> bool {
         tokio::time::timeout(Duration::from_secs(60), wait_to_connect(shared, &mut tried(), reached))
             .await

@@ -32,7 +32,7 @@ use crate::worker::{fetch, listen, maintain, schedule, settle};
 /// How long the last outcomes may take to be recorded once all handlers have ended, also when the drain timeout is
 /// over.
 const FINAL_SETTLE_LIMIT: Duration = Duration::from_secs(10);
-/// How long a database that is yet to join the shards is left alone. That may last for a whole rollout.
+/// How often to check a database that has not joined the shards yet. That state may last for a whole rollout.
 const JOIN_POLL: Duration = Duration::from_secs(2);
 
 /// Runs the engine until the worker stops and all is settled. Dropping the future ends it at once.
@@ -91,14 +91,14 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         task.abort();
     }
     let _ = tokio::join!(listener, maintainer, scheduler, watch);
-    // The statements that these tasks gave up are still to be cancelled in the server, which works only while this
-    // runtime lives.
+    // The statements that the aborted tasks left running still have to be cancelled on the server, which needs this
+    // runtime.
     Vtq::all_cancelled().await;
     fetched.map(|()| *shared.tally())
 }
 
-/// Looks all the time whether this process, or its machine, stood still. It runs no SQL, so that a slow database is not
-/// taken for a suspended machine.
+/// Checks periodically whether this process or its machine was suspended. It runs no SQL, so that a slow database is
+/// not mistaken for a suspension.
 async fn watch_for_standstills(shared: Arc<Shared>) {
     const LEAST: Duration = Duration::from_millis(10);
     const MOST: Duration = Duration::from_secs(1);
@@ -108,8 +108,8 @@ async fn watch_for_standstills(shared: Arc<Shared>) {
     }
 }
 
-/// Waits for the database, and checks what waiting cannot mend: the schema and the queues. False when the worker is
-/// stopped before that.
+/// Waits for the database, and checks the schema and the queues, whose errors are permanent. Returns `false` if the
+/// worker stops first.
 async fn prepare(shared: &Arc<Shared>) -> Result<bool> {
     let mut retry_delay = RetryDelay::to_connect();
     loop {
@@ -136,9 +136,9 @@ async fn prepare(shared: &Arc<Shared>) -> Result<bool> {
     }
 }
 
-/// False for a database that is yet to join the other shards.
+/// Runs the startup checks once. Returns `false` if the database has not joined the other shards yet.
 async fn check(shared: &Arc<Shared>) -> Result<bool> {
-    // A connection that is made on this runtime: those of the pool belong to the caller's runtime.
+    // Open a connection on this runtime: the pool's connections belong to the caller's runtime.
     let client = shared.vtq.session().await?;
     let limit = shared.vtq.statement_limit();
     if let Some(Shard { place, all, .. }) = &shared.shard
@@ -166,15 +166,15 @@ async fn check(shared: &Arc<Shared>) -> Result<bool> {
         let is_missing = |name: &str| !settings.iter().any(|(known, _)| known == name);
         let missing: Vec<_> =
             shared.queues.iter().filter(|served| is_missing(served.name.as_str())).collect();
-        // Of a queue that was renamed, the database knows what it is called now.
+        // If the queue was renamed, the database's own error gives the new name.
         if let [one] = *missing
             && let Ok(Err(told)) = timeout(limit, manage::options(&client, &one.name)).await
             && told.kind() == ErrorKind::QueueNotFound
         {
             checked = Err(told);
         }
-        // The worker has given a sign of life and will not run, so `vtq status` must not list it. If that cannot be
-        // taken back, the refusal is still the error to report: the worker's row expires by itself.
+        // The worker has registered but will not run, so `vtq status` must not list it. If signing off fails, the
+        // original error is still the one to report: the worker's row expires by itself.
         let _ = timeout(limit, sign_of_life::sign_off(&client, &shared.worker_id)).await;
     }
     checked.map(|()| true)
@@ -202,7 +202,7 @@ fn check_queues(shared: &Shared, settings: &[(String, QueueSetting)]) -> Result<
     Ok(())
 }
 
-/// Gives back what has not started, waits for what runs, and cancels what runs too long. The heartbeat goes on.
+/// Releases unstarted messages, waits for running handlers, and cancels them after the drain timeout. Heartbeats continue.
 async fn drain(shared: &Arc<Shared>) {
     shared.give_back_waiting(None, "not started before shutdown");
     let running = shared.flights().running().len();

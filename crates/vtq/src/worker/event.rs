@@ -1,4 +1,4 @@
-//! What a worker tells about itself, for users' logs and for tests.
+//! The events that a worker emits, for users' logs and for tests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::worker::handler::cancel::CancelCause;
 
 /// Something that happened in a worker. None holds a payload, a header or a password.
 ///
-/// All of it is also told by `tracing`, with the target `vtq::worker`.
+/// Every event is also logged through `tracing`, with the target `vtq::worker`.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum WorkerEvent {
@@ -27,7 +27,7 @@ pub enum WorkerEvent {
         queue: QueueName,
         /// The delivery.
         lease: Lease,
-        /// The attempt that it is.
+        /// The number of this attempt.
         attempt: i32,
     },
     /// Nothing else starts in this process until this run has ended, or for 5 s: the delivery before it left no
@@ -38,18 +38,18 @@ pub enum WorkerEvent {
         /// The message.
         id: MessageId,
     },
-    /// A run failed: why, and what became of the message. Told before its [`Settled`](Self::Settled), which a run whose
-    /// lease was lost before it ended does not have.
+    /// A run failed: why, and what became of the message. Emitted before the run's [`Settled`](Self::Settled). A run
+    /// whose lease was lost before it ended has no `Settled`.
     #[non_exhaustive]
     Failed {
         /// The queue.
         queue: QueueName,
         /// The delivery.
         lease: Lease,
-        /// The attempt that it was.
+        /// The number of the attempt.
         attempt: i32,
-        /// The error with its causes, in the handler's words. What quotes the message, as the reason why one does not
-        /// decode would, is left out, and kept with the attempt.
+        /// The handler's error with its causes. Text that quotes the message, such as a decoding error, is omitted here
+        /// and stored only with the attempt.
         error: String,
         /// The error's type, or the class that the handler gave it.
         class: Option<String>,
@@ -64,7 +64,7 @@ pub enum WorkerEvent {
         queue: QueueName,
         /// The delivery.
         lease: Lease,
-        /// The attempt that it was.
+        /// The number of the attempt.
         attempt: i32,
         /// How it ended.
         ending: Ending,
@@ -87,15 +87,15 @@ pub enum WorkerEvent {
         /// Why.
         cause: CancelCause,
     },
-    /// A connection broke in the middle of a statement. Told once, for it may happen again and again and does no harm:
-    /// the worker connects again at once. Where it cannot, the database is away.
+    /// A connection broke in the middle of a statement. Emitted only once, because it may recur and is harmless: the
+    /// worker reconnects at once. If that fails, [`DatabaseLost`](Self::DatabaseLost) follows.
     ConnectionCut {
         /// Which part of the worker noticed.
         part: &'static str,
-        /// What it said.
+        /// The error.
         error: String,
     },
-    /// A standby was promoted, and the worker goes on with it. Told where `target_session_attrs` asks for a primary.
+    /// A standby was promoted, and the worker now uses it. Emitted only if `target_session_attrs` asks for a primary.
     PrimaryChanged {
         /// The address that the worker used until now, as `host:port`.
         from: String,
@@ -104,11 +104,11 @@ pub enum WorkerEvent {
         /// PostgreSQL's number for the history that the new primary writes, as `patronictl list` shows it.
         timeline: u32,
     },
-    /// The database is away; told once, when it goes.
+    /// The database is unreachable. Emitted once for each outage.
     DatabaseLost {
-        /// Which part of the worker noticed: `fetch`, `settle` or `listen`.
+        /// Which part of the worker noticed, such as `fetch` or `settle`.
         part: &'static str,
-        /// What it said.
+        /// The error.
         error: String,
     },
     /// The database is back.
@@ -118,15 +118,15 @@ pub enum WorkerEvent {
         /// How long it was away.
         after: Duration,
     },
-    /// The listener hears nothing: its connection broke, or a pooler swallows notifications. The worker polls. Of a
-    /// connection that breaks again and is there again at once, only the first time is told.
+    /// The listener receives no notifications: its connection broke, or a pooler drops them. The worker polls instead.
+    /// If the connection breaks repeatedly and is restored at once, only the first break is reported.
     ListenerDeaf {
         /// Why.
         reason: String,
     },
-    /// The listener hears again.
+    /// The listener receives notifications again.
     ListenerHears,
-    /// A queue cannot be served; told once, when it begins.
+    /// A queue cannot be served. Emitted once, when the trouble begins.
     QueueTrouble {
         /// The queue.
         queue: QueueName,
@@ -148,7 +148,7 @@ pub enum WorkerEvent {
         /// What the database said.
         error: String,
     },
-    /// A queue is paused: reads return nothing. Told at the start, and within a minute of a pause that begins later.
+    /// A queue is paused: reads return nothing. Emitted at startup, and within a minute of a pause that begins later.
     QueuePaused {
         /// The queue.
         queue: QueueName,
@@ -162,8 +162,8 @@ pub enum WorkerEvent {
         /// The queue.
         queue: QueueName,
     },
-    /// Everything in a queue fails, so it rests in this worker: one message is tried now and then, and no failure but a
-    /// message's first costs an attempt.
+    /// All runs in a queue fail, so this worker lets it rest: it tries one message now and then, and only a message's
+    /// first failure costs an attempt.
     #[non_exhaustive]
     QueueRests {
         /// The queue.
@@ -173,7 +173,7 @@ pub enum WorkerEvent {
         /// Its type, or the class that the handler gave it.
         class: Option<String>,
     },
-    /// A message has succeeded in a queue that rested, and the others go on.
+    /// A message has succeeded in a resting queue, so the worker resumes the queue.
     #[non_exhaustive]
     QueueGoesOn {
         /// The queue.
@@ -181,7 +181,7 @@ pub enum WorkerEvent {
         /// How long it rested.
         after: Duration,
     },
-    /// Retention and the like cannot run, and no waiting mends that; told once for a queue.
+    /// Maintenance, such as retention, fails with a permanent error. Emitted once for each queue.
     MaintenanceRefused {
         /// The queue.
         queue: QueueName,
@@ -197,7 +197,7 @@ pub enum WorkerEvent {
         /// The message.
         id: MessageId,
     },
-    /// A schedule cannot send; told once for each reason.
+    /// A schedule cannot send. Emitted once for each reason.
     ScheduleTrouble {
         /// The schedule.
         name: String,
@@ -209,30 +209,30 @@ pub enum WorkerEvent {
         /// The schedule.
         name: String,
     },
-    /// The worker's role may not look at schedules: others have to fire them. Told once.
+    /// The worker's role may not read schedules, so other workers have to fire them. Emitted once.
     SchedulesRefused {
         /// What the database said.
         error: String,
     },
-    /// What this worker has done is in no figures: the database does not take them. Told once.
+    /// The database refuses this worker's figures, so its runs are missing from the statistics. Emitted once.
     #[non_exhaustive]
     FiguresRefused {
         /// What the database said: often which rights the worker's role lacks.
         error: String,
     },
-    /// This worker came upon messages that are dead without a run that failed: their workers died, or they expired.
+    /// This worker found messages that died without a failed run: their workers died, or they expired.
     #[non_exhaustive]
     FoundDead {
         /// The queue.
         queue: QueueName,
-        /// Why, as it stands in the dead letters, such as `worker_died`.
+        /// The reason recorded in the dead letters, such as `worker_died`.
         reason: String,
         /// How many.
         dead: u64,
         /// The first hundred of them.
         ids: Vec<MessageId>,
     },
-    /// A sweep moved messages to the dead letters because they could no longer run. Told after their
+    /// A sweep moved messages to the dead letters because they could no longer run. Emitted after their
     /// [`FoundDead`](Self::FoundDead).
     Swept {
         /// The queue.
@@ -257,16 +257,16 @@ pub enum Ending {
     Done,
     /// Failed, and due again.
     Retried,
-    /// Given back for later, or at once; it does not count.
+    /// Deferred or released; the run does not count as an attempt.
     GivenBack,
-    /// Dead: no run is left, or a retry cannot mend it.
+    /// Dead: no attempt is left, or the failure is permanent.
     Dead,
-    /// Failed or given back, and in the archive: a newer message with its unique key goes before it.
+    /// Failed or given back, and then archived because a newer message with its unique key has replaced it.
     Superseded,
     /// The lease was gone when it was to be settled; nothing was recorded.
     LeaseLost,
-    /// The connection broke before the answer came, and when asked again the lease was gone: the first try has settled
-    /// it, or the message was delivered again.
+    /// The connection broke before the database answered, and on the retry the lease was gone: either the first try
+    /// settled the message, or it was delivered again.
     Unknown,
 }
 

@@ -1,4 +1,4 @@
-//! How a worker does, asked from beside it.
+//! A worker's health, which other tasks can query while it runs.
 
 use std::fmt;
 use std::sync::Weak;
@@ -8,31 +8,32 @@ use crate::worker::mutex::lock;
 use crate::worker::shared::state::{Engines, Shared};
 use crate::worker::shared::stopped::Stopped;
 
-/// Tells how a worker does, without asking the database: for probes, and for whoever counts. Made by
+/// Reports a worker's health without querying the database, for health probes and metrics. Made by
 /// [`Worker::health`](crate::Worker::health).
 #[derive(Clone, Default)]
 pub struct WorkerHealth(pub(super) Engines);
 
-/// How a worker does.
+/// The state of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Condition {
     /// It has not begun: it waits for the database, or was not run yet.
     Starting,
-    /// It asks for messages, or has its hands full.
+    /// It is reading its queues, or is busy with messages.
     Working,
     /// The database is away. The worker goes on by itself when it is back.
     Disconnected,
     /// It has room, and has not asked for messages for over two minutes: only a restart helps.
     Stalled,
-    /// It takes no more messages, and ends when those in hand have.
+    /// It takes no more messages, and ends when its running handlers have ended.
     Stopping,
     /// It has ended.
     Stopped,
 }
 
 impl WorkerHealth {
-    /// Returns how the worker does now. With several shards it is working as long as it works on one, and stalls on none.
+    /// Returns the worker's current state. With several shards it is `Working` if it works on at least one and stalls
+    /// on none.
     pub fn condition(&self) -> Condition {
         use Condition::{Disconnected, Stalled, Starting, Stopped, Stopping, Working};
         let Some(engines) = self.0.get() else { return Starting };
@@ -43,7 +44,8 @@ impl WorkerHealth {
             .unwrap_or(Stopped)
     }
 
-    /// Returns what the worker has done so far; nothing once it has ended, which [`Worker::run`](crate::Worker::run) tells.
+    /// Returns the worker's counts so far. They are zero once it has ended: [`Worker::run`](crate::Worker::run) returns
+    /// them.
     pub fn so_far(&self) -> Stopped {
         let engines = self.0.get().into_iter().flatten().filter_map(Weak::upgrade);
         engines.map(|shared| *shared.tally()).fold(Stopped::default(), Stopped::plus)

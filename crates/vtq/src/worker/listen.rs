@@ -1,4 +1,4 @@
-//! The listener: LISTEN on a connection of its own, and proof that it hears.
+//! The listener: runs LISTEN on a dedicated connection, and verifies that notifications really arrive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
-/// How long the proof may take. A pooler in transaction mode accepts LISTEN, but notifications never arrive.
+/// How long the test notification may take. A pooler in transaction mode accepts LISTEN, but notifications never arrive.
 const PROOF_LIMIT: Duration = Duration::from_secs(5);
-/// After how long without a notification a listener proves again that it would hear one.
+/// The listener is tested again after this long without a notification.
 const PROVE_EVERY: Duration = Duration::from_secs(90);
 
-/// The listener's loop: connect, LISTEN, prove it, and only then wake the fetcher, so that nothing that was sent in
-/// between is missed.
+/// The listener's loop: connect, LISTEN, test with a notification, and only then wake the fetcher, so that no message
+/// sent in between is missed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let vtq = match &shared.settings.wake_up {
         WakeUp::Listen => shared.vtq.clone(),
@@ -47,11 +47,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// What the listener has said of itself.
+/// The listener's state, as far as it has been reported in events.
 #[derive(Default)]
 struct Status {
     state: State,
-    /// Whether a connection that heard has ever broken.
+    /// Whether a working connection has ever broken.
     was_cut: bool,
 }
 
@@ -98,7 +98,7 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
     let mut channels: Vec<String> = shared.queues.iter().map(|served| served.channel.clone()).collect();
     channels.extend([own.clone(), sql::SCHEDULES.into()]);
     let statement = sql::listen(&channels);
-    // Without a limit, a pooler that has no server for it would leave the worker believing that it hears.
+    // Without a timeout, a pooler with no free server connection would leave the worker relying on notifications.
     let listening = tokio::time::timeout(PROOF_LIMIT, client.batch_execute(&statement)).await;
     listening
         .map_err(|_| Error::timeout("listen", PROOF_LIMIT))?
@@ -118,8 +118,7 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
             Ok(None) => return Err(Error::unavailable("the listener's connection broke")),
             Err(_) => {
                 prove(&shared.vtq, &own, &mut heard).await?;
-                // While it waited for its own notification, the proof may have passed over one of a queue or of a
-                // schedule.
+                // While it waited for its own notification, the test may have discarded one for a queue or a schedule.
                 shared.wake.up(WakeReason::Missed);
                 shared.schedules_changed.notify_one();
             }
@@ -127,7 +126,7 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
     }
 }
 
-/// Tells whether a session hears its own notifications, which it does not behind a pooler of transactions.
+/// Returns whether a session receives notifications, which it does not behind a transaction pooler.
 pub(crate) async fn hears(vtq: &Vtq) -> Result<bool> {
     // A pooler may let a statement wait for a server without any limit.
     let limit = PROOF_LIMIT * 2;
@@ -155,11 +154,11 @@ async fn hears_itself(vtq: &Vtq) -> Result<bool> {
     }
 }
 
-/// Makes sure that the listener hears.
+/// Sends a test notification, and waits until the listener receives it.
 ///
-/// Another connection sends the notification. A pooler may run a statement of the listener's own connection in the
-/// session that listens, and hand the notification over with the answer, although it drops one that comes later. The
-/// other connection goes to the worker's address, not to the listener's, which may be that of another database.
+/// Another connection sends it. If the listener sent it itself, a pooler might run that statement in the listening
+/// session and deliver the notification with the result, although it drops later ones. The sending connection uses the
+/// worker's address, because the listener's address may wrongly point to another database.
 async fn prove(vtq: &Vtq, own: &str, heard: &mut mpsc::Receiver<Notification>) -> Result<()> {
     let notifier = vtq.session().await?;
     let proof = async {

@@ -1,7 +1,7 @@
-//! What a worker tells by `tracing`: each event at its level, and a span around each run.
+//! Logging through `tracing`: each event at its level, and a span around each run.
 //!
-//! It tells ids, names and the texts of errors; never a body, a header or a password. A log is read in terminals, and
-//! by programs that take a line for an entry, so texts that come from elsewhere are cleaned.
+//! The log has ids, names and error texts; never a body, a header or a password. Logs are read in terminals and by
+//! line-based tools, so text from outside is sanitised.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ const TARGET: &str = "vtq::worker";
 /// The most characters of an error's text; the whole is kept with the attempt.
 const LONGEST: usize = 1000;
 
-/// The span of a run. What the handler logs is in it, and so has the message's queue and id. Its level is that of an
-/// error, so that a filter which lets an error through lets through what the error is about.
+/// The span of a run, which adds the message's queue and id to whatever the handler logs. Its level is ERROR, so that
+/// any filter that passes an error also passes this context.
 pub(super) fn run(queue: &QueueName, lease: Lease, attempt: i32) -> Span {
     error_span!(target: TARGET, "run", %queue, id = lease.id, attempt)
 }
 
-/// Tells whether the log takes events that come with every message.
+/// Returns whether per-message events are logged.
 pub(super) fn is_detailed() -> bool {
     tracing::enabled!(target: TARGET, Level::DEBUG)
 }
@@ -36,7 +36,7 @@ type Filter = dyn Fn(&mut WorkerEvent) -> bool + Send + Sync;
 #[derive(Clone, Default)]
 pub(super) struct Events {
     hook: Option<Arc<Hook>>,
-    /// Changes an event before it is told, or holds it back.
+    /// Modifies an event before it is emitted, or suppresses it by returning `false`.
     filter: Option<Arc<Filter>>,
 }
 
@@ -59,7 +59,7 @@ impl Events {
         }
     }
 
-    /// Tells an event that comes with every message. It is only made if the log or the user's hook takes it.
+    /// Emits a per-message event. The event is built only if the log or the user's hook needs it.
     pub(super) fn emit_with(&self, event: impl FnOnce() -> WorkerEvent) {
         if self.hook.is_some() || is_detailed() {
             self.emit(event());
@@ -73,8 +73,8 @@ impl fmt::Debug for Events {
     }
 }
 
-/// Tells an event. Messages that are dead, and whatever keeps messages from being handled until somebody does
-/// something, are errors; what mends itself is a warning.
+/// Logs an event. Dead messages, and problems that block messages until a person acts, are errors; problems that
+/// resolve themselves are warnings.
 pub(super) fn write(event: &WorkerEvent) {
     use WorkerEvent as E;
     match event {
@@ -101,7 +101,7 @@ pub(super) fn write(event: &WorkerEvent) {
                 _ => warn!(target: TARGET, %queue, id, attempt, class, error, %ending, "run failed"),
             }
         }
-        // If the run failed or its lease was lost, another event has told that at a higher level.
+        // If the run failed or its lease was lost, another event has logged that at a higher level.
         E::Settled { queue, lease, attempt, ending, ran } => {
             debug!(target: TARGET, %queue, id = lease.id, attempt, %ending, ?ran, "run ended");
         }
@@ -114,7 +114,7 @@ pub(super) fn write(event: &WorkerEvent) {
         E::FoundDead { queue, reason, dead, ids } => {
             error!(target: TARGET, %queue, reason, dead, ?ids, "messages are dead without a run that failed");
         }
-        // The event before this one has told of these messages, with their ids.
+        // `FoundDead` has already logged these messages, with their ids.
         E::Swept { queue, dead } => debug!(target: TARGET, %queue, dead, "queue swept"),
         E::Unburied { queue, id, error } => {
             error!(target: TARGET, %queue, id, error = clean(error), "message is dead, and stays in its queue, hidden");
@@ -171,7 +171,7 @@ pub(super) fn write(event: &WorkerEvent) {
     }
 }
 
-/// Brings a text onto one line, without what a terminal would obey, and cuts it.
+/// Puts a text on one line, escapes its control characters, and truncates it.
 fn clean(text: &str) -> String {
     let mut cleaned = String::with_capacity(text.len().min(LONGEST));
     for (place, character) in text.trim_end().chars().enumerate() {
@@ -186,7 +186,7 @@ fn clean(text: &str) -> String {
     cleaned
 }
 
-/// Whether it is a control character, a line separator, or turns the direction of the text after it.
+/// Whether this is a control character, a line separator, or a bidirectional formatting character.
 fn turns_or_controls(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{2028}' | '\u{2029}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

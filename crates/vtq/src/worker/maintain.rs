@@ -12,13 +12,13 @@ use crate::queue::manage;
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 
-/// How often a queue is maintained, while its messages are handled and while none are. Workers do not agree on a time: the
-/// random part spreads them, and the database lets one at a time do it.
+/// The maintenance intervals of a busy and of an idle queue. Workers do not coordinate: jitter spreads them out, and
+/// the database lets only one at a time maintain a queue.
 const BUSY: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(300);
 /// The most batches in one go, of 10000 rows each. If a queue has more to remove, the rest is removed next time.
 const BATCHES: usize = 20;
-/// From so many deliveries on a queue is maintained as a busy one, however many other queues the worker has.
+/// After this many deliveries a queue is maintained at the `BUSY` interval, however many other queues the worker has.
 const MANY: u64 = 1000;
 
 /// When a queue was last maintained.
@@ -26,7 +26,7 @@ struct Last {
     at: Instant,
     /// How many of its deliveries had ended by then.
     ended_ct: u64,
-    /// The random part of the time until the next.
+    /// The jitter factor for the next interval.
     part: f64,
 }
 
@@ -36,7 +36,7 @@ impl Last {
         Self { at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0) }
     }
 
-    /// How long until the next time, by what has happened in the queue so far.
+    /// The time until the next maintenance, based on the queue's activity since the last.
     fn due_in(&self, shared: &Shared, queue: usize) -> Duration {
         let every = match shared.queues[queue].ended_ct.load(Ordering::Relaxed) - self.ended_ct {
             0 if shared.flights().of(&[queue]) == 0 => IDLE,
@@ -47,7 +47,7 @@ impl Last {
     }
 }
 
-/// The loop. It has a connection only while it works, since it works seldom.
+/// The maintenance loop. It runs seldom, so it holds a connection only while it works.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut was_told = vec![false; shared.queues.len()];
     let mut last: Vec<Last> = (0..shared.queues.len()).map(|queue| Last::now(&shared, queue)).collect();

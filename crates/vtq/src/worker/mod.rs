@@ -73,14 +73,14 @@ impl WorkerBuilder {
 }
 
 impl Worker {
-    /// Makes a builder, which is told what the worker is to do.
+    /// Makes a builder to configure a worker.
     ///
-    /// On [shards](Vtq::sharded) the worker serves all of them, and the concurrency of a capsule is that of all together.
+    /// On [shards](Vtq::sharded) the worker serves all of them, and a capsule's concurrency is the total over all shards.
     pub fn builder(vtq: &Vtq) -> WorkerBuilder {
         WorkerBuilder::new(vtq.clone())
     }
 
-    /// Returns what tells how the worker does, also while it runs.
+    /// Returns a handle that reports the worker's health, also while it runs.
     pub fn health(&self) -> WorkerHealth {
         self.health.clone()
     }
@@ -90,8 +90,8 @@ impl Worker {
     /// The database may be away at the start and at any time: the worker backs off, and carries on when it is back.
     ///
     /// # Errors
-    /// Only for what no waiting can mend: a configuration that cannot work, a queue that does not exist at the start,
-    /// a schema that is not the one of this library.
+    /// Only permanent errors: an invalid configuration, a queue that does not exist at the start, or a schema that does
+    /// not match this library.
     /// # Cancel safety
     /// Dropping the future ends the worker at once: its messages come back when their visibility timeout lapses.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<Stopped> {

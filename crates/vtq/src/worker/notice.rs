@@ -1,5 +1,5 @@
-//! Dead letters that a sweep has found. Reads sweep too, in SQL, and their answer holds only messages: so the server
-//! tells of dead letters in a notice. See `sql/dead_letters/move.sql`.
+//! Reports the dead letters that a sweep has found. Reads sweep too, in SQL, and return only messages, so the server
+//! reports dead letters in a NOTICE. See `sql/dead_letters/move.sql`.
 
 use tokio_postgres::error::DbError;
 
@@ -7,7 +7,7 @@ use crate::name::QueueName;
 use crate::worker::event::WorkerEvent;
 use crate::worker::log::Events;
 
-/// Tells of dead letters, if the server's notice is about them.
+/// Emits `FoundDead` events, if the server's notice is about dead letters.
 pub(super) fn emit(notice: &DbError, events: &Events) {
     let table = notice.table().filter(|_| notice.schema() == Some("vtq"));
     let Some(queue) = table.and_then(|table| table.strip_suffix("_dlq")) else { return };

@@ -15,7 +15,7 @@ use crate::worker::connection::{Part, Session};
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 
-/// The most schedules that one poll answers.
+/// The most schedules that one poll returns.
 const QTY: i32 = 100;
 /// How often to poll when nothing is due: with a listener, which hears of new schedules, and without. Ten idle workers
 /// together poll ten times a minute, or thirty.
@@ -26,13 +26,13 @@ const DEAF_POLL: Duration = Duration::from_secs(20);
 const APART: Duration = Duration::from_secs(1);
 /// A connection is kept when it is needed again this soon, and given up for longer waits.
 const KEEP: Duration = Duration::from_secs(10);
-/// How long to leave a schedule alone that did not move on: another worker, or a person, holds its row.
+/// How long to wait before retrying a schedule that did not advance: another worker, or a person, has locked its row.
 const HELD: Duration = Duration::from_secs(1);
 /// When to try again what the database refused, such as a send to a queue that is gone.
 const RETRY_IN: Duration = Duration::from_secs(10);
 /// When to try again an expression or a zone that cannot be read; a newer worker may know the zone.
 const REREAD_IN: Duration = Duration::from_secs(300);
-/// When to look again after the role was refused to look at all, or to fire a schedule.
+/// The retry delay after the role was denied permission to read schedules, or to fire one.
 const REFUSED: Duration = Duration::from_secs(300);
 
 /// A schedule by its name, its revision, and the first tick that was neither sent nor skipped.
@@ -43,14 +43,14 @@ type Progress = (String, i64, Option<DateTime<Utc>>);
 struct Memory {
     /// What was due at the last poll, to see which schedules have not moved on.
     seen: HashSet<Progress>,
-    /// Those that this worker could not fire, and until when it leaves them to others.
+    /// The schedules that this worker could not fire, and until when it leaves them to other workers.
     avoided: HashMap<String, Instant>,
-    /// What was told of each trouble.
+    /// The last error reported for each schedule.
     reported: HashMap<String, String>,
     was_refused: bool,
 }
 
-/// The loop.
+/// The scheduler's loop.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut session = Session::new(shared.clone(), Part::Schedule);
     let mut memory = Memory::default();
@@ -69,7 +69,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Fires what is due, and answers how long to wait; `None` when it is to stop.
+/// Fires the schedules that are due, and returns how long to wait; `None` when the worker stops.
 async fn poll(shared: &Shared, session: &mut Session, memory: &mut Memory) -> Option<Duration> {
     let client = session.client().await?;
     let longest = if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL };
@@ -100,8 +100,8 @@ async fn poll(shared: &Shared, session: &mut Session, memory: &mut Memory) -> Op
         wait = wait.min(if memory.seen.contains(&progress) { HELD } else { Duration::ZERO });
         seen.insert(progress);
         if let Err(error) = fire(shared, session, memory, &client, due).await {
-            // The next poll shows whether the message was sent: a tick is sent once. If the database is there and only
-            // this schedule does not get through, as behind a lock on its queue, the others go first.
+            // The next poll shows whether the message was sent; a tick is never sent twice. If only this schedule is
+            // blocked, for example by a lock on its queue, skip it for a while so that the others can fire.
             if error.kind() != ErrorKind::Unavailable {
                 memory.avoided.insert(due.name.clone(), Instant::now() + RETRY_IN);
             }
@@ -112,8 +112,7 @@ async fn poll(shared: &Shared, session: &mut Session, memory: &mut Memory) -> Op
     Some(wait)
 }
 
-/// Fires one schedule. It returns only errors that may pass, as when the database is away, and reports the others
-/// itself.
+/// Fires one schedule. Returns only transient errors, such as an outage, and reports the others as events.
 async fn fire(
     shared: &Shared,
     session: &Session,
@@ -156,7 +155,7 @@ async fn fire(
     }
 }
 
-/// Takes note that the database refuses to show the schedules: mostly that the role may not look at them.
+/// Reports that the schedules cannot be read, usually for lack of permission, and returns the retry delay.
 fn refused(shared: &Shared, memory: &mut Memory, error: &Error) -> Duration {
     if !std::mem::replace(&mut memory.was_refused, true) {
         shared.events.emit(WorkerEvent::SchedulesRefused { error: chain(error) });

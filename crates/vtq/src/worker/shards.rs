@@ -1,6 +1,6 @@
-//! A worker has an engine for each shard, so that none waits for the database of another. One database has one.
+//! A worker has one engine for each shard, so that a slow database does not delay the others. Without shards it has one.
 //!
-//! The engines share what is a matter of the process: its name, the permits to run a handler, and the gate for suspects.
+//! The engines share the state of the process: the worker's id, the permits to run a handler, and the gate for suspects.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -22,7 +22,7 @@ use crate::worker::shared::permits::Permits;
 use crate::worker::shared::state::{Engines, Shard, Shared};
 use crate::worker::shared::stopped::Stopped;
 
-/// Runs all engines until `shutdown` has ended, or one of them has met what no waiting can mend.
+/// Runs all engines until `shutdown` completes, or one of them fails with a permanent error.
 pub(super) async fn run(
     builder: WorkerBuilder,
     health: &WorkerHealth,
@@ -57,7 +57,7 @@ pub(super) async fn run(
             })
         });
     }
-    // A worker runs once.
+    // `set` cannot fail: `Worker::run` consumes the worker.
     let _ = health.0.set(engines.into_iter().map(|shared| Arc::downgrade(&shared)).collect());
     let mut running = pin!(join_all(running));
     let ended = tokio::select! {
@@ -70,7 +70,7 @@ pub(super) async fn run(
     ended.into_iter().try_fold(Stopped::default(), |all, one| Ok(all.plus(one?)))
 }
 
-/// What the engine of one shard is told.
+/// Returns the configuration for the engine of one shard.
 fn of_shard(all: &WorkerBuilder, place: usize, filter: &Arc<EventFilter>) -> WorkerBuilder {
     let mut one = WorkerBuilder { vtq: all.vtq.shards()[place].clone(), ..all.clone() };
     if let WakeUp::ListenAt(other) = &mut one.settings.wake_up {
@@ -86,7 +86,7 @@ fn of_shard(all: &WorkerBuilder, place: usize, filter: &Arc<EventFilter>) -> Wor
     one
 }
 
-/// Each engine tells that it starts and stops, and the worker is to say so once.
+/// Every engine emits `Started` and `Stopping`. This filter lets only one of each through.
 #[derive(Default)]
 struct EventFilter {
     engines: Engines,
@@ -110,7 +110,7 @@ impl EventFilter {
     }
 }
 
-/// Has an event about a database say which one it means.
+/// Adds the shard's number to events that concern a database.
 fn name_shard(event: &mut WorkerEvent, place: usize) {
     use WorkerEvent as E;
     match event {
@@ -126,7 +126,7 @@ fn name_shard(event: &mut WorkerEvent, place: usize) {
     }
 }
 
-/// Events name a part by a text that lives for ever. Each is made once, and there are a few for each shard.
+/// Leaks each distinct text once, because events name a part by a `&'static str`. There are only a few for each shard.
 fn interned(text: String) -> &'static str {
     static KNOWN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let mut known = lock(&KNOWN);

@@ -1,5 +1,6 @@
-//! A queue that cannot be served while the database can be reached: its table is locked or gone, or a right is missing. It
-//! is tried again after growing waits and holds up no other queue. The fetcher and the settler each keep this for themselves.
+//! Backoff for a queue that fails while the database is reachable: its table is locked or gone, or a right is missing.
+//! The queue is retried with growing delays, and does not block other queues. The fetcher and the settler each keep
+//! their own.
 
 use std::time::Instant;
 
@@ -22,8 +23,8 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
-    /// Takes note of an error, and tells whether the trouble lasts. An error that may pass does not count as lasting until
-    /// it comes again. What lasts is reported once.
+    /// Records an error, and returns whether the trouble is persistent: the error is permanent, or is not the first in
+    /// a row. Persistent trouble is reported once.
     pub(crate) fn note(&mut self, shared: &Shared, queue: usize, error: &Error) -> bool {
         self.retry_at = Some(Instant::now() + self.retry_delay.next());
         let lasts = self.since.is_some() || !error.is_retryable();
@@ -35,7 +36,7 @@ impl Trouble {
         lasts
     }
 
-    /// Takes note that a statement went through.
+    /// Resets the backoff after a statement succeeded.
     pub(crate) fn end(&mut self, shared: &Shared, queue: usize) {
         if std::mem::take(self).is_reported {
             shared.events.emit(WorkerEvent::QueueBack { queue: shared.queues[queue].name.clone() });

@@ -1,9 +1,9 @@
-//! The announcement of a worker that wants to be notified: while it stands, each send notifies.
+//! A worker's announcement that it wants notifications. While an announcement is active, each send notifies.
 //!
-//! A notification starts a message sooner than any poll would. Where few messages come, it costs the server less as
-//! well. Where many do, one poll finds several of them, while each notification brings a read of its own, reaches every
-//! worker of the queue, and takes a lock of the whole cluster in the sender's commit. So the announcement stands while
-//! messages come slowly, and is taken back while they come fast.
+//! A notification starts a message sooner than any poll would, and at low message rates it also costs the server less.
+//! At high rates one poll finds several messages, whereas each notification causes its own read, reaches every worker
+//! of the queue, and takes a cluster-wide lock in the sender's commit. So the announcement is active at low rates, and
+//! is withdrawn at high rates.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -13,26 +13,26 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::mutex::lock;
 use crate::worker::shared::state::Shared;
 
-/// The age at which an announcement that still stands is made anew.
+/// The age at which an active announcement is renewed.
 const RENEW_AFTER: Duration = Duration::from_secs(30);
-/// With more notifications a second than this, it is cheaper for the only worker of a queue to poll: it does so about as often.
+/// Above this many notifications a second, polling is cheaper for a queue's only worker, which polls at about this rate.
 const MOST_NOTIFICATIONS: u64 = 300;
-/// So many messages count as one more notification: where thousands come each second, few and large reads cost the server least.
+/// This many messages count as one more notification: at thousands a second, few large reads are cheapest for the server.
 const MESSAGES_A_NOTIFICATION: u64 = 20;
-/// To hand a notification to so many workers costs the server about as much as a read.
+/// Delivering a notification to this many workers costs the server about as much as one read.
 const LISTENERS_A_READ: u64 = 8;
-/// Each queue has polls of its own, so with more queues more notifications pay. Past so many times as many, the lock at the
-/// senders' commits matters more.
+/// Each queue needs its own polls, so the limit on notifications is multiplied by the number of queues, up to this
+/// factor. Beyond it, the lock in the senders' commits matters more.
 const MOST_QUEUES_COUNTED: usize = 4;
-/// How long notifications are counted before they are judged.
+/// The window over which the rate of notifications is measured.
 pub(super) const COUNTED_FOR: Duration = Duration::from_millis(250);
-/// How long a worker polls after there were too many.
+/// How long a worker polls instead after it got too many notifications.
 const POLLING_FOR: Duration = Duration::from_secs(5);
 
 /// What is to be done with the announcement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It stays as it is, whether it stands or not.
+    /// Leave it as it is, active or not.
     Keep,
     Make,
     Withdraw,
@@ -41,16 +41,16 @@ pub(super) enum Step {
 /// The worker's row in `vtq._sleeper`.
 pub(super) struct Announcement<'a> {
     shared: &'a Shared,
-    /// Since when it stands.
+    /// When the announcement was made; `None` while it is not active.
     since: Option<Instant>,
-    /// The connection that it was made on. Once that is gone, the server may have crashed or been replaced, and forgotten it.
+    /// The connection that made the announcement. Once that is gone, a crash or failover may have lost the row.
     made_on: Weak<NamingClient>,
-    /// Until when there is to be none, after too many notifications.
+    /// After too many notifications, no announcement is made before this time.
     not_before: Option<Instant>,
     rate: NotificationRate,
     /// How many messages the fetcher has found in all.
     found_ct: u64,
-    /// How often in a row the database refused it.
+    /// How many times in a row the database refused the announcement.
     refused_ct: u32,
 }
 
@@ -68,19 +68,19 @@ impl<'a> Announcement<'a> {
         self.found_ct += found as u64;
     }
 
-    /// Whether this worker may rely on notifications now. It may not while a queue rests, which it has to probe each second.
+    /// Whether this worker may rely on notifications now. Not while a queue rests, which needs a probe each second.
     pub(super) fn is_allowed(&self) -> bool {
         !self.shared.settings.is_once
             && self.not_before.is_none_or(|until| until <= Instant::now())
             && !self.shared.queues.iter().any(|served| lock(&served.breaker).is_resting())
     }
 
-    /// Decides by the notifications of late whether they are worth having.
+    /// Decides from the recent rate of notifications whether to make, keep or withdraw the announcement.
     pub(super) fn review(&mut self, has_room: bool) -> Step {
         let (shared, now) = (self.shared, Instant::now());
         let workers = (0..shared.queues.len()).map(|queue| shared.workers_of(queue)).fold(1, u32::max);
-        // Notifications that other workers have asked for count too. Else each would try for itself whether they are still too
-        // many, and among fifty workers one always would.
+        // Notifications that other workers asked for count too. Otherwise each worker would announce just to measure
+        // the rate, and among fifty workers one would always be doing so.
         let heard = shared.notified_ct() + self.found_ct / MESSAGES_A_NOTIFICATION;
         let are_too_many = self.rate.is_too_high(heard, workers, shared.queues.len(), now);
         if are_too_many {
@@ -95,12 +95,12 @@ impl<'a> Announcement<'a> {
                 return Step::Keep;
             }
         }
-        // With many queues notifications pay even while there is no room: they spare the polls of the empty ones.
+        // With many queues, notifications pay off even while no slot is free: they save the polls of the empty queues.
         let is_worth_it = has_room || shared.slowdown() > 1.0 && self.refused_ct == 0;
         if is_worth_it && shared.is_hearing() && self.is_allowed() { Step::Make } else { Step::Keep }
     }
 
-    /// Takes note that it stands now.
+    /// Records that the announcement is now active.
     pub(super) fn made(&mut self, on: &Arc<NamingClient>) {
         (self.since, self.made_on) = (Some(Instant::now()), Arc::downgrade(on));
         if std::mem::take(&mut self.refused_ct) > 1 {
@@ -108,8 +108,8 @@ impl<'a> Announcement<'a> {
         }
     }
 
-    /// Takes note that the database refused it, and returns whether that lasts. The first time, most likely one queue is to
-    /// blame: the reads that follow find out which, and the next try leaves it out.
+    /// Records that the database refused the announcement, and returns whether it did so repeatedly. A first refusal is
+    /// most likely caused by one queue: the following reads find out which, and the next try omits that queue.
     pub(super) fn refused(&mut self, reason: String) -> bool {
         self.refused_ct = self.refused_ct.saturating_add(1);
         if self.refused_ct == 2 {
@@ -147,7 +147,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Whether so many notifications a second, evenly spread, are too many.
+    /// Whether `per_second` evenly spread notifications exceed the limit.
     fn is_too_high(per_second: u64, workers: u32) -> bool {
         let mut rate = NotificationRate::default();
         let start = Instant::now();

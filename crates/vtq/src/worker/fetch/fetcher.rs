@@ -1,4 +1,4 @@
-//! A round: each queue whose time has come is read, as far as its capsule has room. All reads share one connection.
+//! One round of fetching: each queue that is due is read, up to its capsule's free room. All reads share one connection.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ pub(super) struct Fetcher<'a> {
     pub(super) announcement: Announcement<'a>,
     /// Since when rounds have had room and found nothing.
     pub(super) idle_since: Option<Instant>,
-    /// The last error that waiting cannot mend. A worker that runs once ends with it; any other tries on.
+    /// The last permanent error. A worker that runs once returns it; any other keeps retrying.
     pub(super) permanent_error: Option<Error>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Round {
     pub(super) found: usize,
     /// Whether every capsule had room for more than it was given.
     pub(super) all_have_room: bool,
-    /// When the next queue is to be read, among those whose capsule has room. `None`: no capsule has.
+    /// When the next read is due, among the queues whose capsule has room. `None`: no capsule has room.
     pub(super) due: Option<Instant>,
     /// Whether every queue was read from its start, and none had as many messages as were asked for.
     pub(super) is_drained: bool,
@@ -134,8 +134,8 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    /// Returns the connection. If this process was cut off, or stood still, for so long that leases may have lapsed, each
-    /// reader learns of it first.
+    /// Returns the connection. If this process was disconnected or suspended for so long that leases may have lapsed,
+    /// all readers are informed first.
     async fn connect(&mut self) -> Option<Arc<NamingClient>> {
         let client = self.session.client().await?;
         let absences = [self.session.take_absence(), self.shared.standstills.take(self.shared.half_lease())];
@@ -145,7 +145,7 @@ impl<'a> Fetcher<'a> {
         Some(client)
     }
 
-    /// An error of the database holds up all queues, an error of one queue only that one.
+    /// Backs off after an error: an outage delays all queues, any other error only this queue.
     async fn back_off(&mut self, queue: usize, error: Error) {
         if !self.wait_if_outage(&error).await
             && self.readers[queue].note_error(&error)
@@ -160,7 +160,7 @@ impl<'a> Fetcher<'a> {
         // Outcomes that are not recorded yet take up room, too.
         let (limit, reasons): (_, &[_]) =
             match round.due.map(|due| due.saturating_duration_since(Instant::now())) {
-                // Notifications are counted meanwhile, for senders pay for them whether this worker has room or not.
+                // Wake up regularly to check the rate of notifications: senders pay for them even while no slot is free.
                 None if self.announcement.stands() => (COUNTED_FOR, &[SlotFree, Recorded]),
                 None => (Duration::MAX, &[SlotFree, Recorded]),
                 // A timer would take up to a millisecond, however short it is.
@@ -183,7 +183,7 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    /// Waits a while if the error says that the database is away; returns whether it does.
+    /// Backs off if the error means that the database is unreachable, and returns whether it does.
     pub(super) async fn wait_if_outage(&mut self, error: &Error) -> bool {
         let Some(wait) = self.session.failed(error) else { return false };
         // A server that crashed may have undone claims, and these messages lie before the read position.
@@ -204,7 +204,7 @@ impl<'a> Fetcher<'a> {
         self.readers.iter_mut().map(|reader| &mut reader.plan)
     }
 
-    /// Has the next round read every queue, and from its start.
+    /// Makes the next round read every queue from the start of its line.
     pub(super) fn rewind(&mut self) {
         self.plans().for_each(Plan::rewind);
     }

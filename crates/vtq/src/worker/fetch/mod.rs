@@ -20,7 +20,7 @@
 //! | `sweep.rs` | When is it swept? |
 //! | `announce.rs` | Should senders notify this worker, or is polling cheaper? |
 //! | `sleep.rs` | How does it sleep without missing a message? |
-//! | `once.rs` | When is a worker done that runs only until nothing is left? |
+//! | `once.rs` | When does a worker that runs once stop? |
 
 mod announce;
 mod fetcher;
@@ -54,7 +54,7 @@ enum State {
     Asleep(Outlook),
 }
 
-/// The fetcher's loop. Ends when the worker stops, which cuts every wait short, but no read: what that leases must be taken in.
+/// The fetcher's loop. Stopping the worker interrupts any wait, but never a read, whose leased messages must be taken in.
 pub(crate) async fn run(shared: Arc<Shared>) -> Result<()> {
     let mut fetcher = Fetcher::new(&shared);
     if shared.settings.is_once {

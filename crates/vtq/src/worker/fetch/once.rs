@@ -8,7 +8,7 @@ use crate::worker::fetch::sleep;
 
 /// The worker waits for a message that is due within this time.
 const DUE_WITHIN: Duration = Duration::from_millis(100);
-/// How long it waits for such messages at the most. One that is due and yet not handed out is locked by another session.
+/// The longest total wait for such messages. A message that is due but never returned is locked by another session.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 /// Reads until nothing is left, a queue cannot be read, or the worker stops.
@@ -19,7 +19,7 @@ pub(super) async fn run(mut fetcher: Fetcher<'_>) -> Result<()> {
         // A run that ends may make another message due. So the last round is one that began when nothing was running.
         let may_be_last = shared.flights().len() == 0;
         if may_be_last {
-            // Otherwise each queue waits for its own time, and they are seldom due together.
+            // Read all queues in this round. Otherwise each has its own poll time, and they are seldom due together.
             fetcher.rewind();
         }
         let round = fetcher.round().await;
@@ -41,8 +41,8 @@ pub(super) async fn run(mut fetcher: Fetcher<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Asks the database whether a message is due. An empty round does not prove that none is: it may have swept away what
-/// other messages waited for, or met another session's read of a limited queue; and one read does not admit to every lane.
+/// Asks the database whether a message is due. An empty round does not prove that none is: its sweep may have unblocked
+/// other messages, another session may have been reading a limited queue, and one read admits to only some lanes.
 async fn is_nothing_due(fetcher: &mut Fetcher<'_>) -> bool {
     let outlook = sleep::announce(fetcher, Duration::ZERO).await;
     outlook.is_some_and(|outlook| outlook.due_in.is_none_or(|due| due > DUE_WITHIN))

@@ -1,24 +1,24 @@
-//! How long after a read of a queue the next one comes.
+//! The interval between reads of a queue.
 //!
-//! A worker that is notified reads at once, and polls only for what becomes due by itself. Any other polls about as often as
-//! messages are sent: sooner after a read that found some, later after one that found none. Where thousands come each second,
-//! it polls seldom again, since few and large reads are what lets the server keep up.
+//! A worker that gets notifications reads at once, and polls only for messages that become due later. Any other worker
+//! polls about as often as messages are sent: sooner after a read that found some, later after an empty read. At
+//! thousands of messages a second it slows down again, because the server keeps up best with few large reads.
 
 use std::time::Duration;
 
-/// The quickest poll. The read and the timer's rounding add nearly as much again.
+/// The shortest poll interval. The read and the timer's rounding add nearly as much again.
 const QUICKEST: Duration = Duration::from_millis(2);
-/// The poll where nothing is known yet of how often messages come.
+/// The initial poll interval, while the message rate is unknown.
 const FIRST: Duration = Duration::from_millis(10);
-/// The slowest poll of a worker that is not notified, while messages come.
+/// The longest poll interval of a worker that gets no notifications, while messages keep arriving.
 const POLLING: Duration = Duration::from_millis(30);
-/// The poll of a worker that is notified.
+/// The poll interval of a worker that gets notifications.
 const NOTIFIED: Duration = Duration::from_millis(100);
-/// The slowest poll of a worker that shares its queue with others, or that cannot sleep though nothing comes.
+/// The longest poll interval of a worker that shares its queue with others, or that is idle but cannot sleep.
 const CROWDED: Duration = Duration::from_millis(200);
-/// The wait after notifications that brought nothing; it doubles with each of them.
+/// The base delay of a read after notifications that yielded no message. It doubles with each such notification.
 const GIVE_WAY: Duration = Duration::from_millis(4);
-/// From so many messages a second on, polls get slower.
+/// Above this many messages a second, polls slow down.
 const FLOOD: f64 = 4000.0;
 
 /// What the pace of all queues depends on, while the worker is awake.
@@ -26,7 +26,7 @@ const FLOOD: f64 = 4000.0;
 pub(super) struct Polling {
     /// Whether senders notify this worker.
     pub(super) is_announced: bool,
-    /// How seldom a queue in which nothing is found may be polled.
+    /// The longest poll interval for an empty queue.
     pub(super) slowest: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Polling {
 #[derive(Debug)]
 pub(super) struct Pace {
     poll: Duration,
-    /// How many times as slow the slower polls are, for a worker with many queues.
+    /// The factor by which the longer intervals are stretched in a worker with many queues.
     slowdown: f64,
     /// Whether a notification has come since the last read.
     is_notified: bool,
@@ -60,8 +60,9 @@ impl Pace {
         Self { poll: slowest, ..Self::new(slowdown) }
     }
 
-    /// Takes note of a notification, and answers how long to wait before the read. Where the last ones brought nothing, most
-    /// likely this one will not either: other workers are quicker, the queue is paused, or all that is sent is due later.
+    /// Handles a notification, and returns how long to wait before the read. If the last notifications yielded nothing,
+    /// this one probably will not either: other workers are quicker, the queue is paused, or the messages are due
+    /// later.
     pub(super) fn notified(&mut self, pollers: u32) -> Duration {
         self.is_notified = true;
         match self.misses {
@@ -70,8 +71,8 @@ impl Pace {
         }
     }
 
-    /// Takes note that a read found so many messages, and whether that was all it had room for. `is_announced` says
-    /// whether further notifications will come.
+    /// Adjusts the interval after a read that found `count` messages. `is_full`: the read got all that it asked for.
+    /// `is_announced`: further notifications will come.
     pub(super) fn found(&mut self, count: usize, is_full: bool, is_announced: bool) {
         self.misses = 0;
         if std::mem::take(&mut self.is_notified) && is_announced {
@@ -84,8 +85,8 @@ impl Pace {
         self.poll = poll.clamp(QUICKEST, if is_flood { slowest } else { slowest.mul_f64(self.slowdown) });
     }
 
-    /// Takes note that a read found nothing. Tells whether that is a surprise: a sender had notified, and the last time that
-    /// brought something.
+    /// Adjusts the interval after an empty read. Returns whether that is unexpected: this is the first notification to
+    /// yield nothing since messages were last found.
     pub(super) fn found_nothing(&mut self, slowest: Duration) -> bool {
         let is_miss = std::mem::take(&mut self.is_notified);
         self.misses = self.misses.saturating_add(is_miss.into());
@@ -95,8 +96,8 @@ impl Pace {
         is_surprise
     }
 
-    /// How long until the next poll. The workers of a queue share the polls, and chance decides on the order. It
-    /// also spreads the slow polls of many queues, which would otherwise hold up a notified read together.
+    /// The time until the next poll. The workers of a queue share its polls, so each waits longer, with jitter. Jitter
+    /// also spreads out the slow polls of many queues, which together would delay the read after a notification.
     pub(super) fn poll(&self, pollers: u32) -> Duration {
         match pollers {
             1 if self.poll <= NOTIFIED => self.poll,
@@ -113,7 +114,7 @@ fn jittered(wait: Duration) -> Duration {
 mod tests {
     use super::*;
 
-    /// The poll that a worker without notifications comes to, where so many messages are sent each second.
+    /// The interval on which a worker without notifications settles at `rate` messages a second.
     fn poll_at(rate: f64) -> Duration {
         let (mut pace, mut waiting) = (Pace::new(1.0), 0.0);
         for _ in 0..100 {

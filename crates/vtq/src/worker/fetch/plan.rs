@@ -1,5 +1,5 @@
-//! When a queue is read next, and from where. The plan runs no statement: it is told what has happened, and asks `pace.rs`
-//! for the time and `position.rs` for the place.
+//! When a queue is read next, and from where. The plan runs no SQL: the reader reports each result to it, `pace.rs`
+//! computes the time and `position.rs` the place.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ impl<'a> Plan<'a> {
         self.due
     }
 
-    /// Where a read begins that comes now.
+    /// Returns where a read that starts now should begin.
     pub(super) fn start(&mut self) -> (ReadFrom, Option<Positions>) {
         if self.cursor.set_levels(&lock(&self.shared.queues[self.queue].setting).priorities) {
             self.lookback.rewind();
@@ -47,7 +47,7 @@ impl<'a> Plan<'a> {
         (from, self.cursor.positions(from))
     }
 
-    /// A read of `qty` messages has brought these.
+    /// Plans the next read after one that asked for `qty` messages and returned `claimed`.
     pub(super) fn after_read(
         &mut self,
         from: ReadFrom,
@@ -71,7 +71,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// A probe of the circuit breaker has brought these. It says nothing of how often messages come.
+    /// Advances the read position after a probe of the circuit breaker. A probe says nothing about the message rate.
     pub(super) fn after_probe(&mut self, claimed: &[Claimed]) {
         self.cursor.advance(claimed, claimed.len());
     }
@@ -91,23 +91,23 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Messages may have come: the read comes at once.
+    /// Makes the next read due at once, because messages may have arrived.
     pub(super) fn make_due(&mut self) {
         self.due = Instant::now();
     }
 
-    /// Messages may lie anywhere in the line: the read comes at once, and begins at the start.
+    /// Makes the next read due at once and from the start, because messages may be anywhere in the line.
     pub(super) fn rewind(&mut self) {
         self.make_due();
         self.lookback.rewind();
     }
 
-    /// How often messages came so far says nothing about what comes now.
+    /// Forgets the measured message rate.
     pub(super) fn reset_pace(&mut self) {
         self.pace = Pace::new(self.shared.slowdown());
     }
 
-    /// The queue is quiet: it is polled at the slowest pace, and at another time than the others.
+    /// Polls a quiet queue at the slowest pace, with a random offset from the other queues.
     pub(super) fn poll_slowly(&mut self, polling: Polling) {
         self.pace = Pace::idle(self.shared.slowdown(), polling.slowest);
         self.due = Instant::now() + polling.slowest.mul_f64(rand::random());

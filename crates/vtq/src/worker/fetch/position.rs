@@ -1,23 +1,23 @@
-//! Where in the line a read begins. Most begin at the read position: after the last message that this worker was
-//! given. What was sent in a transaction that committed late, or was handed out and is due again, lies before it. So
-//! some reads begin further back.
+//! Where in the line a read begins. Most reads begin at the read position: after the last message that this worker was
+//! given. Messages whose sending transaction committed late, and messages that were delivered and are visible again,
+//! lie before that position. So some reads begin further back.
 
 use std::time::{Duration, Instant};
 
 use crate::queue::read::{Claimed, Position, Positions};
 
-/// Reads from a moment before the position may take a tenth of the time.
+/// Reads from shortly before the position may take a tenth of the time.
 const RECENT_SHARE: u32 = 10;
-/// Reads from the start may take a hundredth: where a long transaction holds back vacuum, they pass over the dead rows
-/// of minutes.
+/// Reads from the start may take a hundredth: while a long transaction holds back vacuum, they scan minutes' worth of
+/// dead rows.
 const START_SHARE: u32 = 100;
 /// The least time between two reads of the same kind.
 const LEAST_BETWEEN: Duration = Duration::from_millis(20);
-/// A read that took long for another reason, such as a huge message, must not put off the next for minutes.
+/// The longest time between two reads of the same kind, so that one slow read (a huge message) cannot cause a long gap.
 const MOST_BETWEEN: Duration = Duration::from_secs(10);
 /// A read from the start that takes longer than this is slow, and must not hold up a message that has just been sent.
 const SLOW: Duration = Duration::from_millis(3);
-/// How long a moment is: longer than most transactions that send.
+/// How far a `Recent` read goes back: longer than most sending transactions.
 const MOMENT: chrono::TimeDelta = chrono::TimeDelta::seconds(1);
 
 /// Where a read begins.
@@ -25,7 +25,7 @@ const MOMENT: chrono::TimeDelta = chrono::TimeDelta::seconds(1);
 pub(super) enum ReadFrom {
     /// After what this worker was given, and after what the other workers were given.
     Position,
-    /// A moment before what this worker was given.
+    /// `MOMENT` before the last message that this worker was given.
     Recent,
     /// At the start of the line.
     Start,
@@ -39,7 +39,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Starts anew if the queue has other levels than before; returns whether it has.
+    /// Resets the positions if the queue's levels have changed, and returns whether they have.
     pub(super) fn set_levels(&mut self, levels: &[i16]) -> bool {
         let have_changed = self.levels != levels;
         if have_changed {
@@ -48,7 +48,7 @@ impl Cursor {
         have_changed
     }
 
-    /// The positions to pass on with a read; none for the start.
+    /// The positions to pass to a read; `None` for a read from the start.
     pub(super) fn positions(&self, from: ReadFrom) -> Option<Positions> {
         let position = |last: &Option<Position>| match *last {
             Some((ready_at, _)) if from == ReadFrom::Recent => (Some(ready_at - MOMENT), None),
@@ -59,9 +59,9 @@ impl Cursor {
         (from != ReadFrom::Start).then(|| self.last.iter().map(position).collect())
     }
 
-    /// Moves on after the messages that a read of `qty` brought, and says what they tell of the line.
+    /// Advances the positions past the messages that a read of `qty` returned, and classifies the result.
     pub(super) fn advance(&mut self, claimed: &[Claimed], qty: usize) -> ReadResult {
-        // Whether the last of them lies before the read position. Then more may be left there, for a read goes by the line.
+        // Reads return messages in order. So if the last one lies before the read position, more may be left there.
         let last = claimed.last().and_then(|one| self.locate(one));
         let is_before = last.is_some_and(|(level, place)| Some(place) < self.last[level]);
         for one in claimed {
@@ -87,9 +87,9 @@ impl Cursor {
 pub(super) enum ReadResult {
     /// Fewer messages than it asked for.
     Short,
-    /// As many.
+    /// As many as it asked for.
     Full,
-    /// As many, and the last of them lies before what this worker was given earlier.
+    /// As many as it asked for, and the last of them lies before the read position.
     BeforePosition,
 }
 
@@ -103,13 +103,13 @@ pub(super) struct Lookback {
     start_took: Duration,
     /// Whether the last read from further back was full.
     is_unfinished: bool,
-    /// Whether a slow read from the start is due, and another read has gone before it.
+    /// Whether a slow read from the start is due, and has already let one other read go first.
     is_start_next: bool,
 }
 
 impl Lookback {
-    /// Where the next read begins. A slow read from the start does not take the place of a read that new messages wait for:
-    /// it follows that read.
+    /// Where the next read begins. A slow read from the start lets one quick read go first, so that new messages do not
+    /// wait for it.
     pub(super) fn next(&self, now: Instant) -> ReadFrom {
         let is_due = |due: Option<Instant>| due.is_none_or(|due| due <= now);
         let may_start = self.start_took <= SLOW || self.start_due.is_none() || self.is_start_next;
@@ -122,14 +122,15 @@ impl Lookback {
         }
     }
 
-    /// Takes note of a read that ended `now`. `took` is how long it took, for all workers of the queue together.
+    /// Schedules the next reads from further back, after a read that ended `now`. `took` is its duration multiplied by
+    /// the number of the queue's workers.
     ///
-    /// The next read of the same kind comes when `took` is no more than its share of the time. If the read before was
-    /// quicker, its time counts instead. Otherwise a server that stands still for a moment, or plans a session's first
-    /// read, would put off for seconds the messages that have committed late.
+    /// Reads of each kind are spaced so that they use only their share of the time. The shorter of the last two
+    /// durations counts. Otherwise a brief server stall, or the planning of a session's first read, would delay
+    /// messages that committed late by seconds.
     ///
-    /// If a read was full, the next one follows at once where no read from the position would find them, or
-    /// where there is nothing else to do.
+    /// A full read from further back is repeated at once if it ended before the read position. After any other full
+    /// one, the next follows as soon as a read from the position comes back short.
     pub(super) fn note(&mut self, read_from: ReadFrom, result: ReadResult, now: Instant, took: Duration) {
         self.is_start_next = read_from != ReadFrom::Start
             && self.start_took > SLOW
@@ -158,12 +159,12 @@ impl Lookback {
         self.is_start_next
     }
 
-    /// Has the next read begin a moment before the position, or further back.
+    /// Makes the next read begin shortly before the position, or further back.
     pub(super) fn step_back(&mut self) {
         self.recent_due = None;
     }
 
-    /// Has the next read begin at the start.
+    /// Makes the next read begin at the start of the line.
     pub(super) fn rewind(&mut self) {
         *self = Self { recent_took: self.recent_took, start_took: self.start_took, ..Self::default() };
     }

@@ -18,7 +18,7 @@ use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::state::Shared;
 use crate::worker::trouble::Trouble;
 
-/// How long a queue that lacks its quick claim is read without, before that is tried again.
+/// How long to use plain reads for a queue that lacks its quick claim, before trying the quick claim again.
 const WITHOUT_QUICK_CLAIM: Duration = Duration::from_secs(60);
 /// Half of the time that `vtq._renew_lapsed` gives to a lease.
 const SLOW_RENEWAL: Duration = Duration::from_secs(5);
@@ -49,10 +49,10 @@ pub(super) struct Reader<'a> {
     trouble: Trouble,
     /// When an outage or a standstill began in which leases may have lapsed. They are renewed before the next claim.
     away_since: Option<Moment>,
-    /// Whether the last claim brought a suspect. They run one by one, so more than one a read would only be given back.
+    /// Whether the last claim returned a suspect. Suspects run one at a time, so the next claim asks for only one message.
     has_suspects: bool,
-    /// When the queue was last found to lack its quick claim or its front, as when its functions belong to a role that has
-    /// not built them anew since an upgrade.
+    /// When the queue's quick claim or front sequence was last found missing. That happens if another role owns the
+    /// queue's functions and has not rebuilt them since an upgrade.
     lacked_quick_claim: Option<Instant>,
 }
 
@@ -77,8 +77,8 @@ impl<'a> Reader<'a> {
         held_until.into_iter().flatten().fold(self.plan.due(), Instant::max)
     }
 
-    /// Claims up to `room` messages and takes them in. `None`: a suspect was in the way or a quick claim failed, and the
-    /// read is still due.
+    /// Claims up to `room` messages and queues them for the slots. `None`: a suspect is running alone or a quick claim
+    /// failed, and the read is still due.
     pub(super) async fn read(
         &mut self,
         session: &mut Session,
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         self.renew_lapsed(session, client).await?;
         let request = self.request(session, client, room).await?;
         let _claiming = self.shared.claiming.lock().await;
-        // A suspect may have closed the gate since the round began. It does not wait for a claim that begins now.
+        // A suspect may have closed the gate since the round began, and it would not wait for a claim that starts now.
         if self.shared.gate.has_suspect() {
             return Ok(None);
         }
@@ -113,8 +113,8 @@ impl<'a> Reader<'a> {
         Ok(Some(Fetched { found, is_drained: request.from == Some(ReadFrom::Start) && found < request.qty }))
     }
 
-    /// After an outage, lengthens the leases that lapsed meanwhile, so that workers have time to come back for what
-    /// they hold: see `sql/settle/late.sql`.
+    /// After an outage, extends the leases that lapsed meanwhile, so that their workers have time to reconnect: see
+    /// `sql/settle/late.sql`.
     async fn renew_lapsed(&mut self, session: &Session, client: &NamingClient) -> Result<()> {
         let Some(since) = self.lapsed_since() else { return Ok(()) };
         // If the commit waited long for a standby, the renewed leases may be about to lapse: they are renewed once more.
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Since when leases may have lapsed: workers could not lengthen them for half of their length at least.
+    /// The start of an outage or of this queue's errors, if heartbeats may have failed for half a lease or longer.
     pub(super) fn lapsed_since(&self) -> Option<Moment> {
         self.away_since.or(self.trouble.since.filter(|since| since.elapsed() >= self.shared.half_lease()))
     }
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(Request { positions, qty: room, from: Some(from) })
     }
 
-    /// Runs the statement. `None`: it was a quick claim, and a plain one has to follow.
+    /// Runs the claim. `None`: a quick claim failed, and a plain read has to follow.
     async fn claim(
         &mut self,
         session: &Session,
@@ -184,7 +184,7 @@ impl<'a> Reader<'a> {
         self.away_since.get_or_insert(since);
     }
 
-    /// Puts the next read off after an error, and returns whether the trouble lasts.
+    /// Postpones the next read after an error, and returns whether the trouble is persistent.
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
         self.plan.make_due();
         // The whole queue may be missing, and come back with all its functions.

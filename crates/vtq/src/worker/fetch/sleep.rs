@@ -1,7 +1,8 @@
 //! An idle worker sleeps, and misses no message.
 //!
-//! It first announces the sleep: from that commit on, each send notifies. Then it reads once more, for what was sent
-//! before. What is due later brings no notification, so the answer to the announcement says when to wake for it.
+//! The worker first announces the sleep: from that commit on, each send notifies. Then it reads once more, to catch
+//! messages sent earlier. No notification comes when a delayed message becomes due, so the announcement returns when to
+//! wake.
 
 use std::time::Duration;
 
@@ -18,11 +19,11 @@ use crate::worker::fetch::reader::Reader;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason::{HasNews, Missed, Recorded};
 
-/// The slowest poll while a listener hears, unless another is set. It finds what a missed notification would have told.
+/// The default poll interval of a sleeping worker that gets notifications. It catches missed notifications.
 const HEARING_POLL: Duration = Duration::from_secs(40);
-/// The slowest poll without a listener that hears, unless another is set.
+/// The default poll interval of a sleeping worker that gets no notifications.
 const DEAF_POLL: Duration = Duration::from_secs(1);
-/// The poll while a transaction that has written to a queue is open: what that sent earlier brings no notification.
+/// The poll interval while an open transaction has written to a queue: its sends before the announcement will not notify.
 const OPEN_SEND_POLL: Duration = Duration::from_millis(50);
 const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
 /// How long an announcement outlives the sleep it was made for.
@@ -39,17 +40,17 @@ pub(super) struct Outlook {
     queue_ct: usize,
 }
 
-/// Announces a sleep, and has the next round read every queue from its start. `None` when that failed.
+/// Announces a sleep, and makes the next round read every queue from its start. `None` if the announcement failed.
 pub(super) async fn prepare(fetcher: &mut Fetcher<'_>) -> Option<Outlook> {
     let outlook = announce(fetcher, slowest_poll(fetcher.shared)).await?;
-    // That round also finds what the outcomes recorded so far have made due.
+    // Clear this wake-up: the next round finds any messages that the recorded outcomes have made due.
     fetcher.shared.wake.take(&[Recorded]);
     fetcher.rewind();
     Some(outlook)
 }
 
-/// Sleeps after that round has found nothing. Returns `true` when there may be work, and `false` when it is only time to
-/// announce the sleep again.
+/// Sleeps, after the round that followed [`prepare`] found nothing. Returns `true` when there may be work, and `false`
+/// when it is only time to announce the sleep again.
 pub(super) async fn sleep(
     fetcher: &mut Fetcher<'_>,
     Outlook { due_in, is_written, queue_ct }: Outlook,
@@ -71,7 +72,7 @@ pub(super) async fn sleep(
     fetcher.idle_since = None;
     let polling = fetcher.polling();
     match reason {
-        // The queue that has news is not to wait for reads of all the others.
+        // Postpone the other queues, so that the queue with news is read without delay.
         Some(HasNews) => fetcher.plans().for_each(|plan| plan.poll_slowly(polling)),
         _ => fetcher.plans().for_each(Plan::reset_pace),
     }
@@ -82,7 +83,7 @@ fn slowest_poll(shared: &Shared) -> Duration {
     shared.settings.slowest_poll.unwrap_or(if shared.is_hearing() { HEARING_POLL } else { DEAF_POLL })
 }
 
-/// Makes the announcement of a worker that is awake, or takes it back. Returns whether it did either.
+/// Makes or withdraws the announcement of a worker that is awake. Returns whether it did either.
 pub(super) async fn update_announcement(fetcher: &mut Fetcher<'_>, has_room: bool) -> bool {
     match fetcher.announcement.review(has_room) {
         Step::Keep => return false,

@@ -1,4 +1,4 @@
-//! Messages that can no longer run are swept into the dead letters, as often as that is cheap.
+//! Decides when to sweep a queue, which moves messages that can no longer run to the dead letters.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::worker::shared::state::Shared;
 const MOST_SWEPT: u16 = 1000;
 /// All workers together may spend a hundredth of the time on the sweeps of all queues.
 const SHARE: u32 = 100;
-/// Sweeps that find nothing get less: a message that is sent meanwhile waits for their end.
+/// Sweeps that find nothing get a smaller share, because a message that is sent during a sweep has to wait for it.
 const SHARE_IN_VAIN: u32 = 400;
 const LEAST_BETWEEN: Duration = Duration::from_secs(1);
 const MOST_BETWEEN: Duration = Duration::from_secs(10);

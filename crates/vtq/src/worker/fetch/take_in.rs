@@ -1,4 +1,4 @@
-//! What a read brought: from here on this process holds it.
+//! Hands the messages of a read to the rest of the worker.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 
-/// Takes in the messages that a read brought: from here on they wait for a slot.
+/// Registers the messages of a read as flights, and queues them for a slot.
 pub(super) fn take_in(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
     let begun = begin(shared, queue, claimed, leased_at);
     if let Some(capsule) = shared.capsules.iter().find(|capsule| capsule.queues.contains(&queue)) {
@@ -20,7 +20,7 @@ pub(super) fn take_in(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leas
     }
 }
 
-/// Puts the messages of a read among those that this process holds. Returns the ones that are to run.
+/// Registers the messages of a read as flights. Returns the ones that are to run.
 fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
     let leased_for = shared.visibility_timeout(queue);
     let read_at = Instant::now();

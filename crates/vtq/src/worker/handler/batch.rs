@@ -53,7 +53,7 @@ struct BatchFn<F> {
 /// The batch that is being filled.
 #[derive(Default)]
 struct Open {
-    /// Rises with each batch, so that a timer does not start one that is not its own.
+    /// Incremented for each batch, so that the timer of an earlier batch does not start this one.
     number: u64,
     members: Vec<Member>,
 }

@@ -17,11 +17,12 @@ pub enum CancelCause {
     Shutdown,
 }
 
-/// What a run and its worker tell each other: a signal that is given once, with its cause, and whether the handler has
+/// State that a run shares with its worker: a one-time cancellation signal with its cause, and whether the handler has
 /// settled its message itself.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cancel {
-    // Every message has one, so it is a single allocation, and no `CancellationToken`, which could have children.
+    // Every message has one, so it is a single allocation. A `CancellationToken` also supports children, which are not
+    // needed.
     signal: Arc<Signal>,
 }
 
@@ -40,7 +41,7 @@ impl Cancel {
         }
     }
 
-    /// Takes note that the handler has settled its message itself.
+    /// Records that the handler has settled its message itself.
     pub(crate) fn settle(&self) {
         self.signal.is_settled.store(true, Ordering::Release);
     }

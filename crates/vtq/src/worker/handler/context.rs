@@ -1,4 +1,4 @@
-//! What a handler is given beside its message.
+//! The context that a handler gets with its message.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::message::{Lease, Message};
 use crate::name::QueueName;
 use crate::worker::handler::cancel::{Cancel, CancelCause};
 
-/// What a handler may know beside its message.
+/// Information about a run, passed to the handler with its message.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub(crate) queue: QueueName,
@@ -53,13 +53,13 @@ impl Context {
     }
 
     /// Returns how many runs the message may have, by its own limit or the queue's. The run whose
-    /// [`attempt`](Message::attempt) is as high is the last one: if it fails, the message goes to the dead letters.
+    /// [`attempt`](Message::attempt) equals this number is the last: if it fails, the message goes to the dead letters.
     pub fn max_attempts(&self) -> i32 {
         self.max_attempts
     }
 
-    /// Returns the message as it is, to a handler made by [`json`](crate::json) and to a [`Job`](crate::Job); others have it
-    /// already.
+    /// Returns the raw message in a handler made by [`json`](crate::json) and in a [`Job`](crate::Job). Other handlers
+    /// get `None`, because the message is their argument.
     pub fn message(&self) -> Option<&Message> {
         self.message.as_ref()
     }
@@ -69,7 +69,7 @@ impl Context {
         self.lease
     }
 
-    /// Tells why the run is to end early, or `None` while it may go on.
+    /// Returns why the run was cancelled, or `None` while it may go on.
     pub fn cancelled(&self) -> Option<CancelCause> {
         self.cancel.cause()
     }

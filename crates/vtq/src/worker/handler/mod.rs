@@ -1,4 +1,4 @@
-//! What runs for a message.
+//! Handlers: the user's code that runs for each message.
 
 pub(crate) mod batch;
 pub(crate) mod cancel;
@@ -21,12 +21,12 @@ use crate::worker::handler::outcome::{IntoOutcome, Outcome};
 /// Runs for each message, up to the capsule's concurrency at once, on the runtime of the caller of
 /// [`Worker::run`](crate::worker::Worker::run).
 ///
-/// A message may be delivered more than once: a handler must bear that. Closures do for most; see [`handler_fn`] and
-/// [`json`].
+/// A message may be delivered more than once, and a handler must tolerate that. A closure is usually enough; see
+/// [`handler_fn`] and [`json`].
 pub trait Handler: Send + Sync + 'static {
     /// Handles one message.
     ///
-    /// The future is dropped when it has not ended a grace time after its [`Context`] was cancelled.
+    /// The future is dropped if it is still running a grace period after its [`Context`] was cancelled.
     fn handle(&self, message: Message, context: Context) -> impl Future<Output = Outcome> + Send;
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn typed<T: DeserializeOwned>(
     }
 }
 
-/// A handler behind a pointer, so that capsules with different ones fit one worker.
+/// A type-erased handler, so that one worker can have capsules with different handlers.
 pub(crate) trait AnyHandler: Send + Sync {
     fn start(&self, message: Message, context: Context)
     -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>>;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::failure::Failure;
 
-/// How a handler says that a run ended. Whatever is not said here, the engine sees by itself: a panic, a run past
-/// its time, a lost lease, a shutdown.
+/// The result of a run, as its handler reports it. The engine detects the other cases itself: a panic, a timeout, a
+/// lost lease, a shutdown.
 ///
 /// `Debug` shows no reason and no text of a failure: they may quote the message.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ impl Outcome {
         Self::Released { reason: Some(reason.into()) }
     }
 
-    /// Names the outcome as the attempts do, and the class of the error if there was one.
+    /// Returns the outcome's name as in `vtq.<queue>_attempts`, and the class of the error if there was one.
     pub(crate) fn name_and_class(&self) -> (&'static str, Option<&str>) {
         match self {
             Self::Done => ("done", None),
@@ -94,7 +94,7 @@ impl<T: IntoOutcome, E: Into<Failure>> IntoOutcome for Result<T, E> {
     }
 }
 
-/// What a panic says.
+/// Returns the message of a panic.
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     panic
         .downcast_ref::<&str>()

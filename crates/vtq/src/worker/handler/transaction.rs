@@ -13,7 +13,7 @@ use crate::queue::settle;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
 
-/// How long a transaction that was given up has to be rolled back before its connection is closed instead.
+/// How long the rollback of a dropped transaction may take before its connection is closed instead.
 const ROLLBACK_LIMIT: Duration = Duration::from_secs(2);
 
 /// A transaction of a handler. Made by [`Context::transaction`].
@@ -38,10 +38,10 @@ impl Context {
     /// Begins a transaction on a connection of the pool, for what the handler writes to this database.
     ///
     /// Its level is READ COMMITTED. The message stays with this run for as long as the transaction takes, whatever its
-    /// visibility timeout is. Up to 32 handlers have one at once, or as many as a
-    /// [`pool_size`](crate::ConnectOptions::pool_size) of your own leaves room for; the next one waits. So a second one
-    /// in the same run may wait for ever. Set what holds for this work alone by `SET LOCAL`: the connection goes back
-    /// to the pool.
+    /// visibility timeout is. Up to 32 handlers can have a transaction at once, or as many as a custom
+    /// [`pool_size`](crate::ConnectOptions::pool_size) leaves room for; further calls wait. So a second transaction in
+    /// the same run may wait for ever. Change settings only with `SET LOCAL`, because the connection goes back to the
+    /// pool.
     ///
     /// # Examples
     /// ```no_run
@@ -53,7 +53,7 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// When the database cannot be reached; [`ErrorKind::Refused`] for a context that was made for a test, without one.
+    /// When the database cannot be reached; [`ErrorKind::Refused`] for a test context, which has no database.
     pub async fn transaction(&self) -> Result<Transaction> {
         let Some(run) = &self.run else {
             return Err(Error::new(
@@ -75,12 +75,11 @@ impl Context {
 impl Transaction {
     /// Settles the message as done and commits, with all that was written here.
     ///
-    /// What the handler returns afterwards changes nothing of that.
+    /// What the handler returns afterwards is ignored.
     ///
     /// # Errors
-    /// Nothing is committed then: [`ErrorKind::Refused`] when the message was delivered again or cancelled meanwhile;
-    /// else what the database says. A connection that breaks during the commit leaves it open whether that came
-    /// through.
+    /// [`ErrorKind::Refused`] when the message was delivered again or cancelled meanwhile; otherwise the database's
+    /// error. Nothing is committed then, except that a commit during which the connection broke may have succeeded.
     /// # Cancel safety
     /// None: a commit whose future was dropped may have happened.
     pub async fn done(mut self) -> Result<()> {
@@ -100,10 +99,10 @@ impl Transaction {
         Ok(())
     }
 
-    /// Commits what was written here, and leaves the message to what the handler returns.
+    /// Commits the transaction without settling the message; the handler's return value settles it.
     ///
     /// # Errors
-    /// What the database says, also of a statement before that failed; nothing is committed then.
+    /// The database's error, also if an earlier statement of the transaction failed; nothing is committed then.
     pub async fn commit(mut self) -> Result<()> {
         self.end().await
     }

@@ -125,8 +125,7 @@ fn judge(
             let failure = Failure::new(panic_text(&*panic)).class("panic").outcome("panicked");
             Outcome::Failed(failure.signed(&shared.worker_id))
         }
-        // The lease is lost, so that whatever is recorded is stale. A cause that `CancelCause` may get later ends here
-        // too.
+        // The lease is lost, so whatever is recorded will be stale. Any `CancelCause` added in future ends up here too.
         Returned::Dropped => Outcome::released("cancelled"),
     }
 }

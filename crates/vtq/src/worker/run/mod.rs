@@ -10,14 +10,14 @@ use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
-/// Starts handlers for what waits in a capsule, as far as it has slots.
+/// Starts handlers for a capsule's waiting messages, while it has free slots.
 pub(crate) fn feed(shared: &Arc<Shared>, capsule: usize) {
     while let Some(delivery) = shared.capsules[capsule].take_slot() {
         shared.handlers.spawn(slot(shared.clone(), capsule, delivery));
     }
 }
 
-/// A slot at work: one message after the other, without a detour over the engine, until none waits.
+/// The task of one slot: runs waiting messages one after the other, without involving the engine, until none is left.
 ///
 /// A run first takes a permit, if the slots are shared with other shards, and then a pass of the gate for suspects.
 async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
@@ -75,7 +75,7 @@ mod tests {
     use crate::worker::shared::flight::{Flight, Phase};
     use crate::worker::shared::report::{Ended, Report};
 
-    /// An engine whose slot has begun with a thousand messages.
+    /// An engine whose only slot has started on a thousand waiting messages.
     async fn busy() -> (Arc<Shared>, mpsc::UnboundedReceiver<Report>) {
         let (shared, outcomes) = Shared::example();
         for id in 1..=1000 {

@@ -45,8 +45,8 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
     }
 }
 
-/// Gives back what waits, and has the suspect marked as started. Returns when both are in the database, or,
-/// once the claim under way has ended, when the suspect is lost or given back itself, or when the worker closes.
+/// Releases the waiting messages and marks the suspect as started. First waits for any claim in progress. Then returns
+/// when both are recorded in the database, when the suspect itself is lost or released, or when the worker closes.
 async fn make_way(shared: &Arc<Shared>, queue: usize, lease: Lease) {
     give_back_waiting(shared, Some((queue, lease))).await;
     let others = shared.of_other_shards();
@@ -62,7 +62,7 @@ async fn make_way(shared: &Arc<Shared>, queue: usize, lease: Lease) {
     }
 }
 
-/// Gives back what waits of another shard, and returns when that is in its database.
+/// Releases the waiting messages of another shard, and returns when its database has recorded that.
 async fn make_way_on(other: &Shared) {
     for (queue, lease) in give_back_waiting(other, None).await {
         while other.flights().get(queue, lease).is_some() {
@@ -71,7 +71,7 @@ async fn make_way_on(other: &Shared) {
     }
 }
 
-/// Gives back all that waits but the suspect. Returns what waited.
+/// Releases all waiting messages except the suspect, and returns their leases.
 async fn give_back_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease)> {
     // Waits for the claim that is under way: the messages that it brings are given back too. The next claim begins
     // when the gate is open again.
@@ -79,7 +79,7 @@ async fn give_back_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> 
     shared.give_back_waiting(suspect, "made way for a suspect")
 }
 
-/// The fetchers of the other shards, too, read nothing while a suspect runs alone.
+/// Wakes the fetchers of the other shards, which also pause while a suspect runs alone.
 pub(crate) fn wake_other_shards(shared: &Shared) {
     for other in shared.of_other_shards() {
         other.wake.up(WakeReason::SlotFree);

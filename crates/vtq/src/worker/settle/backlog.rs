@@ -21,10 +21,10 @@ const BETWEEN_LOCK_CHECKS: Duration = Duration::from_millis(500);
 pub(super) struct Backlog {
     queue: usize,
     waiting: Vec<Ended>,
-    /// Whether the waiting outcomes were sent before, and the answer did not come.
+    /// Whether the waiting outcomes were sent before without getting a response.
     is_repeat: bool,
     trouble: Trouble,
-    /// Outcomes of messages that another transaction has locked. They are set aside, so that they hold up no other.
+    /// Outcomes of messages that another transaction has locked. They are set aside, so that they do not block the rest.
     locked: Vec<Ended>,
     /// When to check those locks again; `None` while there are none.
     check_locks_at: Option<Instant>,
@@ -50,7 +50,7 @@ impl Backlog {
         Some(due.saturating_duration_since(Instant::now()))
     }
 
-    /// Records what waits, unless the queue is in trouble.
+    /// Records the waiting outcomes, unless the queue is backing off after an error.
     pub(super) async fn settle(&mut self, shared: &Shared, session: &mut Session) {
         if self.check_locks_at.is_some_and(|at| at <= Instant::now()) {
             self.set_aside_locked(shared, session).await;
@@ -80,19 +80,19 @@ impl Backlog {
         shared.wake.up(WakeReason::Recorded);
     }
 
-    /// Drops what was recorded before an error, as far as that is known: it must not be sent again.
+    /// Drops the outcomes known to have been recorded before an error, so that they are not sent again.
     fn drop_recorded(&mut self, shared: &Shared) {
         let flights = shared.flights();
         self.waiting.retain(|ended| ended.is_late || flights.get(ended.queue, ended.lease).is_some());
     }
 
-    /// Sorts all outcomes anew by whether their messages are locked. Returns whether one of the waiting ones is.
+    /// Splits all outcomes into `locked` and `waiting` again. Returns whether a waiting one turned out to be locked.
     async fn set_aside_locked(&mut self, shared: &Shared, session: &mut Session) -> bool {
         let Some(client) = session.client().await else { return false };
         let ids: Vec<_> = self.locked.iter().chain(&self.waiting).map(|ended| ended.lease.id).collect();
         let look_up = settle::locked(&*client, &shared.queues[self.queue].name, &ids);
         let locked_ids = session.bounded("look up locks", look_up).await.unwrap_or_else(|error| {
-            // All of them wait again, and their next try finds out what is wrong.
+            // Treat them all as waiting: the next try to record them will report the error.
             let wait = session.failed(&error).unwrap_or(BETWEEN_LOCK_CHECKS);
             self.trouble.retry_at = Some(Instant::now() + wait);
             Vec::new()
@@ -105,13 +105,13 @@ impl Backlog {
         has_found_more
     }
 
-    /// Takes note that outcomes could not be recorded, and when to try again.
+    /// Schedules the next try after outcomes could not be recorded.
     fn back_off(&mut self, shared: &Shared, session: &mut Session, error: &Error) {
         if let Some(wait) = session.failed(error) {
             self.is_repeat = true;
             self.trouble.retry_at = Some(Instant::now() + wait);
         } else if self.trouble.note(shared, self.queue, error) && error.kind() == ErrorKind::QueueNotFound {
-            // Waiting cannot mend that the queue is gone, so its outcomes are given up.
+            // The queue is gone, so its outcomes can never be recorded.
             for ended in self.waiting.drain(..) {
                 account_for(shared, &[Recorded::new(&ended, Ending::LeaseLost)]);
             }

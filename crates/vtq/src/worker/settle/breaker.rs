@@ -1,4 +1,4 @@
-//! What the ends of runs say about their queue: whether everything fails, so that it rests, or something succeeds again.
+//! Feeds the outcomes of runs to their queue's circuit breaker.
 
 use std::time::Instant;
 
@@ -11,10 +11,10 @@ use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 
-/// Takes note of how a run ended, before that is recorded.
+/// Reports the end of a run to the breaker, before the outcome is recorded.
 pub(super) fn on_end(shared: &Shared, ended: &Ended) {
     match &ended.outcome {
-        // Whatever has become of its lease.
+        // A success counts even if its lease was lost.
         Outcome::Done => on_success(shared, ended.queue),
         // The handler had committed its success before it returned this.
         _ if shared.flights().is_settled(ended.queue, ended.lease) => on_success(shared, ended.queue),
@@ -27,7 +27,7 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
     }
 }
 
-/// Takes note of a success. A queue that rested goes on.
+/// Reports a success to the breaker, which resumes a resting queue.
 fn on_success(shared: &Shared, queue: usize) {
     let served = &shared.queues[queue];
     let rested = lock(&served.breaker).succeeded(Instant::now());
@@ -37,8 +37,8 @@ fn on_success(shared: &Shared, queue: usize) {
     }
 }
 
-/// Takes note of failures that are about to be recorded, which may put their queue to rest. Returns whether it rests, so that
-/// they cost no attempt but a message's first.
+/// Reports failures that are about to be recorded, which may trip the breaker. Returns whether the queue rests, in
+/// which case only a message's first failure costs an attempt.
 pub(super) fn on_failures<'a>(shared: &Shared, queue: usize, batch: impl Iterator<Item = &'a Ended>) -> bool {
     if !shared.settings.has_breaker || shared.settings.is_once {
         return false;
@@ -57,7 +57,7 @@ pub(super) fn on_failures<'a>(shared: &Shared, queue: usize, batch: impl Iterato
     lock(&served.breaker).spares(Instant::now())
 }
 
-/// Takes note of an end that is recorded, and of when its message is due again if it failed.
+/// Reports a recorded outcome to the breaker. `due_again` is the time of the retry, if the run failed.
 pub(super) fn on_recorded(shared: &Shared, ended: &Ended, due_again: Option<DateTime<Utc>>) {
     let breaker = || lock(&shared.queues[ended.queue].breaker);
     let is_inconclusive = match &ended.outcome {

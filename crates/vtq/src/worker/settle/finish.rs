@@ -1,4 +1,4 @@
-//! The database has answered: a delivery is reported, counted and forgotten.
+//! The last step once an outcome is recorded: emit its events, count it, and remove its flight.
 
 use std::sync::atomic::Ordering;
 
@@ -27,7 +27,7 @@ impl<'a> Recorded<'a> {
     }
 }
 
-/// Reports the failures among these deliveries, and accounts for them all.
+/// Emits events for the failures in `batch`, and then calls [`account_for`].
 pub(super) fn finish(shared: &Shared, batch: &[Recorded<'_>]) {
     for one in batch.iter().filter(|one| !one.ended.is_late) {
         let retry_at = one.visible_at.filter(|_| one.ending == Ending::Retried);
@@ -67,7 +67,7 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, flight
     match ending {
         Ending::Done => shared.tally().done += 1,
         Ending::Retried => shared.tally().retried += 1,
-        // A newer message stands for a superseded one: it is as if that had been given back.
+        // A superseded message runs again in the form of its newer copy, so it counts as given back.
         Ending::GivenBack | Ending::Superseded => shared.tally().given_back += 1,
         Ending::Dead => shared.tally().dead += 1,
         Ending::Unknown => shared.tally().lost += 1,

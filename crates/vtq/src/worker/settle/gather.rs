@@ -13,15 +13,14 @@ use crate::worker::shared::state::Shared;
 
 /// How long the first of a few successes waits for those that end soon after it.
 const WAIT: Duration = Duration::from_millis(5);
-/// The least time between two records of a few successes. While messages trickle in, each would else have the server wake
-/// and commit for it alone.
+/// The minimum time between two small batches of acks. Otherwise, at low message rates, each ack would cost the server
+/// a wake-up and a commit.
 const LEAST_BETWEEN: Duration = Duration::from_millis(100);
 /// With this many outcomes, none waits any longer.
 const EAGER: usize = 100;
 
-/// Waits for more outcomes to record with these, where that is worth while. Runs that end during this wait are
-/// collected when it is over, or every 5 ms, since one may be among them that cannot wait. `last_batch_at` is when the
-/// batch before was gathered.
+/// Waits for more outcomes to record with those `received`, if that is worthwhile. New outcomes are collected every 5
+/// ms, since one of them may be urgent. `last_batch_at` is when the previous batch was gathered.
 pub(super) async fn gather(
     shared: &Shared,
     received: &mut Vec<Report>,
@@ -45,8 +44,8 @@ pub(super) async fn gather(
     }
 }
 
-/// Whether these outcomes may wait for more. `others` is how many have come beside them already. Failures do not wait, nor
-/// what other messages wait for.
+/// Whether these outcomes may wait for more. `others` is the number still in the channel. Only successes may wait, and
+/// only if no other message depends on them through a lane or `max_in_flight`.
 fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
     if received.is_empty() || received.len() + others >= EAGER {
         return false;
@@ -83,7 +82,8 @@ mod tests {
         shared
     }
 
-    /// Gathers with the first of these outcomes, and tells how many were recorded together.
+    /// Calls `gather` with the first outcome, sends the others a few milliseconds apart, and returns the size of the
+    /// batch.
     async fn gathered(shared: &Shared, outcomes: Vec<Report>, last_batch_at: Option<Instant>) -> usize {
         let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
         let mut outcomes = outcomes.into_iter();

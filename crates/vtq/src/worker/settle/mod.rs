@@ -35,7 +35,7 @@ use crate::worker::upkeep::{Upkeep, heartbeat};
 /// How soon outcomes are tried again at the worker's end, which does not wait long for a database that is away.
 const RETRY_WHEN_CLOSING: Duration = Duration::from_millis(50);
 
-/// The settler's loop. Ends once `shared.close` is given and all outcomes are recorded.
+/// The settler's loop. Ends once `shared.close` is cancelled and all outcomes are recorded.
 pub(crate) async fn run(shared: Arc<Shared>, mut reports: mpsc::UnboundedReceiver<Report>) {
     let mut session = Session::new(shared.clone(), Part::Settle);
     let mut upkeep = Upkeep::new(&shared);

@@ -28,7 +28,7 @@ pub(super) struct Recorder<'a> {
     client: &'a NamingClient,
     queue: usize,
     name: &'a QueueName,
-    /// Whether they were sent before: then a lease that is gone may have been settled by that try.
+    /// Whether the outcomes were sent before. If so, a lease may be gone because that earlier try settled it.
     is_repeat: bool,
 }
 
@@ -37,7 +37,7 @@ impl<'a> Recorder<'a> {
         Self { shared, client, queue, name: &shared.queues[queue].name, is_repeat }
     }
 
-    /// Records them all, or as many as the database takes before it fails.
+    /// Records the outcomes. After an error, some of them may already be recorded.
     pub(super) async fn record(&self, outcomes: &[Ended]) -> Result<()> {
         let Sorted { settled, done, released, late, failed } = Sorted::new(outcomes, &self.shared.flights());
         let (client, name, holder) = (self.client, self.name, Some(self.shared.holder()));
@@ -62,7 +62,7 @@ impl<'a> Recorder<'a> {
         refusals.pop().map_or(Ok(()), Err)
     }
 
-    /// Reads the answer to a batch: the ids, in order, of those whose leases were still `held`.
+    /// Gives `ending` to each delivery whose id is in the sorted list `held`. The others have lost their leases.
     fn endings<'e>(&self, batch: &[&'e Ended], held: &[MessageId], ending: Ending) -> Vec<Recorded<'e>> {
         let otherwise = if self.is_repeat { Ending::Unknown } else { Ending::LeaseLost };
         let was_held = |ended: &Ended| held.binary_search(&ended.lease.id).is_ok();
@@ -91,7 +91,7 @@ impl<'a> Recorder<'a> {
         Ok(refusals)
     }
 
-    /// Finishes a delivery whose message should be dead, and stays in its queue because the dead letters did not take it.
+    /// Finishes a delivery whose message should be dead, but stays in its queue because it could not be dead-lettered.
     fn finish_without_dlq(&self, kept: Recorded<'_>, error: &Error) {
         let (queue, id) = (self.name.clone(), kept.ended.lease.id);
         self.shared.events.emit(WorkerEvent::Unburied { queue, id, error: chain(error) });
@@ -117,7 +117,7 @@ impl<'a> Recorder<'a> {
 /// Outcomes, by the statement that records them.
 #[derive(Default)]
 struct Sorted<'a> {
-    /// Their handlers have settled them, so they need none.
+    /// Their handlers have settled them, so they need no statement.
     settled: Vec<Recorded<'a>>,
     done: Vec<&'a Ended>,
     /// By their reason.
@@ -151,7 +151,7 @@ impl<'a> Sorted<'a> {
     }
 }
 
-/// Reads the word by which the database says what has become of a delivery.
+/// Parses an outcome that the database returned.
 fn ending_of(word: &str) -> Ending {
     match word {
         "done" => Ending::Done,

@@ -1,10 +1,11 @@
-//! The circuit breaker of a queue: when everything fails, the cause lies outside, and the queue rests in this worker.
+//! The circuit breaker of a queue. When every run fails, the cause is probably external, and this worker lets the queue
+//! rest.
 //!
-//! One failure looks like another, whether a message is to blame or something that all of them need. So the queue rests
-//! only once everything has had its chance: nothing has succeeded, ten messages have failed for the first time, and a
-//! message fails that was due no earlier than the first of these was due again. As the line goes by when messages are due,
-//! whatever was due before has run by then. Messages that fail by their own fault bring this about only where there
-//! are ten new ones and not a single success for as long as a backoff lasts; and then the first success ends it.
+//! A failure does not show whether its message or a shared dependency is at fault. So the breaker trips only after
+//! every waiting message has had a run: nothing has succeeded, ten messages have failed their first attempt, and a
+//! message fails that became due no earlier than the first retry of those. The line is ordered by due time, so all
+//! earlier messages have run by then. Broken messages trip the breaker only if ten new ones fail and nothing succeeds
+//! for a whole backoff, and even then the first success ends the rest.
 
 use std::time::{Duration, Instant};
 
@@ -12,22 +13,22 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::message::Message;
 
-/// So many messages must have failed for the first time. Retries do not count: a few messages that go on failing never
-/// have their queue rest.
+/// How many messages must have failed their first attempt. Retries do not count, so a few messages that keep failing
+/// never trip the breaker.
 const ENOUGH: u32 = 10;
 /// The time between two tries of a queue that rests, where one worker serves it.
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
-/// Where many workers serve it, each of them waits for so many times that at the most: it has to notice a success by
-/// itself.
+/// With several workers, `BETWEEN_TRIES` is multiplied by their number, up to this factor: each worker needs a success
+/// of its own to resume.
 const MOST_POLLERS: u32 = 4;
-/// No message waits longer than this for its first run because its queue rests. Past that, first runs are as many as
-/// ever: so a queue goes on in which one message in a thousand succeeds, and that one stands behind all the others.
+/// The longest that a rest delays a message's first run. Beyond it, first runs go at full speed. So a queue recovers
+/// even if only one message in a thousand succeeds, and that message is last in the line.
 const LONGEST_HELD: TimeDelta = TimeDelta::minutes(10);
-/// After a rest as long as this, failures cost attempts again. So messages die that fail by their own fault, where nothing
-/// else is in the queue to show that.
+/// After a rest this long, failures cost attempts again. So broken messages die eventually, even if the queue has no
+/// other message whose success would end the rest.
 const LONGEST_SPARED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What the runs of a queue have come to since the last success.
+/// The results of a queue's runs since the last success.
 #[derive(Debug, Default)]
 pub(crate) struct Breaker {
     last_success: Option<Instant>,
@@ -48,7 +49,7 @@ struct Rest {
 }
 
 impl Breaker {
-    /// Takes note of a failure that is about to be recorded, of a message that was `due` then. Tells whether the queue
+    /// Handles a failure that is about to be recorded. `due` is when its message became due. Returns whether the queue
     /// begins to rest.
     pub(crate) fn fails(&mut self, due: DateTime<Utc>, now: Instant) -> bool {
         let has_come_round = self.due_again.is_some_and(|again| due >= again);
@@ -59,27 +60,27 @@ impl Breaker {
         begins
     }
 
-    /// Takes note that a message has failed for the first time, in a run that began then. While it ran, others may have
-    /// succeeded: then the message is to blame.
+    /// Counts a failed first attempt whose run started at `began`. If another run has succeeded since then, the message
+    /// itself is at fault, and the failure is not counted.
     pub(crate) fn failed_first(&mut self, began: Instant) {
         if self.last_success.is_none_or(|success| began > success) {
             self.first_failures = self.first_failures.saturating_add(1);
         }
     }
 
-    /// Takes note of when such a message is due again.
+    /// Remembers the earliest retry time of the messages that failed their first attempt.
     pub(crate) fn comes_round(&mut self, due_again: DateTime<Utc>) {
         self.due_again = Some(self.due_again.map_or(due_again, |earliest| earliest.min(due_again)));
     }
 
-    /// Takes note of a success. Tells how long the queue has rested, if it did.
+    /// Resets the breaker after a success. Returns how long the queue has rested, if it did.
     pub(crate) fn succeeded(&mut self, now: Instant) -> Option<Duration> {
         let before = std::mem::replace(self, Self { last_success: Some(now), ..Self::default() });
         before.rest.map(|rest| now - rest.since)
     }
 
-    /// Takes note of a run that says nothing about what lies outside, such as one that was put off. Tells whether another
-    /// message is to be tried in its place.
+    /// Handles a run that says nothing about external causes, such as a deferred one. Returns whether another message
+    /// should be tried in its place.
     pub(crate) fn inconclusive(&mut self, now: Instant) -> bool {
         if let Some(rest) = &mut self.rest {
             rest.next_try = now;
@@ -91,22 +92,22 @@ impl Breaker {
         self.rest.is_some()
     }
 
-    /// Tells whether a failure that is about to be recorded costs no attempt but the first.
+    /// Returns whether failures are free now, except for a message's first: they do not count as attempts.
     pub(crate) fn spares(&self, now: Instant) -> bool {
         self.rest.is_some_and(|rest| now - rest.since < LONGEST_SPARED)
     }
 
-    /// When the next message is to be tried; nothing for a queue that does not rest.
+    /// When the next message is to be tried; `None` if the queue does not rest.
     pub(crate) fn next_try(&self) -> Option<Instant> {
         self.rest.map(|rest| rest.next_try)
     }
 
-    /// How many messages to try, where there is room for so many.
+    /// How many messages to try, given `room` for that many.
     pub(crate) fn tries(&self, room: usize) -> usize {
         if self.rest.is_some_and(|rest| !rest.is_behind) { room.min(1) } else { room }
     }
 
-    /// Takes note of what was read to be tried, if anything, by one of so many workers that take turns.
+    /// Schedules the next probe. `first` is the first message that this probe read, and `pollers` workers take turns.
     pub(crate) fn tried(&mut self, first: Option<&Message>, pollers: u32, now: Instant) {
         let Some(rest) = &mut self.rest else { return };
         // Both instants are of the database's clock.
@@ -128,7 +129,8 @@ mod tests {
         DateTime::from_timestamp(seconds, 0).unwrap()
     }
 
-    /// A breaker after so many messages have failed for the first time at second 0, due again at second 5 or later.
+    /// A breaker after `first_failures` messages have failed for the first time at second 0, due again at second 5 or
+    /// later.
     fn after(first_failures: i64) -> Breaker {
         let mut breaker = Breaker::default();
         for place in 0..first_failures {
@@ -139,7 +141,7 @@ mod tests {
         breaker
     }
 
-    /// A message that is read for its first run after so many seconds.
+    /// A message that is read for its first run after waiting for `seconds`.
     fn read_after(seconds: i64) -> Message {
         Message { last_read_at: Some(at(seconds)), ..Message::example(1, at(0), 0) }
     }

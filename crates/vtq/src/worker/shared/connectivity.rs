@@ -1,4 +1,4 @@
-//! Whether the database is there, as one fact for all parts of a worker: one event when it goes, one when it is back.
+//! Whether the database is reachable, combined over all parts of a worker: one event for an outage, one for its end.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 
-/// The parts that miss the database, and since when.
+/// The parts that cannot reach the database, and since when.
 #[derive(Debug)]
 pub(crate) struct Connectivity {
     events: Events,
@@ -46,15 +46,15 @@ impl Connectivity {
         }
     }
 
-    /// A connection of a part broke, and the next one is yet to be tried. Told once: some networks do that every
-    /// minute.
+    /// A part's connection broke, and it has not tried to reconnect yet. Emitted only once: some networks cut
+    /// connections every minute.
     pub(crate) fn cut(&self, part: &'static str, error: &Error) {
         if !std::mem::replace(&mut lock(&self.state).was_cut, true) {
             self.events.emit(WorkerEvent::ConnectionCut { part, error: chain(error) });
         }
     }
 
-    /// A part has connected to this primary. The first to find that it is another one tells so.
+    /// A part has connected to this primary. The first part to notice a new timeline emits `PrimaryChanged`.
     pub(crate) fn reached(&self, primary: &Primary) {
         let before = lock(&self.state).primary.replace(primary.clone());
         if let Some(before) = before.filter(|before| before.timeline != primary.timeline) {
@@ -63,7 +63,7 @@ impl Connectivity {
         }
     }
 
-    /// A part has the database back.
+    /// A part has reached the database again.
     pub(crate) fn up(&self, part: &'static str) {
         let mut state = lock(&self.state);
         let was_down = state.down.remove(part);

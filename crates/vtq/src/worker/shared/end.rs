@@ -16,7 +16,7 @@ impl Shared {
     /// Hands an ended run to the settler; as a late one if its lease is lost.
     pub(crate) fn report_run(&self, ended: Ended) {
         if let Err(ended) = self.hand_to_settler(ended) {
-            // If the delivery is still held, another part of the worker has ended it, and has told of it.
+            // If the delivery is still held, another part of the worker has already ended and reported it.
             if self.flights().get(ended.queue, ended.lease).is_none() {
                 self.emit_failure(&ended, Ending::LeaseLost, None);
             }
@@ -35,7 +35,7 @@ impl Shared {
         self.end(queue, lease, Duration::ZERO, Outcome::released(why));
     }
 
-    /// Gives back all deliveries that have not started, but for one, and returns them.
+    /// Releases all deliveries that have not started, apart from `except`, and returns them.
     pub(crate) fn give_back_waiting(&self, except: Option<(usize, Lease)>, why: &str) -> Vec<(usize, Lease)> {
         self.capsules.iter().for_each(Slots::clear);
         let mut waiting = self.flights().waiting();
@@ -60,7 +60,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Tells why a run failed, or why a message that was deferred is dead.
+    /// Emits `Failed` for a failed run, or for a deferred message that is dead.
     pub(crate) fn emit_failure(&self, ended: &Ended, ending: Ending, visible_at: Option<DateTime<Utc>>) {
         let (error, class) = match &ended.outcome {
             Outcome::Failed(failure) => (failure.told(), failure.0.error.class.clone()),
@@ -74,8 +74,8 @@ impl Shared {
         self.events.emit(WorkerEvent::Failed { queue, lease, attempt, error, class, ending, visible_at });
     }
 
-    /// Has the database write down a run whose lease was lost before it ended: the sign that a visibility timeout is
-    /// too short.
+    /// Asks the settler to record a run whose lease was lost before it ended, which indicates that a visibility timeout
+    /// is too short.
     pub(crate) fn report_late(&self, ended: &Ended) {
         if !ended.is_late && matches!(ended.outcome, Outcome::Done | Outcome::Failed(_)) {
             self.tally().late += 1;

@@ -1,4 +1,4 @@
-//! What this worker did in each queue since it last handed that in. Nothing is written down for a single message.
+//! This worker's statistics for each queue since it last sent them to the database. Nothing is stored for single messages.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -6,26 +6,25 @@ use serde::Serialize;
 
 use crate::worker::event::Ending;
 
-/// Buckets to a doubling: a length is told to within 9 %, see `vtq._percentiles`.
+/// Buckets for each doubling of the duration, which makes percentiles accurate to 9 %; see `vtq._percentiles`.
 const TO_A_DOUBLING: f64 = 4.0;
 /// The bound of the first bucket is two to the power of minus this, in seconds: an eighth of a millisecond.
 const FIRST: f64 = 13.0;
-/// The last bucket also has what is longer than its bound, twelve days.
+/// The last bucket's bound is twelve days; it also counts longer durations.
 const BUCKETS: usize = 133;
-/// How often a worker hands in, at the full quarters of a minute: so each minute gets four of them, whenever the worker
-/// began.
+/// The seconds between hand-ins. They are aligned to the clock, so each minute gets four, whenever the worker started.
 const EVERY: u64 = 15;
-/// How many of them a worker lets pass that was refused: an hour.
+/// How many hand-ins are skipped after the database refused one: an hour's worth.
 const SKIPPED_AFTER_REFUSAL: u32 = 240;
 
-/// Lengths of time, counted by the bucket that they fall into.
+/// Durations, counted in logarithmic buckets.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 struct Histogram(Vec<u64>);
 
 impl Histogram {
     fn add(&mut self, length: Duration) {
         let place = ((length.as_secs_f64().log2() + FIRST) * TO_A_DOUBLING).ceil();
-        // Nothing at all has the logarithm of minus infinity.
+        // The logarithm of a zero duration is minus infinity.
         let place = place.clamp(0.0, (BUCKETS - 1) as f64) as usize;
         if self.0.len() <= place {
             self.0.resize(place + 1, 0);
@@ -47,10 +46,10 @@ pub(crate) struct Figure {
     ran_for: f64,
 }
 
-/// What is handed in at once.
+/// One batch of figures for the database.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct HandIn {
-    /// Counts up, so that the database knows a repeat.
+    /// Counts up, so that the database can detect a duplicate.
     pub(crate) sequence: i32,
     pub(crate) began: Instant,
     pub(crate) figures: Vec<Figure>,
@@ -61,9 +60,9 @@ pub(crate) struct HandIn {
 pub(crate) struct Figures {
     /// By the queue's index in `Shared::queues`.
     counting: Vec<Figure>,
-    /// When the first of them was counted; nothing while there is none.
+    /// When the first run in `counting` was counted; `None` while there is none.
     began: Option<Instant>,
-    /// What was sent, and whose answer has not come.
+    /// The batch that was sent and is not confirmed yet.
     sent: Option<HandIn>,
     sequence: i32,
     /// The quarter of a minute in which the last try was.
@@ -96,8 +95,8 @@ impl Figures {
         self.began.get_or_insert_with(Instant::now);
     }
 
-    /// Returns what is to be handed in now, if anything is: at the quarters of a minute, or at once at the worker's
-    /// `end`. What was sent without an answer comes first, and again as it was.
+    /// Returns the batch to hand in now, if any: one every 15 s, or at once with `is_end`. An unconfirmed batch is
+    /// returned again unchanged, before any new one.
     pub(crate) fn due(&mut self, is_end: bool) -> Option<HandIn> {
         let quarter = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / EVERY;
         if self.tried_in.replace(quarter) == Some(quarter) && !is_end {
@@ -121,12 +120,12 @@ impl Figures {
         self.sent.clone()
     }
 
-    /// Takes note that the database has what was sent.
+    /// Records that the database has received the batch.
     pub(crate) fn arrived(&mut self) {
         self.sent = None;
     }
 
-    /// Takes note that the database refuses this worker's figures, and answers whether that is new.
+    /// Records that the database refused the figures, and returns whether this is the first refusal.
     pub(crate) fn refused(&mut self) -> bool {
         self.skip_ct = SKIPPED_AFTER_REFUSAL;
         !std::mem::replace(&mut self.was_refused, true)

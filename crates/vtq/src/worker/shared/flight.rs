@@ -15,8 +15,7 @@ use crate::worker::shared::moment::Moment;
 #[derive(Debug)]
 pub(crate) struct Flight {
     pub(crate) lease: Lease,
-    /// Together with the lease, this tells a message from one of a queue that was dropped and made anew under the same
-    /// name.
+    /// Distinguishes two messages with the same lease, after their queue was dropped and created again.
     pub(crate) enqueued_at: DateTime<Utc>,
     /// When it was due, by the database's clock.
     pub(crate) ready_at: DateTime<Utc>,
@@ -25,16 +24,16 @@ pub(crate) struct Flight {
     pub(crate) phase: Phase,
     /// Whether the database knows that the run has started.
     pub(crate) is_start_recorded: bool,
-    /// Whether other messages may wait for its end, in a group or for an exclusive key.
+    /// Whether other messages may be waiting for this one to end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
-    /// The last time that the database was asked for the lease.
+    /// When the last successful claim or heartbeat for this lease was sent.
     pub(crate) leased_at: Moment,
-    /// How long it lasts from then on, at the least.
+    /// The minimum duration of the lease, counted from `leased_at`.
     pub(crate) leased_for: Duration,
-    /// How long it had been due when it was read, and when it came here.
+    /// How long the message had been due when it was read. `read_at` is when this process received it.
     pub(crate) due_for: Duration,
     pub(crate) read_at: Instant,
-    /// How long it had been due when its run began; nothing if none has.
+    /// How long the message had been due when its run began; `None` before that.
     pub(crate) waited: Option<Duration>,
 }
 
@@ -78,11 +77,11 @@ pub(crate) enum Phase {
     Unrecorded,
 }
 
-/// What a delivery found when it was added.
+/// The result of adding a delivery to the flights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Begun {
     New,
-    /// An older delivery of the message that had not ended, now lost.
+    /// An older delivery of the message was still waiting or running, and has now lost its lease.
     Overtook,
     /// The same delivery, which is held already.
     Held,
@@ -94,14 +93,14 @@ pub(crate) enum Begun {
 #[derive(Debug)]
 pub(crate) struct Flights {
     queues: Vec<HashMap<MessageId, Flight, BuildHasherDefault<IdHasher>>>,
-    /// Deliveries that had ended when their message came again. A message that is due again at once may be read before
-    /// the settler has the answer to its failure, and only that answer tells whether the lease was lost.
+    /// Ended but unrecorded deliveries whose message was delivered again. A message that is due again at once may be
+    /// read before the settler gets the result of recording its failure, and only that result shows whether the lease
+    /// was lost.
     overtaken: HashMap<(usize, Lease), Flight>,
 }
 
-/// Hashes ids so that messages next to each other in the line are next to each other in the map: they are handled one
-/// after the other, and what is near in memory is quick to reach. Nobody can choose ids so that they collide: the
-/// database counts them up.
+/// Hashes consecutive ids to adjacent buckets, for cache locality: such messages are handled one after the other.
+/// Collision attacks are no concern, because the ids come from a sequence.
 #[derive(Debug, Default)]
 struct IdHasher(u64);
 
@@ -113,7 +112,7 @@ impl Hasher for IdHasher {
     }
 
     fn write_i64(&mut self, id: i64) {
-        // The map finds the place by the lower bits, and tells those at one place apart by the upper seven.
+        // The map chooses the bucket by the low bits, and uses the top seven bits as a tag within it.
         const UPPER: u64 = 0x7F << 57;
         let id = self.0 ^ id as u64;
         self.0 = id ^ (id.wrapping_mul(0x9E37_79B9_7F4A_7C15) & UPPER);
@@ -125,7 +124,7 @@ impl Hasher for IdHasher {
 }
 
 impl Flights {
-    /// Makes the map for so many queues, with no messages yet.
+    /// Makes an empty map for this number of queues.
     pub(crate) fn new(queues: usize) -> Self {
         Self { queues: (0..queues).map(|_| HashMap::default()).collect(), overtaken: HashMap::new() }
     }
@@ -201,8 +200,8 @@ impl Flights {
         }
     }
 
-    /// Removes a delivery whose lease is lost. One that has ended stays: the answer to its outcome, which is on its
-    /// way, says what has become of it.
+    /// Removes a delivery whose lease is lost. A delivery that has ended stays: the result of recording its outcome
+    /// will show what became of it.
     fn lose(&mut self, queue: usize, lease: Lease) -> Option<Flight> {
         self.get(queue, lease).filter(|flight| !matches!(flight.phase, Phase::Unrecorded))?;
         self.remove(queue, lease)
@@ -229,7 +228,7 @@ impl Flights {
         of_queue.map(|flight| (flight.lease, !matches!(flight.phase, Phase::Waiting))).collect()
     }
 
-    /// Returns those runs of a queue that have gone on for `least` and that the database does not know of.
+    /// Returns the runs of a queue that started at least `least` ago and whose start is not recorded in the database yet.
     pub(crate) fn unrecorded_starts(&self, queue: usize, least: Duration) -> Vec<(Lease, bool)> {
         let is_due = |flight: &Flight| match flight.phase {
             Phase::Running { since, .. } => {
@@ -241,8 +240,8 @@ impl Flights {
         of_queue.filter(|flight| is_due(flight)).map(|flight| (flight.lease, true)).collect()
     }
 
-    /// Notes which leases are `held` for another `length` since they were asked for, and removes those that are lost. A
-    /// message that its own handler has `settled` is not removed: its run goes on to its end.
+    /// Applies the result of a heartbeat: the leases in `held` last for `length` from `asked_at`, and the others are
+    /// removed and returned. A message that its own handler has `settled` is not removed: its run goes on to its end.
     ///
     /// Both happen in one step, so that a delivery that is lost is not taken for one that may start.
     pub(crate) fn extended(
@@ -268,7 +267,7 @@ impl Flights {
         lost
     }
 
-    /// Returns those that run past their time and their grace: their handlers do not react.
+    /// Returns the runs that have exceeded their timeout and grace period: their handlers ignore the cancellation.
     pub(crate) fn overdue(&self, now: Instant) -> Vec<(usize, Lease, Duration)> {
         let late = |flight: &Flight| match flight.phase {
             Phase::Running { since, overdue: Some(overdue) } if overdue <= now => Some(now - since),
@@ -277,7 +276,7 @@ impl Flights {
         self.all().filter_map(|(queue, flight)| Some((queue, flight.lease, late(flight)?))).collect()
     }
 
-    /// Returns those with a handler.
+    /// Returns the deliveries whose handlers are running.
     pub(crate) fn running(&self) -> Vec<(usize, Lease, Cancel)> {
         self.all()
             .filter(|(_, flight)| matches!(flight.phase, Phase::Running { .. }))
@@ -285,7 +284,7 @@ impl Flights {
             .collect()
     }
 
-    /// Returns those that have not started.
+    /// Returns the deliveries that have not started.
     pub(crate) fn waiting(&self) -> Vec<(usize, Lease)> {
         self.all()
             .filter(|(_, flight)| matches!(flight.phase, Phase::Waiting))

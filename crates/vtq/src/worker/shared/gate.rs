@@ -1,7 +1,7 @@
 //! Which runs may start: a suspect runs alone, since it may have killed its worker.
 //!
-//! Otherwise the messages beside it would be lost with the worker each time, and after a few such deaths be dead
-//! letters without a fault of their own.
+//! Otherwise the messages that run beside it would be lost with the worker each time, and after a few crashes become
+//! dead letters through no fault of their own.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) struct SuspectGate {
     suspects: AtomicUsize,
 }
 
-/// A slot's right to run, until this is dropped. It may last for many runs, as long as no suspect asks for one.
+/// A slot's permission to run, until it is dropped. A slot may keep it for many runs, as long as no suspect is waiting.
 #[derive(Debug)]
 pub(crate) struct Pass<'a> {
     /// Only a suspect has it: nothing else starts until it is dropped.
@@ -68,7 +68,7 @@ impl<'a> Pass<'a> {
 }
 
 impl SuspectGate {
-    /// Tells whether a suspect runs alone or waits for the other runs to end. Messages that are fetched meanwhile
+    /// Returns whether a suspect runs alone or waits for the other runs to end. Messages that are fetched meanwhile
     /// would only wait, and be lost with the worker if the suspect kills it.
     pub(crate) fn has_suspect(&self) -> bool {
         self.suspects.load(Ordering::Acquire) > 0
@@ -80,8 +80,8 @@ impl SuspectGate {
         Pass { _closed: None, running: Running::Beside(self.running.read().await) }
     }
 
-    /// Closes the gate, and waits for the other runs to end. `None` if the suspect is not wanted any more: another one
-    /// that ran before it may have had it given back.
+    /// Closes the gate, and waits for the other runs to end. `None` if `is_wanted` returns `false`: an earlier suspect
+    /// may have released this one while it waited.
     pub(crate) async fn enter_alone(&self, is_wanted: impl Fn() -> bool) -> Option<Pass<'_>> {
         let start = self.start.write().await;
         if !is_wanted() {

@@ -1,10 +1,10 @@
-//! An instant that also tells how long the machine slept.
+//! An instant whose elapsed time includes the time that the machine was suspended.
 
 use std::time::{Duration, Instant, SystemTime};
 
-/// An instant of this process. A lease goes on to lapse while the machine sleeps, when [`Instant`] stands still on many
-/// systems; the clock of the day goes on, but may be set back. So the longer of both times counts. A clock that is set
-/// forward makes a lease look older than it is, and its message is given back once more often than need be.
+/// An instant of this process. A lease keeps running out while the machine is suspended, but [`Instant`] stops then on
+/// many systems. The wall clock keeps going, but may be set back. So the longer of the two elapsed times counts. A wall
+/// clock that is set forward makes a lease look older than it is, which at worst releases its message needlessly.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Moment {
     at: Instant,
@@ -21,7 +21,7 @@ impl Moment {
         self.at.elapsed().max(self.time_of_day.elapsed().unwrap_or_default())
     }
 
-    /// The same moment as a machine sees it that slept so long since then.
+    /// This moment as it would look if the machine had been suspended for `length` since.
     #[cfg(test)]
     pub(crate) fn before_a_sleep_of(self, length: Duration) -> Self {
         Self { time_of_day: self.time_of_day - length, ..self }

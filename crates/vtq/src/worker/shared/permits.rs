@@ -18,8 +18,8 @@ impl Permits {
         self.semaphore.acquire().await.expect("the semaphore is never closed")
     }
 
-    /// How many messages one shard may fetch at a time: its part of what is free. It is one even if nothing is, or a busy
-    /// shard would keep the others out for good.
+    /// How many messages one shard may fetch at a time: its share of the free permits. At least one, or a busy shard
+    /// could starve the others.
     pub(crate) fn share(&self) -> usize {
         self.semaphore.available_permits().div_ceil(self.shards).max(1)
     }

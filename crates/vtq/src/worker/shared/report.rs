@@ -1,4 +1,4 @@
-//! What the settler is told: deliveries that ended, and suspects that are about to start.
+//! Reports to the settler: deliveries that ended, and suspects that are about to start.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use tokio::sync::oneshot;
 use crate::message::Lease;
 use crate::worker::handler::outcome::Outcome;
 
-/// What the settler is to write down.
+/// Something for the settler to record.
 #[derive(Debug)]
 pub(crate) enum Report {
     Ended(Ended),
     Starting(Starting),
 }
 
-/// A suspect that waits until the database knows that it starts.
+/// A suspect that waits until its start is recorded in the database.
 #[derive(Debug)]
 pub(crate) struct Starting {
     pub(crate) queue: usize,
     pub(crate) lease: Lease,
-    /// Gets a signal when the database knows.
+    /// Signalled when the start is recorded.
     pub(crate) recorded: oneshot::Sender<()>,
 }
 

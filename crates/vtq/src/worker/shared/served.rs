@@ -13,7 +13,7 @@ use crate::worker::mutex::lock;
 use crate::worker::shared::breaker::Breaker;
 use crate::worker::shared::wake::News;
 
-/// A queue that is served, and what it is set to.
+/// A queue that this worker serves, with its settings.
 #[derive(Debug)]
 pub(crate) struct ServedQueue {
     pub(crate) name: QueueName,
@@ -27,7 +27,7 @@ pub(crate) struct ServedQueue {
     news: AtomicU8,
 }
 
-/// What a queue is set to, as far as the engine needs it.
+/// The settings of a queue that the engine needs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct QueueSetting {
     pub(crate) visibility_timeout: Duration,
@@ -62,12 +62,12 @@ impl ServedQueue {
         self.news.fetch_or(news as u8, Ordering::SeqCst);
     }
 
-    /// Tells whether the queue has this news, and takes it back.
+    /// Returns whether the queue has this news, and clears it.
     pub(crate) fn take(&self, news: News) -> bool {
         self.news.fetch_and(!(news as u8), Ordering::SeqCst) & news as u8 != 0
     }
 
-    /// Tells of a pause that began, was changed or has ended since it was like this.
+    /// Emits an event if the queue's pause differs from `before`.
     pub(crate) fn emit_pause(&self, before: Option<Pause>, events: &Events) {
         let now = lock(&self.setting).pause.clone();
         if now == before {

@@ -11,8 +11,8 @@ use crate::worker::handler::AnyHandler;
 use crate::worker::mutex::lock;
 use crate::worker::shared::permits::Permits;
 
-/// How far ahead of the handlers messages are fetched, for each worker that polls the queue: as many as they handle in
-/// this time. Slow handlers get nothing ahead, so that what waits stays visible to other workers.
+/// The worker prefetches as many messages as its handlers process in this time, multiplied by the number of workers
+/// that poll the queue. Slow handlers get no prefetch, so that waiting messages stay visible to other workers.
 const PREFETCH: Duration = Duration::from_millis(30);
 const MOST_PREFETCHED: usize = 1000;
 /// How many outcomes may wait to be recorded before fetching pauses.
@@ -21,7 +21,7 @@ const MOST_UNSETTLED: usize = 2000;
 /// A capsule at work: its slots, and the messages that wait for one.
 #[derive(Debug)]
 pub(crate) struct Slots {
-    /// The queues, by their index in `Shared::queues`, the one served first in front.
+    /// The queues, by their index in `Shared::queues`, in the order in which they are served.
     pub(crate) queues: Vec<usize>,
     pub(crate) concurrency: usize,
     pub(crate) handler: Arc<dyn AnyHandler>,
@@ -67,8 +67,8 @@ impl Slots {
         Self { queues, concurrency, handler, permits: None, state: Mutex::new(state) }
     }
 
-    /// How many messages it is worth to fetch now: none while more than half of what is fetched ahead still waits, so
-    /// that reads are few and large. Workers that share a queue poll less often, and fetch further ahead.
+    /// How many messages to fetch now: none while more than half of the prefetch is still waiting, so that reads are
+    /// few and large. Workers that share a queue poll less often, and prefetch more.
     pub(crate) fn room(&self, held: usize, prefetch_factor: u32) -> usize {
         let mut state = lock(&self.state);
         state.measure();
@@ -102,7 +102,7 @@ impl Slots {
         Some(delivery)
     }
 
-    /// With shards, waits for a permit to run; says whether it may be worth to fetch more.
+    /// With shards, waits for a permit to run. Also returns whether it may be time to fetch more.
     pub(crate) async fn permit(&self) -> (Option<SemaphorePermit<'_>>, bool) {
         let Some(permits) = &self.permits else { return (None, false) };
         let permit = permits.take().await;
@@ -111,7 +111,8 @@ impl Slots {
         (Some(permit), state.unstarted() <= state.low_water)
     }
 
-    /// Gives the slot of a run that ended to the next message, or back; says whether it may be worth to fetch more.
+    /// Passes the slot of an ended run to the next message, or frees it. Also returns whether it may be time to fetch
+    /// more.
     pub(crate) fn pass_slot_on(&self) -> (Option<Delivery>, bool) {
         let mut state = lock(&self.state);
         state.ended += 1;
@@ -151,7 +152,7 @@ mod tests {
     use super::*;
     use crate::worker::{Outcome, handler_fn};
 
-    /// Four slots whose handlers get through so many messages a second.
+    /// Four slots whose handlers process `rate` messages a second.
     fn slots(rate: f64) -> Slots {
         let handler = Arc::new(handler_fn(|_, _| async { Outcome::Done }));
         let slots = Slots::new(vec![0], 4, handler);

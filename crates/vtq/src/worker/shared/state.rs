@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) handlers: Handle,
     /// Held for moments, never while waiting for anything.
     pub(crate) flights: Mutex<Flights>,
-    /// Tells the settler what to write down.
+    /// Sends the settler what it has to record.
     pub(crate) reports: mpsc::UnboundedSender<Report>,
     /// Wakes the fetcher.
     pub(crate) wake: Wake,
@@ -56,20 +56,20 @@ pub(crate) struct Shared {
     pub(crate) gate: Arc<SuspectGate>,
     /// Which shard this engine serves, where the worker has several.
     pub(crate) shard: Option<Shard>,
-    /// Held by the part of the worker that waits to connect again. Only one does so at a time, so that a server that is
-    /// away is not asked by all of them.
+    /// Held by the part of the worker that waits to reconnect. The parts take turns, so that they do not all keep
+    /// trying an unreachable server.
     pub(crate) connecting: tokio::sync::Mutex<()>,
-    /// Held by the fetcher from a claim until what it brought is in the flights.
+    /// Held by the fetcher from the start of a claim until its messages are in `flights`.
     pub(crate) claiming: tokio::sync::Mutex<()>,
     /// What the engine has done so far.
     tally: Mutex<Stopped>,
-    /// What is yet to be handed in.
+    /// The statistics that have not been sent to the database yet.
     pub(crate) figures: Mutex<Figures>,
     pub(crate) last_claim: Mutex<Option<Instant>>,
     pub(crate) standstills: Standstills,
     /// This worker's number in the database.
     holder: AtomicI32,
-    /// Whether the listener hears; nothing until that is known.
+    /// Whether the listener receives notifications; `None` until that is known.
     hearing: Mutex<Option<bool>>,
     /// How many notifications of queues the listener has heard.
     notified_ct: AtomicU64,
@@ -154,7 +154,7 @@ impl Shared {
         engines.filter_map(Weak::upgrade).filter(|shared| !std::ptr::eq(&**shared, self)).collect()
     }
 
-    /// Takes note of the number that the database gives this worker.
+    /// Stores the number that the database has assigned to this worker.
     pub(crate) fn set_holder(&self, holder: i32) {
         self.holder.store(holder, Ordering::Release);
     }
@@ -163,8 +163,8 @@ impl Shared {
         self.holder.load(Ordering::Acquire)
     }
 
-    /// Takes note whether PostgreSQL's notifications arrive. While they do, the worker asks senders to notify, and polls
-    /// seldom for messages and for changed schedules.
+    /// Records whether PostgreSQL's notifications arrive. While they do, the worker asks senders to notify, and polls
+    /// less often for messages and for changed schedules.
     pub(crate) fn set_hearing(&self, hears: bool) {
         *lock(&self.hearing) = Some(hears);
     }
@@ -173,7 +173,7 @@ impl Shared {
         *lock(&self.hearing) == Some(true)
     }
 
-    /// Takes note that a sender has notified on this channel, and wakes the fetcher.
+    /// Counts a notification on this channel, and wakes the fetcher.
     pub(crate) fn notified(&self, channel: &str) {
         self.notified_ct.fetch_add(1, Ordering::Relaxed);
         for queue in (0..self.queues.len()).filter(|&queue| self.queues[queue].channel == channel) {
@@ -223,13 +223,14 @@ impl Shared {
         self.workers_of(queue).clamp(1, MOST_POLLERS)
     }
 
-    /// The factor, 1 to 10, by which polls and maintenance of quiet queues slow down: a hundred cost no more than ten.
+    /// The factor, 1 to 10, by which polls and maintenance of quiet queues slow down, so that 100 queues cost no more
+    /// than 10.
     pub(crate) fn slowdown(&self) -> f64 {
         self.queues.len().clamp(10, 100) as f64 / 10.0
     }
 
-    /// For how many polls a capsule of these queues fetches ahead. None where a queue has a `max_in_flight`: messages
-    /// that wait here would keep other workers from running theirs.
+    /// The multiplier for the prefetch of a capsule with these queues. Zero if one of them has a `max_in_flight`:
+    /// messages that wait here would use up the limit, and keep other workers from running theirs.
     pub(crate) fn prefetch_factor(&self, queues: &[usize]) -> u32 {
         if queues.iter().any(|&queue| lock(&self.queues[queue].setting).is_capped) {
             return 0;
@@ -249,8 +250,8 @@ impl Shared {
         leases.min().unwrap_or(Duration::from_secs(30))
     }
 
-    /// How long this process may stand still without a lease having lapsed. Leases are lengthened every third of their
-    /// time, so that two thirds are left at the least.
+    /// How long this process may be suspended without losing a lease. Leases are extended every third of their
+    /// duration, so at least two thirds are always left.
     pub(crate) fn half_lease(&self) -> Duration {
         self.shortest_lease() / 2
     }
@@ -262,7 +263,7 @@ impl Shared {
     }
 }
 
-/// Host, pid and a random part: a process that takes the place of another is not taken for it.
+/// Host, pid and a random part, so that a restarted process with the same pid gets a different id.
 fn worker_id() -> String {
     let host = whoami::hostname().unwrap_or_else(|_| "unknown".into());
     format!("{host}:{}:{:08x}", std::process::id(), rand::random::<u32>())

@@ -1,6 +1,6 @@
 //! What a worker has done, in numbers.
 
-/// How a worker came to its end.
+/// The final counts of a worker's runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stopped {

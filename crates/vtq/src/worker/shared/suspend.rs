@@ -1,4 +1,4 @@
-//! Notices that this process, or its machine, stood still: its leases may have lapsed meanwhile.
+//! Detects that this process or its machine was suspended (a standstill), so that its leases may have lapsed.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Default for Standstills {
 }
 
 impl Standstills {
-    /// Takes note that the process is awake, and of a standstill if the last time was `limit` ago.
+    /// Records that the process is running, and records a standstill if the previous check was at least `limit` ago.
     pub(crate) fn check(&self, limit: Duration) {
         let mut state = lock(&self.state);
         let before = std::mem::replace(&mut state.seen_at, Moment::now());
@@ -34,7 +34,7 @@ impl Standstills {
         }
     }
 
-    /// Tells once since when the process stood still, if it did so for `limit`.
+    /// Returns and clears the start of a standstill that lasted at least `limit`.
     pub(crate) fn take(&self, limit: Duration) -> Option<Moment> {
         self.check(limit);
         lock(&self.state).stood_since.take()

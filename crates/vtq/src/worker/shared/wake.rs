@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tokio::sync::Notify;
 
-/// Why the fetcher may have something to do. The earlier a reason stands here, the more is to be read.
+/// Why the fetcher may have something to do, the most urgent reason first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WakeReason {
     /// Notifications may have been missed: every queue is to be read from its start.
@@ -22,9 +22,9 @@ pub(crate) enum WakeReason {
 pub(crate) enum News {
     /// A sender has notified.
     Notified = 1,
-    /// What this process settled is due again later, or lets another message run.
+    /// This process settled a message that will be retried, or whose end lets another message run.
     Unblocked = 2,
-    /// Messages are to be had that lie before the read position.
+    /// Messages are available before the read position.
     BeforePosition = 4,
 }
 
@@ -38,7 +38,7 @@ impl WakeReason {
 #[derive(Debug, Default)]
 pub(crate) struct Wake {
     given: AtomicU8,
-    /// The reasons that the wait under way is for. No other ends it, so that a run's end costs an idle fetcher nothing.
+    /// The reasons that the current wait is for. Others do not wake it, so the end of a run costs an idle fetcher nothing.
     awaited: AtomicU8,
     notify: Notify,
 }

@@ -11,7 +11,7 @@ use crate::worker::mutex::lock;
 use crate::worker::shared::figures::HandIn;
 use crate::worker::shared::state::Shared;
 
-/// How often it is tried at the worker's end. The database keeps the first of them that arrives.
+/// How often the figures are sent at shutdown, at most. The database ignores duplicates.
 const TRIES_AT_END: usize = 3;
 
 /// Hands in what is due.

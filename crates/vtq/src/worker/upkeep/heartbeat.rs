@@ -11,8 +11,8 @@ use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::Starting;
 use crate::worker::shared::state::Shared;
 
-/// How long a run goes on before the database is told that it has started, should no heartbeat have said so. A run
-/// that dies sooner counts as one that never started.
+/// A run's start is recorded in the database after this long, unless a heartbeat has already done so. If the worker
+/// dies sooner, the run counts as never started.
 const RECORD_START_AFTER: Duration = Duration::from_secs(1);
 
 /// When this process last lengthened its leases.
@@ -48,7 +48,7 @@ impl Heartbeat {
     }
 }
 
-/// Lengthens leases; what is missing from the answer is lost. False when the database did not answer.
+/// Extends leases, and cancels the runs whose leases turn out to be lost. Returns `false` if the statement failed.
 async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[(Lease, bool)]) -> bool {
     let (name, length) = (&shared.queues[queue].name, shared.visibility_timeout(queue));
     let extended = session.run("extend leases", |client| async move {
@@ -70,11 +70,11 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[
     true
 }
 
-/// Tells the database of suspects that are about to start, and gives the signal that their start waits for. Those that
-/// it could not be told of stay in the list.
+/// Records the starts of waiting suspects in the database, and signals each that it may run. Suspects whose start could
+/// not be recorded stay in the list.
 pub(crate) async fn record_starts(shared: &Shared, session: &mut Session, starting: &mut Vec<Starting>) {
     for one in std::mem::take(starting) {
-        // A heartbeat passes over messages that are locked, but this start must be written down.
+        // A heartbeat skips locked messages without an error, so check for a lock first: this start must be recorded.
         if !is_locked(shared, session, &one).await
             && extend(shared, session, one.queue, &[(one.lease, true)]).await
         {

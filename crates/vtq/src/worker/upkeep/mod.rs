@@ -1,5 +1,5 @@
-//! What a worker writes by the clock, on the settler's connection: `heartbeat.rs` lengthens its leases, `sign_of_life.rs`
-//! says that it lives, and `figures.rs` hands in its figures.
+//! The worker's periodic writes, on the settler's connection: `heartbeat.rs` extends its leases, `sign_of_life.rs`
+//! reports that it is alive, and `figures.rs` sends its statistics.
 
 mod figures;
 pub(super) mod heartbeat;
@@ -12,7 +12,7 @@ use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
 use crate::worker::upkeep::sign_of_life::SignOfLife;
 
-/// What is due when.
+/// The state of the periodic writes.
 #[derive(Debug)]
 pub(super) struct Upkeep {
     /// Ticks whenever something may be due.

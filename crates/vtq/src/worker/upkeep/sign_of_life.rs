@@ -1,4 +1,4 @@
-//! The worker's row in `vtq._worker`, by which `vtq status` knows that it lives. The answer brings the queues' settings.
+//! The worker's row in `vtq._worker`, which shows `vtq status` that it is alive. Each update returns the queues' settings.
 
 use std::time::{Duration, Instant};
 
@@ -12,25 +12,26 @@ use crate::worker::mutex::lock;
 use crate::worker::shared::served::{Pause, QueueSetting};
 use crate::worker::shared::state::Shared;
 
-/// How often a process says in `vtq._worker` that it lives.
+/// How often a worker updates its row in `vtq._worker`.
 const SIGN_EVERY: Duration = Duration::from_secs(15);
-/// The same, for one that holds nothing: ten idle workers together stay under a statement a second.
+/// The interval for a worker without messages: ten idle workers together stay under a statement a second.
 const SIGN_EVERY_WHEN_IDLE: Duration = Duration::from_secs(60);
-/// The same, after the first sign and while others join: workers start together and are to know of each other soon.
+/// The interval after the first sign and while other workers join: workers start together, and should count each other
+/// soon.
 const SECOND_SIGN_AFTER: Duration = Duration::from_secs(1);
 
-/// When this process last said that it lives.
+/// When this worker last gave a sign of life.
 #[derive(Debug, Default)]
 pub(super) struct SignOfLife {
     last_sign: Option<Instant>,
-    /// Whether it has said so more than once, and found no new workers the last time.
+    /// Whether it has given more than one sign, and the last one found no new workers.
     is_known: bool,
-    /// What it last said of its listener.
+    /// The listener's state in the last sign.
     last_listener: Option<&'static str>,
 }
 
 impl SignOfLife {
-    /// Says that the process lives when it is time, and takes note of what the queues are set to.
+    /// Gives a sign of life if one is due, and stores the queues' settings that it returns.
     pub(super) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
         let every = match self.last_sign {
             Some(_) if !self.is_known => SECOND_SIGN_AFTER,
@@ -55,7 +56,7 @@ impl SignOfLife {
     }
 }
 
-/// Says that this process lives. Answers what its queues are set to; a queue that is gone is missing.
+/// Gives a sign of life. Returns the settings of the worker's queues, omitting queues that do not exist.
 pub(crate) async fn sign<C: Caller>(shared: &Shared, client: &C) -> Result<Vec<(String, QueueSetting)>> {
     let what = "give a sign of life";
     let host = host(&shared.worker_id);
@@ -96,7 +97,7 @@ fn host(worker_id: &str) -> &str {
     worker_id.rsplitn(3, ':').last().unwrap_or(worker_id)
 }
 
-/// Takes this process's rows out of the database. A failure leaves them to their expiry.
+/// Deletes this worker's rows from the database. If that fails, they expire by themselves.
 pub(crate) async fn leave(shared: &Shared, session: &mut Session) {
     let Some(client) = session.client().await else { return };
     if let Err(error) = session.bounded("leave", sign_off(&*client, &shared.worker_id)).await {
@@ -104,13 +105,13 @@ pub(crate) async fn leave(shared: &Shared, session: &mut Session) {
     }
 }
 
-/// Takes back what [`sign`] has written.
+/// Deletes what [`sign`] has written.
 pub(crate) async fn sign_off(client: &impl Caller, worker_id: &str) -> Result<()> {
     call::rows(client, "leave", sql::WORKER_STOPS, &[&worker_id]).await.map(drop)
 }
 
 impl crate::connect::Vtq {
-    /// Takes a worker off the list that was dropped, and so did not do so itself. For `vtq start`.
+    /// Unregisters a worker that was dropped, and so could not unregister itself. For `vtq start`.
     #[doc(hidden)]
     pub async fn worker_left(&self, worker_id: &str) -> Result<()> {
         let ask = |shard: Self| async move {
