@@ -1,4 +1,5 @@
-//! Applying `sql/` to a database: the baseline if it is new, migrations once each, functions whenever they changed.
+//! Installs `sql/` in a database: the baseline if the database is new, each migration once, and the functions whenever
+//! they have changed.
 
 mod file;
 pub(crate) mod functions;
@@ -23,7 +24,7 @@ use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
 use crate::sql::{self, MIGRATIONS, Migration, SCHEMA_FILE, install};
 
-/// What an error says could not be done.
+/// The name of the operation in error messages.
 const WHAT: &str = "migrate";
 
 impl Vtq {
@@ -36,15 +37,15 @@ impl Vtq {
     /// tables and functions, queues missing from the catalogue, and the ids of new messages.
     ///
     /// # Errors
-    /// [`ErrorKind::NewerSchema`] when a newer vtq was here, or a released migration is not the one that this library
-    /// knows; [`ErrorKind::PermissionDenied`], with the GRANT that is missing. Nothing is changed then.
+    /// [`ErrorKind::NewerSchema`] when a newer vtq has migrated the database, or a released migration differs from this
+    /// library's; [`ErrorKind::PermissionDenied`], with the GRANT that is missing. Nothing is changed then.
     pub async fn migrate(&self) -> Result<MigrateReport> {
         self.bring_up_to_date(false).await
     }
 
     /// Does what [`migrate`](Self::migrate) does, and installs the schema `pgmq`, which PGMQ's clients work with.
     ///
-    /// From then on, `migrate` keeps that up to date, too.
+    /// From then on, `migrate` keeps that schema up to date too.
     ///
     /// # Errors
     /// As [`migrate`](Self::migrate); [`ErrorKind::Refused`] in a database that has PGMQ itself.
@@ -75,7 +76,7 @@ impl Vtq {
         answer
     }
 
-    /// Tells whether the database's schema is what this library works with.
+    /// Returns whether the database's schema is the one that this library needs.
     ///
     /// # Errors
     /// As [`migrate`](Self::migrate).
@@ -122,7 +123,7 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     let mut tx = client.start_transaction().await.map_err(failed)?;
     call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[&LOCK]).await?;
 
-    // 1. What is there.
+    // 1. The current state.
     let history = History::load(&tx).await?;
     history.check()?;
     let schema = Schema::load(&tx).await?;
@@ -135,7 +136,7 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     tx.batch_execute(settings).await.map_err(failed)?;
     run_migrations(&tx, &history, schema, &mut report).await?;
 
-    // 3. The functions, and with them what each queue has of its own.
+    // 3. The functions, including each queue's own.
     report.installed_functions = functions::install_if_changed(&tx, &history).await?;
     let params: Params<'_> = &[&report.installed_functions];
     report.remarks.extend(call::values::<_, String>(&tx, WHAT, install::REPAIR, params).await?);
@@ -150,7 +151,7 @@ async fn migrate(client: &mut NamingClient, is_pgmq_wanted: bool) -> Result<Migr
     Ok(report)
 }
 
-/// Lets these roles run the new functions too, and returns a remark for each that could not be granted them.
+/// Grants these roles EXECUTE on the new functions too, and returns a remark for each grant that failed.
 async fn grant_all_functions(tx: &mut Transaction<'_>, roles: &[String]) -> Result<Vec<String>> {
     let mut remarks = Vec::new();
     for role in roles {

@@ -1,4 +1,4 @@
-//! The functions: installing them, and whether those in a database are as this library installs them.
+//! Installs the SQL functions, and checks whether those in a database match this library's.
 
 use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
@@ -10,7 +10,7 @@ use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
 use crate::sql::{self, File, install};
 
-/// Installs all functions, unless those in the database are this library's. Returns whether it did.
+/// Installs all functions, unless those in the database already match. Returns whether it installed them.
 pub(super) async fn install_if_changed<C: GenericClient + Caller>(
     client: &C,
     history: &History,
@@ -87,7 +87,7 @@ struct Definition<'a> {
     is_definer: bool,
 }
 
-/// What stands before the name of each function of a file.
+/// The text that precedes each function's name in a file.
 const CREATE: &str = "\nCREATE OR REPLACE FUNCTION ";
 
 impl<'a> Definition<'a> {
@@ -96,7 +96,7 @@ impl<'a> Definition<'a> {
         file.text.split(CREATE).skip(1).filter_map(Self::of)
     }
 
-    /// Reads one function, from its name on.
+    /// Parses one function. `text` starts at its name.
     fn of(text: &'a str) -> Option<Self> {
         let mut parts = text.split("$$");
         let (head, body) = (parts.next()?, parts.next()?);

@@ -17,12 +17,12 @@ pub(super) const FUNCTIONS_VERSION: i32 = 0;
 /// The version under which the checksum of the PGMQ functions is recorded. Older releases ignore this row.
 pub(super) const PGMQ_VERSION: i32 = -1;
 
-/// What a database says about its schema.
+/// Whether a database's schema is up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaState {
-    /// It is what this library works with.
+    /// The schema is the one that this library needs.
     Current,
-    /// There is none, or an older one: `vtq migrate` brings it up to date.
+    /// The schema is missing or older: `vtq migrate` brings it up to date.
     Behind,
 }
 

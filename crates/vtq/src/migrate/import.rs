@@ -42,7 +42,7 @@ pub struct ImportedQueue {
 pub struct ImportReport {
     /// The queues in order of name.
     pub queues: Vec<ImportedQueue>,
-    /// What is left to do by hand: a sentence for each.
+    /// The remaining manual steps, one sentence each.
     pub remarks: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ enum Direction {
 }
 
 impl Direction {
-    /// Tells whether there is nothing to do, and refuses what cannot be done.
+    /// Returns whether there is nothing left to do, or an error if the switch is impossible.
     fn is_done(self, found: PgmqSchema) -> Result<bool> {
         let refuse = |why: &str| Err(Error::new(ErrorKind::Refused, why.to_owned()));
         match (self, found) {
@@ -82,17 +82,18 @@ enum PgmqSchema {
 impl Vtq {
     /// Takes over the queues of an installed PGMQ, with their messages, archives and rights.
     ///
-    /// Its clients go on. Live messages are copied first. Then the clients wait for a moment: what has changed is copied
-    /// again, and from then on they work with vtq. `patience` is how long they may have to wait before that, for a
-    /// transaction that uses a queue; after that this lets them go first, and tries again. `progress` hears how many more
-    /// messages have been copied. What PGMQ had is kept in schema `pgmq_before_vtq`.
+    /// PGMQ's clients keep running. Live messages are copied first. Then the clients are blocked briefly while the
+    /// changes since are copied, and from then on they use vtq. `patience` limits how long they are blocked while the
+    /// import waits for a transaction that uses a queue; after that the import lets them run, and tries again.
+    /// `progress` is called with the number of messages in each copied batch. PGMQ's own schema is kept as
+    /// `pgmq_before_vtq`.
     ///
-    /// A call that was cut short changes nothing for the clients, and the next one goes on where it was. Where all is
-    /// done, it returns an empty report. [`migrate`](Self::migrate) comes first.
+    /// An interrupted call does not affect the clients, and the next call resumes it. If the import is already
+    /// complete, the report is empty. Call [`migrate`](Self::migrate) first.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where there is no PGMQ, or a queue of vtq has messages of its own and the name of one of
-    /// PGMQ's. Its clients then go on with PGMQ.
+    /// [`ErrorKind::Refused`] if PGMQ is not installed, or a vtq queue with the name of a PGMQ queue already has
+    /// messages. The clients then keep using PGMQ.
     pub async fn import_pgmq(
         &self,
         patience: Duration,
@@ -108,10 +109,10 @@ impl Vtq {
         answer
     }
 
-    /// Gives PGMQ its schema back, with what its queues have now: those that were made since, too.
+    /// Restores PGMQ's schema with the current contents of its queues, including queues created since the import.
     ///
-    /// What workers of vtq have archived goes to the archives of PGMQ. The queues are no queues of vtq any more, and the
-    /// record of their attempts goes. `patience` and `progress` are those of [`import_pgmq`](Self::import_pgmq).
+    /// Messages that vtq's workers have archived go to PGMQ's archives. The queues are removed from vtq, together with
+    /// their recorded attempts. `patience` and `progress` are as in [`import_pgmq`](Self::import_pgmq).
     ///
     /// # Errors
     /// [`ErrorKind::Refused`] where nothing was imported, where `pgmq_before_vtq` has been dropped, or while a queue has dead

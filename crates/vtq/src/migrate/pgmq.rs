@@ -15,9 +15,9 @@ use crate::sql::{self, install};
 pub(super) enum Layer {
     /// The functions are neither installed nor requested.
     Unwanted,
-    /// It is wanted, and the schema is missing or empty.
+    /// The functions are requested, and the schema is missing or empty.
     Missing { has_schema: bool },
-    /// It is there.
+    /// vtq's functions are installed.
     Ours,
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn install<C: GenericClient + Caller>(
     Ok(())
 }
 
-/// Installs the functions into a schema `pgmq` that is there, and writes down that they are.
+/// Installs the functions into an existing schema `pgmq`, and records their checksum.
 pub(super) async fn install_files<C: GenericClient + Caller>(client: &C) -> Result<()> {
     for file in sql::PGMQ {
         functions::install(client, file).await?;

@@ -6,8 +6,8 @@ use crate::shards::merge::Merge;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MigrateReport {
-    /// The migrations that were applied now, by number and name; empty when there was nothing to do. Of a new
-    /// database: all, since its baseline stands for them.
+    /// The migrations that this call applied, by number and name; empty when there was nothing to do. For a new
+    /// database these are all migrations, since the baseline replaces them.
     pub applied: Vec<(i32, &'static str)>,
     /// The migrations that had run but had to be recorded again, as after a schema-only restore.
     pub recorded: Vec<(i32, &'static str)>,
@@ -22,7 +22,7 @@ pub struct MigrateReport {
 }
 
 impl MigrateReport {
-    /// The report of a migration to this version that has done nothing yet.
+    /// An empty report for a migration to `version`.
     pub(super) fn new(version: i32) -> Self {
         let (applied, recorded, remarks) = Default::default();
         Self { applied, recorded, installed_functions: false, installed_pgmq: false, version, remarks }

@@ -11,7 +11,7 @@ use crate::sql::{MIGRATIONS, Migration, SCHEMA_FILE, install};
 
 const WHAT: &str = "look up the schema";
 
-/// Brings the tables of the catalogue up to date, and writes down each migration.
+/// Brings the tables of the catalogue up to date, and records each migration.
 pub(super) async fn run_migrations<C: GenericClient + Caller>(
     client: &C,
     history: &History,
@@ -52,7 +52,7 @@ async fn create_schema<C: GenericClient>(client: &C, schema: Schema) -> Result<(
 }
 
 /// Runs a migration that is not on record, and returns whether anything was left to do. A restore may have lost the
-/// record, so what the schema already shows of the migration is left out.
+/// record, so steps whose effect is already in the schema are skipped.
 async fn catch_up<C: GenericClient + Caller>(client: &C, migration: &Migration) -> Result<bool> {
     let mut has_run = false;
     for file in migration.files {

@@ -49,14 +49,14 @@ impl ReadOptions {
 const HAS_LANE: usize = 12;
 const MAX_ATTEMPTS: usize = 13;
 
-/// How long a quick claim waits for a row.
+/// How long a quick claim waits for a row lock.
 const QUICK_CLAIM_LOCK_TIMEOUT: &str = "50ms";
 
 /// A place in the line of one priority level.
 pub(crate) type Position = (DateTime<Utc>, MessageId);
 
-/// Places after which a read begins, one for each priority level. A place without an instant is the start of the line.
-/// If other workers have been given messages further on, the read begins after those, unless the place has no message.
+/// The positions after which a read begins, one for each priority level. No `ready_at` means the start of the line. A
+/// quick claim also skips the messages that other workers were given, unless the position has no `msg_id`.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     pub(crate) ready_at: Vec<Option<DateTime<Utc>>>,
@@ -87,12 +87,12 @@ pub(crate) async fn read<C: Caller>(
 #[derive(Debug)]
 pub(crate) struct Claimed {
     pub(crate) message: Message,
-    /// Whether other messages may wait for its end, in a group or for an exclusive key.
+    /// Whether other messages may be waiting for this one to end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
 }
 
-/// Reads as a worker does: after its read positions, and under its number. A quick claim takes the short cut of
-/// `sql/quick_claim.sql`, and fails if the queue lacks that or it meets a lock.
+/// Reads for a worker: after its read positions, and with its number as the holder. With `is_quick` it uses
+/// `sql/quick_claim.sql`, and fails if the queue lacks that function or a row stays locked.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -126,7 +126,7 @@ pub(crate) async fn claim<C: Caller>(
     Ok(claimed)
 }
 
-/// Tells after which places the messages begin that have never run; nothing where none is due.
+/// Returns the read positions of the first messages that have never run, or `None` if no such message is due.
 pub(crate) async fn untried<C: Caller>(client: &C, queue: &QueueName) -> Result<Option<Positions>> {
     let what = format!("look for what has never run in queue `{queue}`");
     let params: Params<'_> = &[&queue.as_str()];
@@ -134,8 +134,8 @@ pub(crate) async fn untried<C: Caller>(client: &C, queue: &QueueName) -> Result<
     Ok(places.map(|places| places.into_iter().map(|ready_at| (Some(ready_at), None)).collect()))
 }
 
-/// Puts the messages of each priority level into the order of the line, which a worker's read does not promise. The
-/// order of the levels is left alone: it says which comes first.
+/// Sorts the messages of each priority level into the order of the line, which a quick claim does not guarantee. The
+/// order of the levels is kept, because the database has already decided it.
 fn line_up(claimed: &mut [Claimed]) {
     for level in claimed.chunk_by_mut(|one, next| one.message.priority == next.message.priority) {
         // Most reads bring them in order, and a sort finds that out in one pass.

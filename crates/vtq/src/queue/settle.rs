@@ -20,9 +20,9 @@ use crate::sql::wire::{Interval, Json};
 #[must_use = "a lost lease means that another reader may be running the message"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Settled {
-    /// It was, and the call did what it says.
+    /// The lease was held, and the call took effect.
     Done,
-    /// It was not: the message was delivered again, settled or cancelled. Nothing has changed.
+    /// The lease was lost: the message was delivered again, settled or cancelled. Nothing has changed.
     LeaseLost,
 }
 
@@ -37,13 +37,13 @@ pub enum Fate {
     },
     /// It is among the dead letters: no run is left.
     Dead,
-    /// It is in the archive: a newer message with its unique key goes before it.
+    /// It is in the archive: a newer message with its unique key has replaced it.
     Superseded,
     /// The lease was not held. Nothing has changed.
     LeaseLost,
 }
 
-/// The number of the worker whose lease it must be; `None` for a caller that is not a worker.
+/// The number of the worker that must hold the lease; `None` for a caller that is not a worker.
 type Holder = Option<i32>;
 
 /// The first three parameters of every function that takes many leases.
@@ -94,7 +94,7 @@ pub(crate) async fn extend<C: Caller>(
     call::own_values(client, &what, &sql::own::extend(queue), sql::EXTEND, &params).await
 }
 
-/// Lengthens leases without waiting for the disk, and says of each whether its run has started.
+/// Extends leases without waiting for the WAL flush, and reports for each lease whether its run has started.
 pub(crate) async fn heartbeat<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -126,7 +126,7 @@ pub(crate) async fn endings<C: Caller>(
     rows.iter().map(|row| Ok((call::column(row, 0, &what)?, call::column(row, 1, &what)?))).collect()
 }
 
-/// Tells which messages another transaction has locked.
+/// Returns the messages that another transaction has locked.
 pub(crate) async fn locked<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -173,7 +173,7 @@ pub(crate) async fn fail<C: Caller>(
     fate(&call::row(client, &what, sql::FAIL, params).await?, &what)
 }
 
-/// Settles many as failed, all or none, and answers in their order. With a reason they are dead.
+/// Fails a batch atomically, and returns the results in the order of `leases`. With a `reason`, dead-letters it instead.
 pub(crate) async fn fail_batch<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -193,7 +193,7 @@ pub(crate) async fn fail_batch<C: Caller>(
     call::rows(client, &what, statement, &params).await?.iter().map(|row| fate(row, &what)).collect()
 }
 
-/// Gives many deliveries back for later, all or none, and answers in their order.
+/// Defers a batch atomically, and returns the results in the order of `leases`.
 pub(crate) async fn defer_batch<C: Caller>(
     client: &C,
     queue: &QueueName,
@@ -234,14 +234,14 @@ impl<'a> Verb<'a> {
 
 /// What `vtq._fail_many` answers for one delivery.
 pub(crate) struct Answer {
-    /// As `vtq.fail` words it. `None`: nothing is recorded.
+    /// An outcome of `vtq.fail`, such as `retry`. `None`: nothing was recorded.
     pub(crate) outcome: Option<String>,
     pub(crate) visible_at: Option<DateTime<Utc>>,
     /// Why the verb was refused.
     pub(crate) refusal: Option<Error>,
 }
 
-/// Settles a worker's deliveries, each by its own verb, and answers in their order; see `sql/settle/many.sql`.
+/// Settles a worker's deliveries, each with its own verb, and returns the results in order; see `sql/settle/many.sql`.
 pub(crate) async fn fail_many<'a, C: Caller>(
     client: &C,
     queue: &QueueName,
