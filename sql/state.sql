@@ -104,7 +104,7 @@ SET search_path = pg_catalog
 AS $$
     SELECT $sql$CASE
                             WHEN m.vt = m.ready_at
-                                AND m.read_ct < coalesce(m.max_attempts, setting.max_attempts)
+                                AND m.read_ct < coalesce(m.max_attempts, setting.max_attempts) - m.unstarted_ct
                                 AND (least(m.expires_at, m.retry_until) > started) IS NOT FALSE
                                 AND NOT m.is_key_free
                                 THEN true

@@ -60,6 +60,17 @@ async fn a_death_that_had_to_wait_keeps_its_reason() {
 }
 
 #[tokio::test]
+async fn a_message_that_waits_to_die_is_not_read_again() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q'); DROP TABLE vtq.q_dlq").await;
+    s.run("SELECT vtq._fail_without_dlq('q', 1, 1, 'permanent_failure', NULL, NULL)").await;
+    s.make_visible(1).await;
+
+    assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.read('q')").await, 0);
+    assert_eq!(s.value::<i32>("SELECT read_ct FROM vtq.q").await, 1);
+}
+
+#[tokio::test]
 async fn a_death_that_waited_keeps_a_reason_that_shares_its_outcome() {
     let s = Session::with_queue("{}").await;
     s.run(
