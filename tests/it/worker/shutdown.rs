@@ -112,11 +112,16 @@ async fn heartbeat_slower_than_a_third_of_the_lease_is_refused() {
     let fixture = with_messages(0).await;
     let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| async {}));
 
-    let builder = Worker::builder(&fixture.vtq).capsule(capsule).heartbeat(Duration::from_millis(1100));
-    let error = builder.build().unwrap().run(std::future::pending()).await.unwrap_err();
+    for heartbeat in [Duration::from_millis(1100), Duration::MAX] {
+        let builder = Worker::builder(&fixture.vtq).capsule(capsule.clone()).heartbeat(heartbeat);
+        let error = builder.build().unwrap().run(std::future::pending()).await.unwrap_err();
 
-    assert_eq!(error.kind(), ErrorKind::InvalidConfig);
-    assert!(error.to_string().contains("heartbeat 1.1s is too slow for queue `q`"), "{error}");
+        assert_eq!(error.kind(), ErrorKind::InvalidConfig);
+        assert!(
+            error.to_string().contains(&format!("heartbeat {heartbeat:?} is too slow for queue `q`")),
+            "{error}"
+        );
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
 
-/// The cap on all durations. `Duration::MAX` ("for ever") would overflow an `Instant`; a hundred years does not.
+/// The cap on time limits. `Duration::MAX` ("for ever") would overflow an `Instant`; a hundred years does not.
 const LONGEST: Duration = Duration::from_secs(36_500 * 86_400);
 
 /// Queues that share a handler and a number of slots. They are served in the order in which they are given.
@@ -215,7 +215,7 @@ pub(super) fn check_heartbeat(
     heartbeat: Duration,
     visibility_timeout: Duration,
 ) -> Result<()> {
-    if heartbeat * 3 > visibility_timeout {
+    if heartbeat.saturating_mul(3) > visibility_timeout {
         return Err(Error::config(format!(
             "heartbeat {heartbeat:?} is too slow for queue `{queue}`, whose visibility timeout is \
              {visibility_timeout:?}: it must be a third of that or less"
