@@ -162,6 +162,8 @@ async fn claim_that_is_under_way_in_an_idle_worker_is_waited_for() {
     until("the stop to begin", async || worker.health.condition() == Condition::Stopping).await;
     fixture.client.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
 
-    assert_eq!(worker.ended().await.given_back, 1);
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = 1 AND vt = ready_at").await, 1);
+    // The message may have started before the worker gives back what waits.
+    let stopped = worker.ended().await;
+    assert_eq!(stopped.done + stopped.given_back, 1, "{stopped:?}");
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt <> ready_at").await, 0);
 }
