@@ -21,9 +21,9 @@
 --   returns  up to qty rows in hand-out order: by level, then the one that has been ready longest first.
 --            (msg_id, read_ct) is the lease; attempt is 1 on the first run; timeout is the limit for this run;
 --            is_suspect is true if the previous delivery was never settled
---   writes   vtq.<queue> (HOT, touches no index); vtq.<queue>_attempts for a delivery that left no outcome; what
---            vtq.sweep writes, if it meets messages that can no longer run; vtq._worker where the setting vtq.worker names
---            the reader
+--   writes   vtq.<queue> (HOT: it touches no index, unless it frees a unique key); vtq.<queue>_attempts for a delivery
+--            that left no outcome; what vtq.sweep writes, if it meets messages that can no longer run; vtq._worker where the
+--            setting vtq.worker names the reader
 --   index    _<queue>_line
 --   raises   VT001, VT004, 22023
 -- The work is done by the queue's own read; see vtq._create_read.
