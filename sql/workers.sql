@@ -288,7 +288,7 @@ $$;
 --   index    _<queue>_line
 -- The order matters. The worker's announcement is committed first, then the worker calls again, and reads. A session
 -- that sends after that sees the announcement and notifies. A session that was sending before holds a lock on the table
--- until its commit; is_written shows that, and the worker stays awake for it. A transaction that is prepared for a
+-- until its commit; is_written shows that, and the worker polls meanwhile. A transaction that is prepared for a
 -- commit in two phases holds its locks without a pid.
 CREATE OR REPLACE FUNCTION vtq._worker_sleeps(
     queues text[],

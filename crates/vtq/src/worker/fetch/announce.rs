@@ -45,6 +45,8 @@ pub(super) struct Announcement<'a> {
     since: Option<Instant>,
     /// The connection that made the announcement. Once that is gone, a crash or failover may have lost the row.
     made_on: Weak<NamingClient>,
+    /// The queues that it names.
+    queues: Vec<&'a str>,
     /// After too many notifications, no announcement is made before this time.
     not_before: Option<Instant>,
     rate: NotificationRate,
@@ -57,11 +59,25 @@ pub(super) struct Announcement<'a> {
 impl<'a> Announcement<'a> {
     pub(super) fn new(shared: &'a Shared) -> Self {
         let rate = NotificationRate::default();
-        Self { shared, since: None, made_on: Weak::new(), not_before: None, rate, found_ct: 0, refused_ct: 0 }
+        Self {
+            shared,
+            since: None,
+            made_on: Weak::new(),
+            queues: Vec::new(),
+            not_before: None,
+            rate,
+            found_ct: 0,
+            refused_ct: 0,
+        }
     }
 
-    pub(super) fn stands(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.since.is_some()
+    }
+
+    /// Whether it is active for exactly these queues, as far as this worker can know.
+    pub(super) fn names(&self, queues: &[&str]) -> bool {
+        self.is_active() && self.made_on.strong_count() > 0 && self.queues == queues
     }
 
     pub(super) fn count_messages(&mut self, found: usize) {
@@ -101,8 +117,8 @@ impl<'a> Announcement<'a> {
     }
 
     /// Records that the announcement is now active.
-    pub(super) fn made(&mut self, on: &Arc<NamingClient>) {
-        (self.since, self.made_on) = (Some(Instant::now()), Arc::downgrade(on));
+    pub(super) fn made(&mut self, on: &Arc<NamingClient>, queues: Vec<&'a str>) {
+        (self.since, self.made_on, self.queues) = (Some(Instant::now()), Arc::downgrade(on), queues);
         if std::mem::take(&mut self.refused_ct) > 1 {
             self.shared.events.emit(WorkerEvent::ListenerHears);
         }
@@ -172,7 +188,7 @@ mod tests {
 
         announcement.since = Some(Instant::now());
         announcement.count_messages(100_000_000);
-        assert_eq!((announcement.review(true), announcement.stands()), (Step::Withdraw, false));
+        assert_eq!((announcement.review(true), announcement.is_active()), (Step::Withdraw, false));
     }
 
     #[test]

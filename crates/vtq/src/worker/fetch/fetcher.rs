@@ -161,7 +161,7 @@ impl<'a> Fetcher<'a> {
         let (limit, reasons): (_, &[_]) =
             match round.due.map(|due| due.saturating_duration_since(Instant::now())) {
                 // Wake up regularly to check the rate of notifications: senders pay for them even while no slot is free.
-                None if self.announcement.stands() => (COUNTED_FOR, &[SlotFree, Recorded]),
+                None if self.announcement.is_active() => (COUNTED_FOR, &[SlotFree, Recorded]),
                 None => (Duration::MAX, &[SlotFree, Recorded]),
                 // A timer would take up to a millisecond, however short it is.
                 Some(Duration::ZERO) => return tokio::task::yield_now().await,
@@ -197,7 +197,7 @@ impl<'a> Fetcher<'a> {
     }
 
     pub(super) fn polling(&self) -> Polling {
-        Polling::new(self.announcement.stands(), self.is_idle(), self.shared.slowdown())
+        Polling::new(self.announcement.is_active(), self.is_idle(), self.shared.slowdown())
     }
 
     pub(super) fn plans(&mut self) -> impl Iterator<Item = &mut Plan<'a>> {

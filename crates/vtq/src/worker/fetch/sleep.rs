@@ -1,8 +1,16 @@
 //! An idle worker sleeps, and misses no message.
 //!
-//! The worker first announces the sleep: from that commit on, each send notifies. Then it reads once more, to catch
-//! messages sent earlier. No notification comes when a delayed message becomes due, so the announcement returns when to
-//! wake.
+//! It announces the sleep, announces it again, reads once more, and then sleeps. Whenever a message is sent, one of these
+//! steps finds it:
+//!
+//! | the send | what finds the message |
+//! |---|---|
+//! | begins after the first announcement has committed | the sender sees the announcement, and notifies |
+//! | began earlier, and commits before the last read | the last read |
+//! | began earlier, and is still open | the second announcement sees its lock, and the worker polls until that is gone |
+//! | has a delay | the second announcement answers when the next message is due |
+//!
+//! Usually an announcement is active already, and serves as the first.
 
 use std::time::Duration;
 
@@ -36,13 +44,15 @@ pub(super) struct Outlook {
     pub(super) due_in: Option<Duration>,
     /// Whether another transaction is writing to a queue: what it sends may be due when it commits.
     is_written: bool,
-    /// How many queues the announcement names.
-    queue_ct: usize,
 }
 
 /// Announces a sleep, and makes the next round read every queue from its start. `None` if the announcement failed.
 pub(super) async fn prepare(fetcher: &mut Fetcher<'_>) -> Option<Outlook> {
-    let outlook = announce(fetcher, slowest_poll(fetcher.shared)).await?;
+    let longest = slowest_poll(fetcher.shared);
+    if !is_announced(fetcher) {
+        announce(fetcher, longest).await?;
+    }
+    let outlook = announce(fetcher, longest).await?;
     // Clear this wake-up: the next round finds any messages that the recorded outcomes have made due.
     fetcher.shared.wake.take(&[Recorded]);
     fetcher.rewind();
@@ -51,13 +61,10 @@ pub(super) async fn prepare(fetcher: &mut Fetcher<'_>) -> Option<Outlook> {
 
 /// Sleeps, after the round that followed [`prepare`] found nothing. Returns `true` when there may be work, and `false`
 /// when it is only time to announce the sleep again.
-pub(super) async fn sleep(
-    fetcher: &mut Fetcher<'_>,
-    Outlook { due_in, is_written, queue_ct }: Outlook,
-) -> bool {
+pub(super) async fn sleep(fetcher: &mut Fetcher<'_>, Outlook { due_in, is_written }: Outlook) -> bool {
     let shared = fetcher.shared;
-    if servable(fetcher).len() > queue_ct {
-        // A queue has recovered, and the announcement does not name it yet.
+    if !is_announced(fetcher) {
+        // During the last read a queue has recovered or failed, or the connection was lost.
         return false;
     }
     shared.events.emit(WorkerEvent::Asleep);
@@ -99,15 +106,13 @@ pub(super) async fn update_announcement(fetcher: &mut Fetcher<'_>, has_room: boo
 /// Announces a sleep of this length at the most. `None` when that failed.
 pub(super) async fn announce(fetcher: &mut Fetcher<'_>, longest: Duration) -> Option<Outlook> {
     let (client, queues) = (fetcher.session.client().await?, servable(fetcher));
-    let sleeps = worker_sleeps(&*client, &fetcher.shared.worker_id, &queues, longest + ANNOUNCED_FOR);
-    match fetcher
-        .shared
-        .stop
-        .run_until_cancelled(fetcher.session.bounded("announce the sleep", sleeps))
-        .await?
-    {
+    let shared = fetcher.shared;
+    let sleeps = worker_sleeps(&*client, &shared.worker_id, &queues, longest + ANNOUNCED_FOR);
+    let answer =
+        shared.stop.run_until_cancelled(fetcher.session.bounded("announce the sleep", sleeps)).await?;
+    match answer {
         Ok(outlook) => {
-            fetcher.announcement.made(&client);
+            fetcher.announcement.made(&client, queues);
             Some(outlook)
         }
         Err(error) => {
@@ -117,6 +122,10 @@ pub(super) async fn announce(fetcher: &mut Fetcher<'_>, longest: Duration) -> Op
             None
         }
     }
+}
+
+fn is_announced(fetcher: &Fetcher<'_>) -> bool {
+    fetcher.announcement.names(&servable(fetcher))
 }
 
 /// The queues to name in an announcement. One that cannot be served would make it fail for all of them.
@@ -155,5 +164,5 @@ async fn worker_sleeps(
     let what = "announce the sleep";
     let row = call::row(client, what, sql::WORKER_SLEEPS, &[&queues, &worker_id, &Interval(longest)]).await?;
     let due_in = call::column::<Option<Interval>>(&row, 0, what)?.map(|due| due.0);
-    Ok(Outlook { due_in, is_written: call::column(&row, 1, what)?, queue_ct: queues.len() })
+    Ok(Outlook { due_in, is_written: call::column(&row, 1, what)? })
 }

@@ -22,7 +22,7 @@ pub(crate) enum WakeReason {
 pub(crate) enum News {
     /// A sender has notified.
     Notified = 1,
-    /// This process settled a message that will be retried, or whose end lets another message run.
+    /// The queue is to be read at once, as when this process has settled a message whose end lets another one run.
     Unblocked = 2,
     /// Messages are available before the read position.
     BeforePosition = 4,
