@@ -305,12 +305,23 @@ fn cause_json(cause: &Cause, may_read: bool) -> Value {
 fn redact(document: &mut Value) {
     const TEXTS: [&str; 7] =
         ["error_message", "error_detail", "backtrace", "why", "group_key", "exclusive_key", "unique_key"];
+    const OF_ATTEMPT: [&str; 9] = [
+        "read_ct",
+        "attempt",
+        "outcome",
+        "started_at",
+        "ended_at",
+        "vt",
+        "error_class",
+        "error_code",
+        "worker",
+    ];
     match document {
+        // An attempt comes with all its columns, so a new one stays hidden until it is listed here.
+        Value::Object(facts) if facts.contains_key("outcome") => {
+            facts.retain(|key, _| OF_ATTEMPT.contains(&key.as_str()))
+        }
         Value::Object(facts) => {
-            // An attempt's reason is free text from a handler. A dead letter's reason is a fixed word and can stay.
-            if facts.contains_key("outcome") {
-                facts.remove("reason");
-            }
             facts.retain(|key, _| !TEXTS.contains(&key.as_str()));
             facts.values_mut().for_each(redact);
         }

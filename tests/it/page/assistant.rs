@@ -58,3 +58,18 @@ async fn assistant_sees_the_options_of_a_queue_and_the_schedules() {
     assert_eq!(schedules["schedules"][0]["cron"], "30 2 * * *", "{schedules}");
     assert!(!schedules.to_string().contains("S3CRET"), "{schedules}");
 }
+
+#[tokio::test]
+async fn assistant_without_the_token_learns_how_attempts_ended_and_none_of_their_texts() {
+    let site = Site::new().await;
+    let id = site.die("body", "S3CRET").await;
+
+    let of = json!({ "queue": "shop", "msg_id": id });
+    let (whole, glance) =
+        (call(&site, "explain", of.clone(), true).await, call(&site, "explain", of, false).await);
+
+    assert_eq!(whole["attempts"][0]["error_message"], "S3CRET", "{whole}");
+    assert_eq!(glance["attempts"][0]["outcome"], "failed", "{glance}");
+    assert_eq!(glance["attempts"][0]["error_code"], "503", "{glance}");
+    assert!(!glance.to_string().contains("S3CRET"), "{glance}");
+}
