@@ -3,6 +3,7 @@
 
 current='before the first step'
 step_pid=
+aside_pid=
 # A folder for what the run itself needs, gone when it ends.
 scratch=$(mktemp -d /tmp/vtq-run.XXXXXX)
 
@@ -22,6 +23,25 @@ step() {
     ((status == 0)) || exit "$status"
     printf -- '-- %s: %d s\n' "$name" $((SECONDS - started))
     current="after $name"
+}
+
+# aside NAME LIMIT COMMAND...  starts one check that goes on beside the next steps, until `rejoin`.
+aside() {
+    aside_name=$1
+    env --default-signal=INT,QUIT timeout --kill-after=20s "${@:2}" >"$scratch/aside" 2>&1 &
+    aside_pid=$!
+}
+
+# rejoin  waits for that check, and shows what it has printed.
+rejoin() {
+    local status=0
+    current=$aside_name
+    wait "$aside_pid" || status=$?
+    aside_pid=
+    printf '\n== %s\n' "$aside_name"
+    cat "$scratch/aside"
+    ((status == 0)) || exit "$status"
+    current="after $aside_name"
 }
 
 # note TEXT  says what was left out, where it can be seen.
@@ -50,6 +70,7 @@ on_signal() {
 
 on_exit() {
     local status=$?
+    [[ -z $aside_pid ]] || { kill -TERM "$aside_pid" && wait "$aside_pid"; } 2>/dev/null || true
     rm -rf "$scratch"
     [[ -z $current ]] || printf '\n== FAILED: %s (exit %d, after %d s)\n' "$current" "$status" "$SECONDS"
     exit "$status"
