@@ -157,7 +157,8 @@ BEGIN
                         -- anyway, the redriven message gets the head's place: promote searches from there, so it runs
                         -- next.
                         WHEN a.place IS NOT NULL THEN greatest(a.place, e.head_place)
-                        WHEN a.msg_id < e.last_place THEN e.last_place + 1
+                        -- A message's place is its msg_id, unless the lane has reached that: then it goes behind the last.
+                        WHEN a.msg_id <= e.last_place THEN e.last_place + 1
                     END AS place,
                     -- If no option can delay them, the first arrivals of an empty lane become heads at once, which
                     -- saves a write.

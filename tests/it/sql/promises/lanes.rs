@@ -315,3 +315,24 @@ async fn a_delayed_message_with_a_key_can_be_made_due_now() {
         assert!(!s.value::<bool>("SELECT vtq.run_now('q', 1)").await, "{argument}: it is in flight");
     }
 }
+
+/// Messages that come late get places past their ids, so the id of a later one may be a place that is taken.
+#[tokio::test]
+async fn sends_keep_their_order_behind_messages_that_came_late() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}', group_keys => '{g,g}', delay => '1 h')").await;
+    s.run("SELECT vtq.send('q', '3', group_key => 'g')").await;
+    assert_eq!(s.read(1).await, [3]);
+    for late in [1, 2] {
+        s.run(&format!("SELECT vtq.run_now('q', {late})")).await;
+        s.read(1).await;
+    }
+
+    s.run("SELECT vtq.send_batch('q', '{4,5}', group_keys => '{g,g}')").await;
+    s.read(1).await;
+
+    for (done, next) in [(3, 1), (1, 2), (2, 4), (4, 5)] {
+        s.run(&format!("SELECT vtq.ack_one('q', {done}, 1)")).await;
+        assert_eq!(s.read(9).await, [next]);
+    }
+}
