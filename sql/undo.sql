@@ -200,7 +200,8 @@ BEGIN
             CASE
                 WHEN m.lane IS NULL THEN NULL
                 WHEN m.ready_at < 'infinity' AND m.group_key IS NULL THEN greatest(m.ready_at, $4)
-                ELSE coalesce(m.arrives_at, $4)
+                -- What had been admitted goes before the messages of its lane that had not.
+                ELSE coalesce(m.arrives_at, least(m.enqueued_at, $4))
             END,
             -- jsonb_populate_record would turn a body that is JSON null into SQL null.
             m.retry_until, m.policy, m.headers, b.content -> 'message'

@@ -176,3 +176,17 @@ async fn whoever_may_delete_dead_letters_may_take_them_back() {
     s.run("RESET ROLE").await;
     role.drop(&s).await;
 }
+
+/// A read admits only the first messages of a long group to its lane.
+#[tokio::test]
+async fn a_long_group_returns_in_its_order() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT count(vtq.send('q', to_jsonb(n), group_key => 'g')) FROM generate_series(1, 500) AS n")
+        .await;
+    assert_eq!(s.read(1).await, [1]);
+    s.run("SELECT vtq.cancel_all('q', '{}')").await;
+
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
+
+    assert_eq!(s.read(9).await, [1]);
+}
