@@ -40,9 +40,8 @@ BEGIN
         EXECUTE format($sql$
             SELECT m.msg_id, m.read_ct, m.vt, m.ready_at, m.enqueued_at, m.unique_until, m.debounce_until,
                 m.vt <> m.ready_at AND m.vt > $2 AS is_in_flight,
-                -- retry_until does not apply while a lease is held: the message may still be released, and is then due
-                -- again.
-                m.expires_at <= $2 OR m.retry_until <= $2 AND m.read_ct > m.refunded_ct AND m.vt = m.ready_at AS is_expired
+                vtq._deadline(m.ready_at, m.vt, m.read_ct, m.refunded_ct, m.started_read_ct, m.expires_at, m.retry_until) <= $2
+                    AS is_expired
             FROM vtq.%1$I AS m
             WHERE m.unique_key = $1 AND m.unique_key IS NOT NULL AND NOT m.is_key_free
         $sql$, queue) INTO holder USING unique_key, at;
@@ -59,7 +58,7 @@ BEGIN
             -- The holder releases its key to the new message. If it has already run, it does not take the new payload:
             -- it leaves the queue, and the new message gets its own attempts. If it has expired, it will not run again,
             -- and a sweep moves it to the dead letters.
-            outcome := CASE WHEN has_run THEN 'superseded' END;
+            outcome := CASE WHEN holder.is_expired IS NOT TRUE THEN 'superseded' END;
             EXECUTE format(
                 'UPDATE vtq.%I AS m SET is_key_free = true'
                 ' WHERE m.msg_id = $1 AND m.read_ct = $2 AND m.vt = $3 AND NOT m.is_key_free', queue

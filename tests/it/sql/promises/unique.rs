@@ -380,3 +380,23 @@ async fn keyed_verbs_scan_no_table() {
         s.run("ROLLBACK; ANALYZE vtq.q").await;
     }
 }
+
+#[tokio::test]
+async fn a_message_past_its_retry_until_has_no_key_whether_it_has_failed_or_lapsed() {
+    for ending in ["SELECT vtq.fail('q', 1, 1)", "SELECT"] {
+        for more in ["", ", on_conflict => 'replace'"] {
+            let s = Session::with_queue("{}").await;
+            send(&s, 1, ", retry_until => clock_timestamp() + interval '1 h'").await;
+            s.read(1).await;
+            s.run(ending).await;
+            s.make_visible(1).await;
+            s.run("UPDATE vtq.q SET retry_until = now()").await;
+
+            assert_eq!(send(&s, 2, more).await, json!([2, "sent"]), "{ending}{more}");
+
+            s.run("SELECT vtq.sweep('q')").await;
+            assert_eq!(live(&s).await, json!([[2, 2]]), "{ending}{more}");
+            assert_eq!(s.values::<String>("SELECT reason FROM vtq.dlq_list('q')").await, ["expired"]);
+        }
+    }
+}
