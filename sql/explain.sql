@@ -22,6 +22,7 @@ DECLARE
     setting vtq._queue := vtq._setting(queue);
     m record;
     waits_for_dlq boolean;
+    newer bigint;
     limited_by text;
     next_token timestamptz;
     answer jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
@@ -47,6 +48,9 @@ BEGIN
             coalesce(m.deadline <= at, false)
             OR m.read_ct - m.refunded_ct + m.unstarted_ct >= coalesce(m.max_attempts, setting.max_attempts)
         );
+    IF m.state = 'ready' AND m.is_key_free THEN
+        newer := vtq._superseder(queue, msg_id, m.unique_key);
+    END IF;
     IF m.state = 'ready' AND (setting.paused_until > at) IS NOT TRUE THEN
         SELECT l.says, l.next_at INTO limited_by, next_token FROM vtq._limited_by(queue, setting, at) AS l;
         limited_by := coalesce(limited_by, vtq._rested(queue, at));
@@ -56,6 +60,7 @@ BEGIN
         'state', m.state,
         'why', CASE
             WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.arrives_at, at)
+            WHEN newer IS NOT NULL THEN format('message %s has superseded it; the next sweep moves it to the archive', newer)
             WHEN limited_by IS NOT NULL THEN limited_by
             WHEN waits_for_dlq THEN format(
                 'it is to be a dead letter, and its queue has no table %s; SELECT vtq.create_queue(%L) builds it',

@@ -47,6 +47,7 @@ BEGIN
             WHERE r.priority = p.level
                 AND r.ready_at <= $2
                 AND %2$s = 'ready'
+                AND NOT (r.is_key_free AND vtq._superseder($7, r.msg_id, r.unique_key) IS NOT NULL)
             ORDER BY r.ready_at, r.msg_id
             LIMIT $4
         ) AS m
@@ -58,7 +59,7 @@ BEGIN
         LIMIT $4
     $sql$, queue, vtq._state_of('r', '$3', '$2'))
     USING setting.priorities, clock_timestamp(), setting.max_attempts::integer, qty, setting.timeout,
-        CASE WHEN cardinality(setting.priorities) > 1 THEN clock_timestamp() - setting.aging END;
+        CASE WHEN cardinality(setting.priorities) > 1 THEN clock_timestamp() - setting.aging END, queue;
 END;
 $$;
 

@@ -174,6 +174,8 @@ BEGIN
             FROM vtq.%1$I AS m
             CROSS JOIN LATERAL (SELECT CASE WHEN m.lane IS NULL THEN greatest(m.ready_at, $2) ELSE 'infinity' END AS ready_at) AS l
             WHERE m.msg_id = ANY ($1) AND %3$s <> 'in_flight' AND (m.unique_key IS NULL OR vtq._key_holder($5, m.unique_key) IS NULL)
+                -- A superseded message would take the key from its newer copy.
+                AND NOT (m.is_key_free AND vtq._superseder($4, m.msg_id, m.unique_key) IS NOT NULL)
             ORDER BY coalesce(m.lane_place, m.msg_id), m.msg_id
             -- A sender may take a key at this very moment.
             ON CONFLICT DO NOTHING

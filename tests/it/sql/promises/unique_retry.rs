@@ -332,3 +332,18 @@ async fn a_failure_that_was_superseded_is_not_counted_as_a_death() {
 
     assert_eq!(s.value::<String>("SELECT ending FROM vtq._endings('q', '{1}', '{1}')").await, "superseded");
 }
+
+#[tokio::test]
+async fn a_superseded_message_that_no_sweep_has_seen_is_neither_shown_as_next_nor_moved() {
+    let s = Session::with_queue("{}").await;
+    send(&s, 1, STARTED).await;
+    s.read(1).await;
+    send(&s, 2, STARTED).await;
+    s.make_visible(1).await;
+
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.peek('q', 9)").await, [2]);
+    let why = s.value::<String>("SELECT vtq.explain('q', 1) ->> 'why'").await;
+    assert_eq!(why, "message 2 has superseded it; the next sweep moves it to the archive");
+    s.run("SELECT vtq.create_queue('r'); SELECT vtq.move_all('q', 'r', '{}')").await;
+    assert_eq!(s.values::<String>("SELECT message::text FROM vtq.r").await, ["2"]);
+}
