@@ -46,7 +46,10 @@ BEGIN
         AND (m.vt = m.ready_at OR history @> jsonb_build_array(jsonb_build_object('read_ct', m.read_ct)))
         AND (
             coalesce(m.deadline <= at, false)
-            OR m.read_ct - m.refunded_ct + m.unstarted_ct >= coalesce(m.max_attempts, setting.max_attempts)
+            OR 'exhausted' = vtq._state(
+                m.ready_at, m.vt, m.read_ct, m.refunded_ct, m.started_read_ct, m.unstarted_ct,
+                coalesce(m.max_attempts, setting.max_attempts), expires_at => NULL, at => m.vt
+            )
         );
     IF m.state = 'ready' AND m.is_key_free THEN
         newer := vtq._superseder(queue, msg_id, m.unique_key);

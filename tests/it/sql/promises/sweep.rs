@@ -163,6 +163,21 @@ async fn without_its_table_a_doomed_message_waits_longer_each_time() {
     assert!(waits.is_sorted() && waits[0] >= 3 && waits[2] > 500 && waits[3] <= 3600, "{waits:?}");
 }
 
+#[tokio::test]
+async fn explain_says_that_a_message_that_never_started_waits_for_the_table() {
+    let s = Session::with_queue(r#"{"max_attempts": 10}"#).await;
+    s.send().await;
+    for _ in 0..5 {
+        s.run("SELECT vtq.read('q', holder => 1)").await;
+        s.make_visible(1).await;
+    }
+
+    s.run("DROP TABLE vtq.q_dlq; SELECT vtq.sweep('q')").await;
+
+    let why = s.value::<String>("SELECT vtq.explain('q', 1) ->> 'why'").await;
+    assert!(why.starts_with("it is to be a dead letter"), "{why}");
+}
+
 /// Hidden, which looks like in flight, retrying or delayed, while nobody has it and nobody will run it.
 #[tokio::test]
 async fn explain_says_that_a_doomed_message_waits_for_the_table() {
