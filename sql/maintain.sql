@@ -108,7 +108,7 @@ $$;
 
 -- vtq._compact: gives back the space of dead rows that vacuum cannot remove.
 --   queue    queue name
---   returns  'done', or why not: 'small' · 'recent' · 'many live rows' · 'busy'
+--   returns  'done', or why not: 'small' · 'old snapshot' · 'recent' · 'many live rows' · 'busy'
 --   writes   vtq.<queue>: its live rows are copied aside, the table truncated, the rows put back; vtq._queue
 -- Vacuum keeps rows that an old snapshot may still see; TRUNCATE does not. So a transaction left open somewhere in the
 -- cluster bloats a busy queue without bound, unless the table is truncated. If that transaction reads the queue
@@ -130,6 +130,10 @@ DECLARE
 BEGIN
     IF pg_relation_size(live) < least_bytes THEN
         RETURN 'small';
+    END IF;
+    -- The copy would miss what was sent since the transaction's snapshot, and bring back what was settled since.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RETURN 'old snapshot';
     END IF;
     IF EXISTS (
         SELECT FROM vtq._queue AS q

@@ -114,3 +114,19 @@ async fn senders_and_workers_lose_nothing_to_a_compaction() {
     assert_eq!(acked as i64 + s.count("vtq.q").await, 455);
     assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.q WHERE read_ct > 0").await, Vec::<i64>::new());
 }
+
+#[tokio::test]
+async fn a_transaction_that_cannot_see_every_message_does_not_compact() {
+    for level in ["REPEATABLE READ", "SERIALIZABLE"] {
+        let s = with_large_table().await;
+        s.run("DELETE FROM vtq.q").await;
+        let maintainer = s.another().await;
+        maintainer.run(&format!("BEGIN ISOLATION LEVEL {level}; SELECT 1")).await;
+        let id = s.send().await;
+
+        assert_eq!(compaction(&maintainer).await, "old snapshot");
+
+        maintainer.run("COMMIT").await;
+        assert_eq!(s.read(9).await, [id]);
+    }
+}
