@@ -425,11 +425,13 @@ BEGIN
             SELECT w.ctid
             FROM unnest($1) AS g (key)
             CROSS JOIN LATERAL (
-                SELECT f.ctid FROM vtq.%1$I AS f
-                WHERE f.lane = 'g:' || g.key AND f.arrives_at IS NULL AND f.ready_at = 'infinity'
+                SELECT f.ctid, f.ready_at FROM vtq.%1$I AS f
+                WHERE f.lane = 'g:' || g.key AND f.arrives_at IS NULL
                 ORDER BY coalesce(f.lane_place, f.msg_id), f.msg_id
                 LIMIT 1
             ) AS w
+            -- A group that has a head is not paused, and its head's end would skip an arrival.
+            WHERE w.ready_at = 'infinity'
         ))
     $sql$, queue) USING groups, clock_timestamp();
     PERFORM vtq._notify(queue);

@@ -336,3 +336,15 @@ async fn sends_keep_their_order_behind_messages_that_came_late() {
         assert_eq!(s.read(9).await, [next]);
     }
 }
+
+#[tokio::test]
+async fn purging_the_dead_letter_of_a_group_that_runs_keeps_its_order() {
+    let s = with_groups("{g,g,g,g}").await;
+    s.run("SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')").await;
+    s.run(r#"SELECT vtq.set_queue('q', '{"group_on_dead": "pause"}')"#).await;
+    assert_eq!(s.read(9).await, [2]);
+
+    s.run("SELECT vtq.dlq_purge('q', 1); SELECT vtq.ack_one('q', 2, 1)").await;
+
+    assert_eq!(s.read(9).await, [3]);
+}
