@@ -46,6 +46,7 @@ DECLARE
     ids bigint[];
     keys text[];
     taken record;
+    superseded jsonb;
 BEGIN
     due := vtq._check_send(queue, delay, visible_at, priority, max_attempts, policy, expires_at);
     PERFORM vtq._check_batch(messages, headers);
@@ -59,6 +60,9 @@ BEGIN
             PERFORM vtq._check_tags(unique_keys, group_keys, exclusive_keys);
         END IF;
         PERFORM vtq._hold_keys(unique_keys || group_keys || exclusive_keys);
+    END IF;
+    IF has_keys AND num_nonnulls(VARIADIC group_keys) > 1 THEN
+        superseded := vtq._free_keys(queue, unique_keys, conflict_action, messages, headers, delay, max_wait);
     END IF;
     SELECT i.ids, i.keys INTO ids, keys FROM vtq._insert_keyed(
         queue, messages, headers, due.enqueued_at, due.ready_at, due.level, max_attempts, policy, expires_at, retry_until,
@@ -82,6 +86,10 @@ BEGIN
         place := message.place;
         msg_id := message.msg_id;
         outcome := 'sent';
+        IF msg_id IS NOT NULL AND superseded ? message.unique_key THEN
+            outcome := 'superseded';
+            PERFORM vtq._supersede(queue, (superseded ->> message.unique_key)::bigint, msg_id);
+        END IF;
         WHILE msg_id IS NULL LOOP
             taken := NULL;
             SELECT t.msg_id, t.outcome INTO taken
@@ -118,6 +126,43 @@ COMMENT ON FUNCTION vtq.send_batch_report(
     text, interval, text[], text[]
 )
     IS 'As vtq.send_batch, and says of each message whether it is new: sent, superseded, skipped or replaced.';
+
+-- vtq._free_keys: makes the messages that have run or expired release the unique keys of a batch, where they must.
+--   queue .. max_wait   as in vtq._take_unique, for each message of the batch
+--   returns  by key, the msg_id of each message that the caller is to supersede; null: none
+--   index    _<queue>_unique
+-- A group runs in the order of its ids. So a message whose key has to be freed must get its id with the rest of its batch.
+CREATE OR REPLACE FUNCTION vtq._free_keys(
+    queue text,
+    unique_keys text[],
+    on_conflict text,
+    messages jsonb[],
+    headers jsonb[],
+    delay interval,
+    max_wait interval
+)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    held text[];
+BEGIN
+    EXECUTE format($sql$
+        SELECT array_agg(m.unique_key) FROM vtq.%I AS m
+        WHERE m.unique_key = ANY ($1) AND m.unique_key IS NOT NULL AND NOT m.is_key_free AND (m.read_ct > 0 OR m.expires_at <= $2)
+    $sql$, queue) INTO held USING unique_keys, clock_timestamp();
+    RETURN (
+        SELECT jsonb_object_agg(b.key, t.msg_id)
+        FROM unnest(unique_keys, messages, headers) AS b (key, message, header)
+        JOIN unnest(held) AS h (key) ON h.key = b.key
+        CROSS JOIN LATERAL vtq._take_unique(queue, h.key, on_conflict, b.message, b.header, delay, max_wait) AS t
+        WHERE t.outcome = 'superseded'
+    );
+END;
+$$;
 
 -- vtq._check_keys: validates the keys and the retry_until of a send.
 --   message_ct          how many messages are sent

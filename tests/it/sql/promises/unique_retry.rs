@@ -347,3 +347,28 @@ async fn a_superseded_message_that_no_sweep_has_seen_is_neither_shown_as_next_no
     s.run("SELECT vtq.create_queue('r'); SELECT vtq.move_all('q', 'r', '{}')").await;
     assert_eq!(s.values::<String>("SELECT message::text FROM vtq.r").await, ["2"]);
 }
+
+#[tokio::test]
+async fn a_batch_keeps_the_order_of_its_group_though_one_of_its_keys_has_to_be_freed() {
+    for (ending, outcome) in [
+        ("SELECT vtq.fail('q', 1, 1, retry_after => '1 h')", "superseded"),
+        ("UPDATE vtq.q SET vt = now(), expires_at = now()", "sent"),
+    ] {
+        let s = Session::with_queue("{}").await;
+        send(&s, 0, ", group_key => 'g'").await;
+        s.read(1).await;
+        s.run(ending).await;
+
+        let batch = "SELECT msg_id, outcome FROM vtq.send_batch_report(
+            'q', '{1,2}', unique_keys => '{k,NULL}', on_conflict => 'replace', group_keys => '{g,g}'
+        ) ORDER BY place";
+        assert_eq!(
+            s.rows(batch).await,
+            json!([{"msg_id": 2, "outcome": outcome}, {"msg_id": 3, "outcome": "sent"}])
+        );
+
+        s.run("SELECT vtq.sweep('q')").await;
+        assert_eq!(live(&s).await, json!([[2, 1], [3, 2]]));
+        assert_eq!(s.read(9).await, [2]);
+    }
+}
