@@ -415,7 +415,7 @@ BEGIN
         COMMENT ON TABLE %1$s IS 'What operators removed by a filter in the last day: vtq.undo returns it.';
         COMMENT ON COLUMN %1$s.act IS 'When the act began, in microseconds since 1970.';
         COMMENT ON COLUMN %1$s.content IS 'The row as it was.'
-    $sql$, store, '_' || queue || '_removed_pkey');
+    $sql$, store, '_' || queue || '.removed_pkey');
     -- The role that builds it need not own the queue's tables.
     IF owner_name <> current_user THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %I', store, owner_name);

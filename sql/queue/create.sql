@@ -274,6 +274,14 @@ BEGIN
             ELSIF is_rebuilt THEN
                 PERFORM vtq._create_verbs(name);
             END IF;
+            -- Earlier releases gave this key the name that the key of a queue "<name>_removed" needs.
+            IF EXISTS (
+                SELECT FROM pg_catalog.pg_constraint AS k JOIN pg_catalog.pg_class AS c ON c.oid = k.conrelid
+                WHERE c.oid = to_regclass(format('vtq.%I', '_' || name || '_removed')) AND pg_has_role(c.relowner, 'USAGE')
+                    AND k.conname = '_' || name || '_removed_pkey'
+            ) THEN
+                EXECUTE format('ALTER INDEX vtq.%I RENAME TO %I', '_' || name || '_removed_pkey', '_' || name || '.removed_pkey');
+            END IF;
             -- Logical replication copies only the tables that existed when it was set up, not later partitions.
             PERFORM vtq._archive_ahead(name);
             PERFORM vtq._confine_ids(name);

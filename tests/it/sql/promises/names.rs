@@ -264,6 +264,7 @@ async fn a_queue_called_like_an_object_of_another_has_its_own_messages() {
         "x_dlq_age",
         "x_attempts_pkey",
         "x_archive_pkey",
+        "x_removed",
         "x-line",
         "x_",
         "x_20260101",
@@ -321,4 +322,14 @@ async fn the_longest_name_has_a_channel_that_is_heard() {
     };
     assert_eq!(notification.channel(), format!("vtq_{name}"));
     assert_eq!(notification.payload(), "");
+}
+
+#[tokio::test]
+async fn a_repair_frees_the_name_that_an_earlier_release_has_taken_from_another_queue() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"ALTER INDEX vtq."_q.removed_pkey" RENAME TO _q_removed_pkey"#).await;
+
+    assert_eq!(s.values::<String>("SELECT vtq._repair(true)").await, Vec::<String>::new());
+
+    assert!(s.value::<bool>("SELECT vtq.create_queue('q_removed')").await);
 }
