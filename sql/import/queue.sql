@@ -7,7 +7,7 @@
 
 -- pg_temp._prepare_queue: creates the queue of vtq that a queue of PGMQ is to be.
 --   given    the name as PGMQ lists it
---   writes   the queue, paused: nobody may read there what PGMQ's clients still have
+--   writes   the queue, paused and closed to sends: its messages still belong to PGMQ's clients
 --   raises   VT005 where vtq has a queue of that name with messages of its own; 22023 for a name that vtq cannot have
 CREATE OR REPLACE FUNCTION pg_temp._prepare_queue(given text)
 RETURNS void
@@ -19,8 +19,22 @@ DECLARE
 BEGIN
     PERFORM pg_temp._check_vacant(own_name, format('pgmq.%I', 'q_' || lower(given)));
     PERFORM pg_temp._create_own(given, (SELECT m.is_unlogged FROM pgmq.meta AS m WHERE m.queue_name = given));
-    PERFORM vtq.pause(own_name, 'vtq import pgmq has not come to its end');
+    PERFORM vtq.pause(own_name, pg_temp._pause_reason());
+    EXECUTE format($sql$
+        CREATE OR REPLACE TRIGGER importing BEFORE INSERT ON vtq.%I
+        WHEN (current_setting('vtq.importing', true) IS DISTINCT FROM 'on') EXECUTE FUNCTION vtq._refuse_sends(%L)
+    $sql$, own_name, pg_temp._pause_reason());
 END;
+$$;
+
+-- pg_temp._pause_reason: why a queue is paused that an import has begun to fill.
+CREATE OR REPLACE FUNCTION pg_temp._pause_reason()
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT 'vtq import pgmq has not come to its end'
 $$;
 
 -- pg_temp._check_vacant: refuses a queue of vtq that has messages of its own where those of PGMQ are to go.
@@ -57,7 +71,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = $1 AND q.pause_reason = 'vtq import pgmq has not come to its end')
+    SELECT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = $1 AND q.pause_reason = pg_temp._pause_reason())
 $$;
 
 -- pg_temp._copy_batch: copies the next messages of a queue: those after the highest msg_id that is copied already.
@@ -72,6 +86,7 @@ DECLARE
     own_name text := pg_temp._queue(given);
     copied_ct bigint;
 BEGIN
+    PERFORM set_config('vtq.importing', 'on', true);
     EXECUTE format(
         'INSERT INTO vtq.%1$I (%2$s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM (%3$s) AS o'
         ' WHERE o.msg_id > coalesce((SELECT max(m.msg_id) FROM vtq.%1$I AS m), -9223372036854775808) ORDER BY o.msg_id LIMIT $1',
@@ -143,6 +158,7 @@ BEGIN
     PERFORM pg_temp._check_vacant(own_name, old);
     PERFORM pg_temp._move_archive(given, 'pgmq_before_vtq', 'pgmq');
     PERFORM pgmq._create(given, listed.is_unlogged, listed.is_partitioned);
+    EXECUTE format('DROP TRIGGER IF EXISTS importing ON vtq.%I', own_name);
     UPDATE pgmq.meta AS m SET created_at = listed.created_at WHERE m.queue_name = given;
     EXECUTE format(
         'DELETE FROM vtq.%1$I AS m WHERE NOT EXISTS (SELECT FROM (%2$s) AS o WHERE o.msg_id = m.msg_id'

@@ -68,3 +68,20 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.resume(text) IS 'Ends the pause of a queue.';
+
+-- vtq._refuse_sends: the trigger on a queue that `vtq import pgmq` has paused and begun to fill: see sql/import/queue.sql.
+--   raises   VT005, while the queue is paused for the reason that is the trigger's argument
+-- The import ends by deleting every message that PGMQ does not have, so one that was sent here would be lost.
+CREATE OR REPLACE FUNCTION vtq._refuse_sends()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = TG_TABLE_NAME AND q.pause_reason = TG_ARGV[0]) THEN
+        RAISE EXCEPTION 'queue "%" takes no messages yet: %', TG_TABLE_NAME, TG_ARGV[0]
+            USING ERRCODE = 'VT005', HINT = 'Send with pgmq.send until it has, or run it again.';
+    END IF;
+    RETURN NULL;
+END;
+$$;

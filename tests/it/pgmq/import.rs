@@ -250,12 +250,15 @@ async fn an_import_that_was_cut_short_goes_on() {
     // PGMQ's clients have noticed nothing, and vtq's get nothing.
     s.run("SELECT pgmq.delete('q', 1); SELECT pgmq.send('q', '30001')").await;
     assert_eq!(s.count("vtq.read('q', '30 s', 9)").await, 0);
+    let refusal = s.refusal("SELECT vtq.send('q', '0')").await;
+    assert!(refusal.starts_with(r#"VT005 queue "q" takes no messages yet: vtq import pgmq"#), "{refusal}");
 
     let report = import(&s).await;
 
     assert_eq!(report.queues[0].messages, 30000);
     assert_eq!(s.value::<Vec<i64>>("SELECT ARRAY[min(msg_id), max(msg_id)] FROM vtq.q").await, [2, 30001]);
     assert_eq!(s.count("vtq.read('q', '30 s', 9)").await, 9);
+    assert_eq!(s.send().await, 30002);
 }
 
 #[tokio::test]
