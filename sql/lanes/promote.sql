@@ -425,13 +425,20 @@ BEGIN
             SELECT w.ctid
             FROM unnest($1) AS g (key)
             CROSS JOIN LATERAL (
-                SELECT f.ctid, f.ready_at FROM vtq.%1$I AS f
+                SELECT f.ctid, f.lane, coalesce(f.lane_place, f.msg_id) AS place FROM vtq.%1$I AS f
                 WHERE f.lane = 'g:' || g.key AND f.arrives_at IS NULL
                 ORDER BY coalesce(f.lane_place, f.msg_id), f.msg_id
                 LIMIT 1
             ) AS w
-            -- A group that has a head is not paused, and its head's end would skip an arrival.
-            WHERE w.ready_at = 'infinity'
+            -- A group that has a head is not paused, and its head's end would skip an arrival. A head has the first place,
+            -- which redriven messages may share.
+            WHERE NOT EXISTS (
+                SELECT FROM vtq.%1$I AS h
+                WHERE h.lane = w.lane AND h.arrives_at IS NULL AND coalesce(h.lane_place, h.msg_id) = w.place
+                    AND h.ready_at < 'infinity'
+                -- OFFSET keeps this a lookup for each group.
+                OFFSET 0
+            )
         ))
     $sql$, queue) USING groups, clock_timestamp();
     PERFORM vtq._notify(queue);

@@ -348,3 +348,19 @@ async fn purging_the_dead_letter_of_a_group_that_runs_keeps_its_order() {
 
     assert_eq!(s.read(9).await, [3]);
 }
+
+#[tokio::test]
+async fn purging_a_dead_letter_leaves_a_redriven_one_next_in_its_group() {
+    let s = with_groups("{g,g,g,g}").await;
+    for _ in 0..2 {
+        s.run("SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')").await;
+    }
+    s.run(r#"SELECT vtq.set_queue('q', '{"group_on_dead": "pause"}')"#).await;
+    assert_eq!(s.read(9).await, [3]);
+    s.run("SELECT vtq.redrive('q', 1)").await;
+    s.read(9).await;
+
+    s.run("SELECT vtq.dlq_purge('q', 2); SELECT vtq.ack_one('q', 3, 1)").await;
+
+    assert_eq!(s.read(9).await, [1]);
+}
