@@ -156,6 +156,10 @@ BEGIN
         RAISE EXCEPTION 'to_queue "%" is the queue that they are in: it must be another one', to_queue USING ERRCODE = '22023';
     END IF;
     PERFORM vtq._check_to_queue(queue, to_queue);
+    -- A superseded message would run again once its newer copy has left the queue. An operator's role may not archive it.
+    IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_archive')), 'INSERT') THEN
+        PERFORM vtq._sweep_superseded(queue, clock_timestamp(), 10000);
+    END IF;
     batch := vtq._lock_batch(queue, filter, qty, after_msg_id);
     EXECUTE format($sql$
         WITH copied AS (

@@ -346,6 +346,7 @@ async fn a_superseded_message_that_no_sweep_has_seen_is_neither_shown_as_next_no
     assert_eq!(why, "message 2 has superseded it; the next sweep moves it to the archive");
     s.run("SELECT vtq.create_queue('r'); SELECT vtq.move_all('q', 'r', '{}')").await;
     assert_eq!(s.values::<String>("SELECT message::text FROM vtq.r").await, ["2"]);
+    assert_eq!((live(&s).await, archived(&s).await), (json!([]), json!([[1, 1, 2]])));
 }
 
 #[tokio::test]
