@@ -19,7 +19,7 @@ AS $$
 BEGIN
     RETURN QUERY
     SELECT q.queue_name, s.msg_id
-    FROM (SELECT DISTINCT r.queue_name FROM pgmq.test_routing(routing_key) AS r) AS q
+    FROM pgmq._routed_to(routing_key) AS q (queue_name)
     CROSS JOIN LATERAL pgmq._send_batch(q.queue_name, msgs, headers, delay, visible_at) WITH ORDINALITY AS s (msg_id, place)
     ORDER BY q.queue_name, s.place;
 END;

@@ -145,13 +145,22 @@ AS $$
 BEGIN
     RETURN (
         SELECT count(pgmq._send(q.queue_name, msg, headers, pgmq._length(delay), NULL))
-        FROM (SELECT DISTINCT r.queue_name FROM pgmq.test_routing(routing_key) AS r ORDER BY r.queue_name) AS q
+        FROM pgmq._routed_to(routing_key) AS q (queue_name)
     );
 END;
 $$;
 
 COMMENT ON FUNCTION pgmq.send_topic(text, jsonb, jsonb, integer)
     IS 'Sends a message to each queue that has a pattern for the key, and returns how many there are.';
+
+-- pgmq._routed_to: the queues that have a pattern for a key, in order. Names that differ only in case are one queue.
+CREATE OR REPLACE FUNCTION pgmq._routed_to(routing_key text)
+RETURNS SETOF text
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT min(r.queue_name) FROM pgmq.test_routing($1) AS r GROUP BY lower(r.queue_name) ORDER BY 1
+$$;
 
 -- pgmq.send_topic: the same without headers.
 CREATE OR REPLACE FUNCTION pgmq.send_topic(routing_key text, msg jsonb, delay integer)

@@ -84,3 +84,13 @@ async fn clients_are_notified_as_often_as_they_asked_for() {
     assert_eq!(s.code("SELECT pgmq.update_notify_insert('q', 5)").await, "P0001");
     assert_eq!(s.code("SELECT pgmq.enable_notify_insert('q', -1)").await, "P0001");
 }
+
+#[tokio::test]
+async fn a_queue_that_is_bound_under_two_spellings_gets_a_message_once() {
+    let s = with_queue().await;
+    s.run("SELECT pgmq.bind_topic('a.*', 'Q'), pgmq.bind_topic('a.#', 'q')").await;
+
+    s.run("SELECT pgmq.send_topic('a.b', '1'); SELECT pgmq.send_batch_topic('a.b', '{2}'::jsonb[])").await;
+
+    assert_eq!(s.values::<i32>("SELECT message::integer FROM vtq.q ORDER BY msg_id").await, [1, 2]);
+}
