@@ -110,7 +110,7 @@ $$;
 
 -- pgmq._lease: hands out messages.
 --   relation, queue_name   as in pgmq._pick
---   msg_ids   locked by the caller
+--   msg_ids   picked by the caller; those that another reader has got since are left out
 --   vt        for how many seconds they are hidden
 CREATE OR REPLACE FUNCTION pgmq._lease(relation regclass, queue_name text, msg_ids bigint[], vt integer)
 RETURNS SETOF pgmq.message_record
@@ -122,7 +122,7 @@ DECLARE
 BEGIN
     IF pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE format(
-            'UPDATE %s AS m SET vt = $2 + $3, read_ct = m.read_ct + 1, last_read_at = $2 WHERE m.msg_id = ANY ($1)'
+            'UPDATE %s AS m SET vt = $2 + $3, read_ct = m.read_ct + 1, last_read_at = $2 WHERE m.msg_id = ANY ($1) AND m.vt <= $2'
             ' RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers', relation
         ) USING msg_ids, started, make_interval(secs => vt);
     ELSE

@@ -75,3 +75,29 @@ async fn a_worker_fires_schedules_into_a_queue_that_notifies_clients() {
     assert!(refusal.contains("table pgmq.notify_insert_throttle has trigger mine"), "{refusal}");
     role.drop(&s).await;
 }
+
+/// A grouped read locks only the first message of each group, and waits for a reader that has locked a later one.
+#[tokio::test]
+async fn a_grouped_read_leaves_out_what_another_reader_has_got_meanwhile() {
+    let s = with_queue().await;
+    let app = Role::create(&s, "app").await;
+    let name = app.name();
+    send(&s, 2).await;
+    s.run(&format!("GRANT USAGE ON SCHEMA pgmq, vtq TO {name}; GRANT SELECT ON vtq._sleeper TO {name}"))
+        .await;
+    s.run(&format!("GRANT SELECT, UPDATE ON pgmq.q_q TO {name}; SET SESSION AUTHORIZATION {name}")).await;
+    let (other, watcher) = (s.another().await, s.another().await);
+    other.run("BEGIN; SELECT pgmq.set_vt('q', 2, 30)").await;
+
+    let commit = async {
+        let waiting = "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+        let limit = std::time::Duration::from_secs(30);
+        vtq_tests::wait_until(limit, "the read to wait", async || watcher.count(waiting).await == 1).await;
+        other.run("COMMIT").await;
+    };
+    let (read, ()) =
+        tokio::join!(s.values::<i64>("SELECT msg_id FROM pgmq.read_grouped('q', 30, 9)"), commit);
+
+    assert_eq!(read, [1]);
+    app.drop(&s).await;
+}
