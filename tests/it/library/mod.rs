@@ -10,7 +10,7 @@ mod transaction;
 mod unique;
 mod verbs;
 
-use vtq::{Queue, QueueOptions, Vtq};
+use vtq::{Queue, Vtq};
 use vtq_tests::TestDb;
 
 /// A database with a queue `q` that has the default options.
