@@ -11,10 +11,7 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF qty IS NULL OR qty NOT BETWEEN 1 AND 10000 THEN
-        RAISE EXCEPTION 'qty % is not allowed: it must be from 1 to 10000', coalesce(qty::text, 'null')
-            USING ERRCODE = '22023';
-    END IF;
+    PERFORM vtq._check_range('qty', qty, 1, 10000);
 END;
 $$;
 
