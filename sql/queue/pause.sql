@@ -80,7 +80,7 @@ AS $$
 BEGIN
     IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = TG_TABLE_NAME AND q.pause_reason = TG_ARGV[0]) THEN
         RAISE EXCEPTION 'queue "%" takes no messages yet: %', TG_TABLE_NAME, TG_ARGV[0]
-            USING ERRCODE = 'VT005', HINT = 'Send with pgmq.send until it has, or run it again.';
+            USING ERRCODE = 'VT005', HINT = 'Use pgmq.send until the import has ended. If it was interrupted: vtq import pgmq';
     END IF;
     RETURN NULL;
 END;
