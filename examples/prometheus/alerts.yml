@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: "{{ $value }} workers have crashed or stalled"
           description: "To list them, run: vtq status"
+      - alert: VtqHandlerStuck
+        expr: vtq_stuck_handlers > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} handlers of queue {{ $labels.queue }} ignore their timeout"
+          description: "They occupy their slots and keys until their worker is restarted. To list them, run: vtq status"
       - alert: VtqAway
         expr: vtq_up == 0 or absent(vtq_up)
         for: 2m

@@ -21,6 +21,7 @@
 -- A delivery that expires before it starts is not an attempt. Such deliveries are counted in unstarted_ct, which is reset
 -- when an outcome is recorded. They are added to the attempts when max_attempts is checked, and five of them always
 -- exhaust the message. So a crash loop ends, and a message that crashes its worker starts at most max_attempts times.
+-- suspects.sql counts the crashes of handler processes in the same way.
 CREATE OR REPLACE FUNCTION vtq._state(m anyelement, queue text, max_attempts integer, at timestamptz, next_ids bigint[] DEFAULT '{}')
 RETURNS text LANGUAGE sql STABLE PARALLEL SAFE
 AS $$

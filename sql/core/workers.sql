@@ -248,6 +248,23 @@ BEGIN
 END;
 $$;
 
+-- vtq._record_stuck_handlers: replaces a worker's list of stuck handlers.
+--   worker_id   its row in vtq._worker
+--   handlers    an array of objects: queue, msg_id, kind, attempt, and seconds since the attempt began
+--   writes   vtq._worker
+CREATE OR REPLACE FUNCTION vtq._record_stuck_handlers(worker_id text, handlers jsonb)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    UPDATE vtq._worker AS w
+    SET stuck = (
+        SELECT jsonb_agg(h - 'seconds' || jsonb_build_object('started_at', clock_timestamp() - (h ->> 'seconds')::float8 * interval '1 s'))
+        FROM jsonb_array_elements($2) AS h
+    )
+    WHERE w.worker_id = $1
+$$;
+
 -- vtq._queues_for_worker: the candidates for a worker's queue patterns.
 --   prefixes   the text before the first wildcard of each pattern
 --   returns  the queues whose names begin with a prefix · is_permitted: whether the role may read its messages and record

@@ -37,3 +37,21 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.workers() IS 'Lists the worker processes, with their queues, last heartbeat and last read.';
+
+-- vtq.stuck_handlers: the handlers that still run after their timeout and grace period, longest first.
+--   returns  one row per handler of a worker that sends heartbeats. kind: null if the message has none · started_at: when
+--            the attempt began
+CREATE OR REPLACE FUNCTION vtq.stuck_handlers()
+RETURNS TABLE (worker_id text, queue text, msg_id bigint, kind text, attempt integer, started_at timestamptz)
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT w.worker_id, s.queue, s.msg_id, s.kind, s.attempt, s.started_at
+    FROM vtq._worker AS w
+    CROSS JOIN LATERAL jsonb_to_recordset(w.stuck) AS s (queue text, msg_id bigint, kind text, attempt integer, started_at timestamptz)
+    WHERE w.heartbeat_at > clock_timestamp() - vtq._worker_silence(w.worker_id)
+    ORDER BY s.started_at, s.msg_id
+$$;
+
+COMMENT ON FUNCTION vtq.stuck_handlers() IS 'Lists the handlers that are still running after their timeout and grace period.';

@@ -67,8 +67,9 @@ fn shard_alerts_fire_for_an_unavailable_shard_and_for_a_difference() {
                 series(r#"vtq_shard_up{shard="1"}"#, 0),
                 series(r#"vtq_shard_differences{kind="options"}"#, 1),
                 series(r#"vtq_shard_differences{kind="missing"}"#, 0),
+                series(r#"vtq_stuck_handlers{queue="q",kind="a"}"#, 1),
             ],
-            "promql_expr_test": [fires("VtqShardDown", "3m"), fires("VtqShardsDiffer", "6m")],
+            "promql_expr_test": [fires("VtqShardDown", "3m"), fires("VtqShardsDiffer", "6m"), fires("VtqHandlerStuck", "6m")],
         }],
     });
     let file = tempfile::NamedTempFile::new().unwrap();

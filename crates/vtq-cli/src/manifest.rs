@@ -10,12 +10,14 @@ use vtq::topic::Subscription;
 use vtq::worker::QueuePattern;
 use vtq::{KIND_HEADER, Outgoing, QueueOptions, Vtq};
 
-/// The version of the protocol, which includes the manifest's format.
-pub(crate) const PROTOCOL: u32 = 1;
+/// The latest version of the protocol, which includes the manifest's format. All earlier ones are supported.
+const PROTOCOL: u32 = 2;
 
 /// A validated manifest.
 #[derive(Debug)]
 pub(crate) struct Manifest {
+    pub(crate) protocol: u32,
+    pub(crate) worker: WorkerEntry,
     queues: Vec<QueueEntry>,
     subscriptions: Vec<Subscription>,
     schedules: Vec<(String, Schedule)>,
@@ -26,9 +28,21 @@ pub(crate) struct Manifest {
 struct Document {
     #[serde(rename = "protocol")]
     _protocol: u32,
+    #[serde(default)]
+    worker: WorkerEntry,
     queues: Vec<QueueEntry>,
     subscriptions: Option<Vec<SubscriptionEntry>>,
     schedules: Option<Vec<ScheduleEntry>>,
+}
+
+/// The process that has sent the manifest.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct WorkerEntry {
+    /// Whether the application's logger outputs the worker's log.
+    pub(crate) has_logger: bool,
+    /// Whether the process exists only to run this worker.
+    pub(crate) owns_process: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -82,11 +96,11 @@ impl Manifest {
         // Check the version first, because another version may have other keys.
         let Version { protocol } = serde_json::from_slice(text).context("the manifest is invalid")?;
         ensure!(
-            protocol == PROTOCOL,
-            "the package uses protocol {protocol}, but vtq {} supports protocol {PROTOCOL}: install matching versions",
+            (1..=PROTOCOL).contains(&protocol),
+            "the package uses protocol {protocol}, but vtq {} supports 1 to {PROTOCOL}: install matching versions",
             env!("CARGO_PKG_VERSION")
         );
-        let Document { mut queues, subscriptions, schedules, .. } =
+        let Document { worker, mut queues, subscriptions, schedules, .. } =
             serde_json::from_slice(text).context("the manifest is invalid")?;
         for (position, queue) in queues.iter().enumerate() {
             let name: QueuePattern = queue.name.parse()?;
@@ -112,7 +126,7 @@ impl Manifest {
             built.push((name, schedule));
         }
         let subscriptions = subscriptions.into_iter().flatten().map(SubscriptionEntry::build).collect();
-        Ok(Self { queues, subscriptions, schedules: built })
+        Ok(Self { protocol, worker, queues, subscriptions, schedules: built })
     }
 
     /// Returns the queues and patterns for which the application defines jobs, each with its job kinds.

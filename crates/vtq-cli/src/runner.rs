@@ -1,4 +1,4 @@
-//! The handlers of `vtq start`, which pass each message to a command, a URL or the parent process, and the log that they write to.
+//! The handlers of `vtq start`, which pass each message to a command, a URL or a handler process, and the log that they write to.
 
 mod capture;
 pub(crate) mod child;
@@ -6,10 +6,10 @@ mod exec;
 mod guard;
 pub(crate) mod handlers;
 pub(crate) mod log;
-pub(crate) mod parent;
 mod pipe;
 mod pipe_child;
 mod progress;
+pub(crate) mod remote;
 mod reply;
 mod result;
 mod run_result;

@@ -18,12 +18,15 @@ const PASSWORD_REJECTED: Answer = (
     StatusCode::SERVICE_UNAVAILABLE,
     "the database rejected the password: restart with the current password\n",
 );
+const STUCK: Answer =
+    (StatusCode::SERVICE_UNAVAILABLE, "stuck handlers keep the worker from processing messages\n");
 
-/// Fails if the worker is stalled or the server rejects the password. It does not fail while the database is
+/// Fails if the worker is stalled or stuck, or the server rejects the password. It does not fail while the database is
 /// unavailable, because a restart would not help.
 pub(crate) async fn live(State(watch): State<Arc<Watch>>) -> Answer {
     match watch.worker.as_ref().map(|worker| worker.condition()) {
         Some(Condition::Stalled) => stalled(),
+        Some(Condition::Stuck) => STUCK,
         Some(Condition::PasswordRejected) => PASSWORD_REJECTED,
         None if watch.vtq.recheck_password().await => PASSWORD_REJECTED,
         _ => OK,
@@ -36,6 +39,7 @@ pub(crate) async fn ready(State(watch): State<Arc<Watch>>) -> Answer {
     match watch.worker.as_ref().map(|worker| worker.condition()) {
         None | Some(Condition::Working) => OK,
         Some(Condition::Stalled) => stalled(),
+        Some(Condition::Stuck) => STUCK,
         Some(Condition::PasswordRejected) => PASSWORD_REJECTED,
         Some(Condition::Disconnected) => not_now("the database is unavailable\n"),
         Some(Condition::Starting) => not_now("the worker is waiting for the database\n"),

@@ -45,6 +45,12 @@ struct WithErrorClass {
     class: String,
 }
 
+#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct OfKind {
+    queue: String,
+    kind: String,
+}
+
 pub(crate) async fn show(State(watch): State<Arc<Watch>>, headers: HeaderMap) -> Response {
     // This comes first, so that the other queries include a shard that has just returned.
     let available = watch.shard_availability().await;
@@ -133,9 +139,9 @@ fn register_health(registry: &mut Registry, snapshot: &Snapshot) {
             states.get_or_create(&labels).set(flag(health.state == *state));
         }
         if let Some(class) = &health.last_error_class {
-            let is_plain = |letter: &char| letter.is_alphanumeric() || " _.:-".contains(*letter);
-            let class = class.chars().filter(is_plain).take(100).collect();
-            errors.get_or_create(&WithErrorClass { queue: health.queue.clone(), class }).set(1.0);
+            errors
+                .get_or_create(&WithErrorClass { queue: health.queue.clone(), class: plain(class) })
+                .set(1.0);
         }
     }
     registry.register("health", "1 for the queue's health state, 0 for the other states", states);
@@ -187,6 +193,8 @@ fn register_gauges(registry: &mut Registry, snapshot: &Snapshot) {
         |queue| Some(queue.hour.retried[HOUR - 2] as f64),
     );
 
+    register_stuck_handlers(registry, snapshot);
+
     let lost = Number::default();
     lost.set(lost::count(snapshot) as f64);
     registry.register(
@@ -194,6 +202,24 @@ fn register_gauges(registry: &mut Registry, snapshot: &Snapshot) {
         "Workers that are stalled, or that crashed and have not been replaced",
         lost,
     );
+}
+
+fn register_stuck_handlers(registry: &mut Registry, snapshot: &Snapshot) {
+    let stuck = Family::<OfKind, Number>::default();
+    for handler in snapshot.workers.iter().flat_map(|worker| &worker.stuck_handlers) {
+        let kind = plain(handler.kind.as_deref().unwrap_or_default());
+        stuck.get_or_create(&OfKind { queue: handler.queue.clone(), kind }).inc();
+    }
+    registry.register(
+        "stuck_handlers",
+        "Handlers that still run after their timeout and grace period",
+        stuck,
+    );
+}
+
+/// Makes a user's text safe as a label value, which the encoder does not escape.
+fn plain(text: &str) -> String {
+    text.chars().filter(|letter| letter.is_alphanumeric() || " _.:-".contains(*letter)).take(100).collect()
 }
 
 fn register_dead_lettered(registry: &mut Registry, counts: &[DeadLetterCounts]) {

@@ -64,6 +64,8 @@ pub enum ErrorKind {
     Database,
     /// No batch has this ID.
     BatchNotFound,
+    /// A worker has stopped, because stuck handlers keep it from processing messages. Exit the process.
+    Stuck,
 }
 
 #[derive(Debug)]

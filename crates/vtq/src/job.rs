@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_postgres::GenericClient;
 
+use crate::admin::dead_letters::DeadLetterDetail;
 use crate::client::Vtq;
 use crate::error::{ErrorKind, Result};
 use crate::failure::Failure;
@@ -195,6 +196,23 @@ impl WorkerBuilder {
     /// To change the concurrency, use `capsule(Capsule::job::<Charge>(shop).concurrency(20))`.
     pub fn job<J: Job>(self, state: impl Into<Arc<J::State>>) -> Self {
         self.capsule(Capsule::job::<J>(state))
+    }
+
+    /// Adds a final-failure handler, which runs after this worker has dead-lettered a job of this type for any reason.
+    ///
+    /// It runs at most once per dead letter, after the commit, for up to a minute. It is not retried, and does not run if
+    /// the worker crashes first or the payload cannot be decoded. For a guaranteed message, use
+    /// [`QueueOptions::on_dead`].
+    pub fn on_dead_letter<J: Job, R: Future<Output = ()> + Send + 'static>(
+        self,
+        run: impl Fn(J, DeadLetterDetail) -> R + Send + Sync + 'static,
+    ) -> Self {
+        self.on_dead_letter_of((J::QUEUE, J::KIND), move |letter| {
+            match serde_json::from_str(letter.body.get()) {
+                Ok(job) => Box::pin(run(job, letter)),
+                Err(_) => Box::pin(async {}),
+            }
+        })
     }
 }
 

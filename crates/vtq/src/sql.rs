@@ -169,6 +169,13 @@ pub(crate) const MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_KEY_HISTORY,
         oldest_revision: 1,
     },
+    Migration {
+        version: 10,
+        name: "record_stuck_handlers",
+        files: files!("migrations/0010_record_stuck_handlers"),
+        is_there: install::HAS_STUCK_HANDLERS,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -206,6 +213,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
     "core/row",
     "core/send",
     "core/send_keyed",
+    "core/suspects",
     "core/sweep",
     "core/tables",
     "core/transactions",
@@ -364,6 +372,24 @@ pub(crate) mod per_queue {
         format!("SELECT msg_id, unstarted_ct::integer FROM vtq.\"{queue}\" WHERE msg_id = ANY ($1)")
     }
 
+    /// Reads the table directly. Its only parameter is a message id.
+    pub(crate) fn kind_and_key(queue: &QueueName) -> String {
+        format!(
+            "SELECT m.headers ->> 'vtq_kind', m.lane IS NOT NULL OR vtq._holds_key(m) \
+             FROM vtq.\"{queue}\" AS m WHERE m.msg_id = $1"
+        )
+    }
+
+    /// Returns the dead letters above the id `$1` that the same statement has moved for the same reason.
+    pub(crate) fn dead_lettered_with(queue: &QueueName) -> String {
+        format!(
+            "SELECT d.msg_id FROM vtq.\"{queue}_dlq\" AS l \
+             JOIN vtq.\"{queue}_dlq\" AS d ON d.dead_lettered_at = l.dead_lettered_at AND d.msg_id > l.msg_id \
+             WHERE l.msg_id = $1 AND d.headers #> '{{vtq_dead_letter,reason}}' = l.headers #> '{{vtq_dead_letter,reason}}' \
+             ORDER BY d.msg_id"
+        )
+    }
+
     pub(crate) fn ack(queue: &QueueName) -> String {
         format!("SELECT ARRAY(SELECT * FROM vtq.\"_{queue}.ack\"($2, $3, $4))")
     }
@@ -394,6 +420,10 @@ pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";
 pub(crate) const FAIL: &str = "SELECT outcome, vt FROM vtq.fail($1, $2, $3, $4, $5)";
 pub(crate) const FAIL_MANY: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_many($1, $2, false, $3) ORDER BY place";
+pub(crate) const FAIL_CULPRIT: &str =
+    "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
+pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
+pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";
 pub(crate) const BREAKER_CLOSED: &str = "SELECT vtq._breaker_closed($1, $2)";
 pub(crate) const ADMIT_ARRIVALS: &str = "SELECT vtq._admit_arrivals($1)";

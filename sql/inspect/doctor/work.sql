@@ -1,8 +1,8 @@
 -- Doctor findings about workers and the schedules that they send.
 
--- vtq._doctor_workers: reports workers that are lost, stalled, not receiving notifications, or outdated.
+-- vtq._doctor_workers: reports workers that are lost, stalled, not receiving notifications or outdated, and stuck handlers.
 --   queues   names of queues; workers of other queues are ignored
---   returns  as vtq._diagnose; one row per problem, however many workers have it
+--   returns  as vtq._diagnose; one row per problem, however many workers have it, and one per worker with stuck handlers
 CREATE OR REPLACE FUNCTION vtq._doctor_workers(queues text[])
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
 LANGUAGE plpgsql
@@ -50,7 +50,7 @@ BEGIN
         ),
         (
             w.is_alive AND w.in_flight > 0 AND w.is_quiet, 'worker.busy', 'note',
-            'it has not fetched messages for %s. All its slots are busy with long jobs, or its handlers are stuck',
+            'it has not fetched messages for %s. All its slots are busy with long jobs',
             'Set a shorter timeout, or restart it with more slots: vtq start --queues "%2$s: 20" --exec COMMAND'
         ),
         (
@@ -67,6 +67,22 @@ BEGIN
     WHERE t.applies
     GROUP BY t.code, t.severity, t.says, t.remedy
     ORDER BY t.code;
+
+    RETURN QUERY
+    SELECT 'worker.stuck_handler', 'warning', format('worker %s', s.worker_id),
+        format(
+            'the handler of %s/%s%s ignores its timeout, and has run for %s%s', s.queue, s.msg_id, ' (' || s.kind || ')',
+            vtq._span(at - s.started_at), CASE WHEN s.stuck_ct > 1 THEN format('. In all, %s handlers are stuck', s.stuck_ct) END
+        ),
+        'Restart the worker, and make the handler stop when it is cancelled'
+    FROM (
+        SELECT DISTINCT ON (h.worker_id) h.*, count(*) OVER (PARTITION BY h.worker_id) AS stuck_ct
+        FROM vtq.stuck_handlers() AS h
+        WHERE h.queue = ANY (queues)
+        ORDER BY h.worker_id, h.started_at
+    ) AS s
+    ORDER BY s.started_at
+    LIMIT 20;
 END;
 $$;
 

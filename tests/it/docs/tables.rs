@@ -104,6 +104,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
             "figures",
             "explain",
             "workers",
+            "stuck_handlers",
             "audit_log",
             "sweep",
             "maintain",

@@ -149,7 +149,8 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (5, "drop_checks"),
             (6, "keep_figures"),
             (8, "add_safeguards"),
-            (9, "record_key_history")
+            (9, "record_key_history"),
+            (10, "record_stuck_handlers")
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -223,6 +224,7 @@ async fn second_migration_changes_nothing() {
         "add_defaults",
         "add_safeguards",
         "record_key_history",
+        "record_stuck_handlers",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

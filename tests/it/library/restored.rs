@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 9] = [
+const ALL: [(i32, &str); 10] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -38,6 +38,7 @@ const ALL: [(i32, &str); 9] = [
     (7, "add_defaults"),
     (8, "add_safeguards"),
     (9, "record_key_history"),
+    (10, "record_stuck_handlers"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

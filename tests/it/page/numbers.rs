@@ -121,6 +121,9 @@ async fn alerts_and_dashboard_use_only_existing_metrics() {
     let read = site.queue.read(&vtq::ReadOptions::default()).await.unwrap();
     let _ = site.queue.ack(read[0].lease).await.unwrap();
     work(&site).await;
+    let stuck = r#"SELECT vtq._worker_heartbeat('w', 'host', 1, '0.1.0', '{shop}', '0', 0);
+        SELECT vtq._record_stuck_handlers('w', '[{"queue": "shop", "msg_id": 1, "attempt": 1, "seconds": 1}]')"#;
+    site.run(stuck).await;
     let metrics = site.glance("/metrics").await;
 
     for file in ["alerts.yml", "grafana.json"] {

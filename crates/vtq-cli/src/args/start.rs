@@ -4,6 +4,7 @@ mod command;
 mod final_statuses;
 mod queues;
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -104,6 +105,29 @@ pub(crate) struct StartArgs {
     #[arg(long, group = "handler", value_name = "FD", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) socket_fd: Option<i32>,
 
+    /// Run the handlers in processes of this program, and replace a process when a handler is stuck
+    ///
+    /// This option must be the last, because all later arguments belong to the program. The program speaks the worker
+    /// protocol. The worker commands of the Python and TypeScript packages use this option.
+    #[arg(long, group = "handler", value_name = "PROGRAM", num_args = 1.., allow_hyphen_values = true)]
+    pub(crate) spawn: Option<Vec<OsString>>,
+
+    /// Number of handler processes, which share the concurrency and the database connections [default: 1]
+    #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) processes: Option<u16>,
+
+    /// Replace a handler process after this many jobs
+    #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) max_jobs: Option<u64>,
+
+    /// Replace a handler process whose resident memory exceeds this many mebibytes. Its running jobs finish first
+    #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) max_memory_mb: Option<u64>,
+
+    /// Stop when the parent process exits. The command of the TypeScript package stays the parent of the worker
+    #[arg(long, requires = "spawn", hide = true)]
+    pub(crate) exit_with_parent: bool,
+
     /// HTTP statuses that dead-letter a message without a retry [default: 400,410,422]
     ///
     /// Accepts numbers (404,410), ranges (400-499), classes (4xx) or `none`. List only statuses that indicate a bad
@@ -146,7 +170,7 @@ pub(crate) struct StartArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
     pub(crate) drain_timeout: Duration,
 
-    /// How long to wait between sending SIGTERM and SIGKILL to a command
+    /// How long a cancelled handler may continue. A command gets SIGKILL this long after SIGTERM
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10s")]
     pub(crate) grace: Duration,
 

@@ -1,10 +1,10 @@
-//! `vtq status`: the workers, and the queues that need attention.
+//! `vtq status`: the workers, their stuck handlers, and the queues that need attention.
 
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use vtq::admin::{HealthState, QueueHealth, WorkerInfo, WorkerState};
+use vtq::admin::{HealthState, QueueHealth, StuckHandler, WorkerInfo, WorkerState};
 use vtq::{QueueName, Vtq};
 
 use crate::args::{Global, StatusArgs};
@@ -31,6 +31,7 @@ struct Document<'a> {
     last_claim_age_ms: Option<u64>,
     in_flight: i32,
     wake_up: Option<&'a str>,
+    stuck_handlers: &'a [StuckHandler],
     /// The health of each of its queues.
     health: Vec<&'a QueueHealth>,
 }
@@ -44,6 +45,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> a
     });
     output.list(workers.iter().map(|worker| document(worker, &health)), || table(&workers))?;
     if !output.is_json() {
+        show_stuck_handlers(output, &workers)?;
         show_problems(output, args, &workers, &health)?;
     }
     if workers.is_empty() {
@@ -84,6 +86,27 @@ async fn fetch_health(vtq: &Vtq, names: &[QueueName]) -> vtq::Result<Vec<QueueHe
         health.push(vtq.queue(name)?.health().await?);
     }
     Ok(health)
+}
+
+/// Prints the stuck handlers below the workers.
+fn show_stuck_handlers(output: Output, workers: &[WorkerInfo]) -> anyhow::Result<()> {
+    if workers.iter().all(|worker| worker.stuck_handlers.is_empty()) {
+        return Ok(());
+    }
+    let mut table = Table::new(["stuck handler", "kind", "attempt", "started", "worker"]);
+    for worker in workers {
+        for StuckHandler { queue, id, kind, attempt, started_at, .. } in &worker.stuck_handlers {
+            table.row([
+                Cell::text(format!("{queue}/{id}")).tone(Tone::Bad),
+                Cell::text(kind.as_deref().unwrap_or("-")),
+                Cell::number(*attempt),
+                Cell::text(timestamp(*started_at)),
+                Cell::text(&worker.id),
+            ]);
+        }
+    }
+    output.line("")?;
+    output.table(table)
 }
 
 /// Prints the queues that need attention below the workers.
@@ -200,6 +223,7 @@ fn document<'a>(worker: &'a WorkerInfo, health: &'a [QueueHealth]) -> Document<'
         last_claim_age_ms: worker.last_claim_age.map(millis),
         in_flight: worker.in_flight,
         wake_up: worker.wake_up.as_deref(),
+        stuck_handlers: &worker.stuck_handlers,
         health: health.iter().filter(|queue| worker.serves(&queue.queue)).collect(),
     }
 }

@@ -6,11 +6,14 @@
 //! If vtq is killed with SIGKILL, the [`Guard`] kills the groups.
 
 use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
@@ -44,8 +47,13 @@ impl Groups {
         }
     }
 
-    /// Starts a command under the lock, so that [`kill_all`](Self::kill_all) cannot miss the new group.
-    fn spawn(&self, command: &mut Command) -> io::Result<(tokio::process::Child, Group)> {
+    /// Starts a command under the lock, so that [`kill_all`](Self::kill_all) cannot miss the new group. The lock also keeps
+    /// other commands from inheriting `passed`.
+    fn spawn(
+        &self,
+        command: &mut Command,
+        passed: Option<OwnedFd>,
+    ) -> io::Result<(tokio::process::Child, Group)> {
         let mut live = self.lock();
         if live.is_closed {
             return Err(io::Error::other("the worker is shutting down"));
@@ -53,7 +61,12 @@ impl Groups {
         let Live { pids, guard, .. } = &mut *live;
         // Start the guard first. Otherwise a worker killed between the two would leave the command running.
         let guard = guard.get_or_insert_with(Guard::start);
-        let child = command.spawn()?;
+        if let Some(fd) = &passed {
+            fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
+        }
+        let child = command.spawn();
+        drop(passed);
+        let child = child?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
         let pid = pid.ok_or_else(|| io::Error::other("the new process has no id"))?;
         pids.insert(pid);
@@ -126,20 +139,26 @@ impl Program {
     /// The command runs through a shell, as in cron, make or a Dockerfile, because users expect pipes, `&&` and
     /// `$VTQ_MSG_ID` to work. A simple command needs no extra process, because dash and bash `exec` it.
     pub(super) fn command(&self) -> Command {
-        let mut command = Command::new("sh");
-        command.arg("-c").arg(&self.line).process_group(0).kill_on_drop(true);
-        // The worker's own trace context is not the parent of its messages.
-        for name in traceparent::NAMES {
-            command.env_remove(name.to_uppercase());
-        }
+        let mut command = command("sh");
+        command.arg("-c").arg(&self.line);
         command
     }
 
     /// Starts a command that was built by [`command`](Self::command).
     pub(super) fn start(&self, command: &mut Command) -> io::Result<Child> {
-        let (process, group) = self.groups.spawn(command.stdin(Stdio::piped()))?;
-        Ok(Child { process, group, grace: self.grace })
+        Child::start(command.stdin(Stdio::piped()), None, &self.groups, self.grace)
     }
+}
+
+/// Builds a command for [`Child::start`].
+pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.process_group(0).kill_on_drop(true);
+    // The worker's own trace context is not the parent of its messages.
+    for name in traceparent::NAMES {
+        command.env_remove(name.to_uppercase());
+    }
+    command
 }
 
 /// A running command. Dropping it kills its process group.
@@ -152,6 +171,21 @@ pub(super) struct Child {
 }
 
 impl Child {
+    /// Starts a command, which inherits the descriptor `passed`.
+    pub(super) fn start(
+        command: &mut Command,
+        passed: Option<OwnedFd>,
+        groups: &Groups,
+        grace: Duration,
+    ) -> io::Result<Self> {
+        let (process, group) = groups.spawn(command, passed)?;
+        Ok(Self { process, group, grace })
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.group.pid.as_raw().unsigned_abs()
+    }
+
     pub(super) fn stdin(&mut self) -> Option<ChildStdin> {
         self.process.stdin.take()
     }
@@ -189,6 +223,11 @@ impl Child {
             }
         };
         let _ = timeout(self.grace, all_ended).await;
+        self.kill().await
+    }
+
+    /// Kills the group, unless it has exited.
+    pub(super) async fn kill(&mut self) -> io::Result<ExitStatus> {
         self.group.signal(Signal::SIGKILL);
         self.wait().await
     }

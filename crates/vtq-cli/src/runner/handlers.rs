@@ -1,4 +1,4 @@
-//! Builds a handler for each worker pool from `--exec`, `--pipe`, `--url` or `--socket-fd`.
+//! Builds a handler for each worker pool from `--exec`, `--pipe`, `--url`, `--socket-fd` or `--spawn`.
 
 use vtq::worker::{Capsule, Handler, Outcome};
 use vtq::{Context, Message};
@@ -6,8 +6,8 @@ use vtq::{Context, Message};
 use super::child::{Groups, Program};
 use super::exec::Exec;
 use super::log::{Line, Log};
-use super::parent::{Parent, Pool};
 use super::pipe::{self, Pipe};
+use super::remote::{Pool, Remote};
 use super::run_result::RunResult;
 use super::shutdown::Shutdown;
 use super::url::{self, Post};
@@ -43,16 +43,19 @@ impl Handlers {
         })
     }
 
-    /// Creates the handlers of `--socket-fd`.
-    pub(crate) fn in_parent(
+    /// Creates the handlers of `--socket-fd` and `--spawn`.
+    pub(crate) fn remote(
         args: &StartArgs,
         log: &Log,
-        parent: &Parent,
+        remote: &Remote,
         manifest: &Manifest,
     ) -> anyhow::Result<Self> {
-        Self::with("--socket-fd".to_owned(), args, log, |spec| {
-            Pool::new(parent, manifest, spec, args.defer).map(Runner::Parent)
-        })
+        let name = match args.processes {
+            _ if args.spawn.is_none() => "--socket-fd".to_owned(),
+            None | Some(1) => "1 handler process".to_owned(),
+            Some(count) => format!("{count} handler processes"),
+        };
+        Self::with(name, args, log, |spec| Pool::new(remote, manifest, spec, args).map(Runner::Remote))
     }
 
     fn with(
@@ -69,11 +72,13 @@ impl Handlers {
             if let Runner::Pipe(pipe) = &runner {
                 handlers.pipes.push(pipe.clone());
             }
-            // A pattern must not take the queues of another application.
-            let allowed = if let Runner::Parent(pool) = &runner { Some(pool.queues()) } else { None };
-            let capsule =
-                Capsule::new(&spec.queues, Logged { runner, log: log.clone() }).concurrency(spec.slots);
-            handlers.capsules.push(allowed.into_iter().fold(capsule, Capsule::allow_only));
+            let capsule = Capsule::new(&spec.queues, Logged { runner: runner.clone(), log: log.clone() });
+            let capsule = match runner {
+                // A pattern must not take the queues of another application.
+                Runner::Remote(pool) => capsule.allow_only(pool.queues()).location(pool.location()),
+                _ => capsule,
+            };
+            handlers.capsules.push(capsule.concurrency(spec.slots));
         }
         Ok(handlers)
     }
@@ -119,7 +124,7 @@ enum Runner {
     Exec(Exec),
     Pipe(Pipe),
     Post(Post),
-    Parent(Pool),
+    Remote(Pool),
 }
 
 impl Runner {
@@ -127,7 +132,7 @@ impl Runner {
     fn accepts(&self, headers: &str) -> bool {
         match self {
             Self::Exec(_) => headers.len() <= Exec::MAX_HEADERS_BYTES,
-            Self::Pipe(_) | Self::Parent(_) => true,
+            Self::Pipe(_) | Self::Remote(_) => true,
             Self::Post(_) => url::fits_in_header(headers),
         }
     }
@@ -155,7 +160,7 @@ impl Handler for Logged {
             Runner::Exec(exec) => exec.run(message, &context).await,
             Runner::Pipe(pipe) => pipe.run(message, &context).await,
             Runner::Post(post) => post.run(message, &context).await,
-            Runner::Parent(pool) => pool.run(message, &context).await,
+            Runner::Remote(pool) => pool.run(message, &context).await,
         };
         let RunResult { outcome, why, warning } = ended;
         if let Some((event, text)) = warning {

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use vtq::{Lease, QueueName};
 use crate::output::{clean, clean_lines};
 
 /// The maximum number of buffered lines. Further lines are counted and dropped.
-const MAX_PENDING_LINES: usize = 10_000;
+pub(super) const MAX_PENDING_LINES: usize = 10_000;
 /// The maximum number of failure labels kept for attempts whose outcomes are not recorded yet.
 const MAX_NOTES: usize = 20_000;
 /// A write of this size to a pipe is atomic on Linux, so the output of handlers cannot split a line.
@@ -33,20 +33,33 @@ pub(crate) enum Level {
     Debug,
     Info,
     Warn,
+    Error,
+}
+
+impl Level {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Debug => "debug",
+            Self::Info => "info",
+            Self::Warn => "warn",
+            Self::Error => "error",
+        }
+    }
 }
 
 /// A line to be written.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Line {
-    level: Level,
-    event: &'static str,
-    text: String,
-    fields: Map<String, Value>,
+    pub(super) level: Level,
+    pub(super) event: &'static str,
+    pub(super) text: String,
+    pub(super) fields: Map<String, Value>,
+    is_forwarded: bool,
 }
 
 impl Line {
     pub(crate) fn new(level: Level, event: &'static str, text: impl Into<String>) -> Self {
-        Self { level, event, text: text.into(), fields: Map::new() }
+        Self { level, event, text: text.into(), fields: Map::new(), is_forwarded: true }
     }
 
     pub(crate) fn debug(event: &'static str, text: impl Into<String>) -> Self {
@@ -72,13 +85,14 @@ impl Line {
         self
     }
 
+    /// Keeps the line from the application's logger, which gets a more detailed record from its package.
+    pub(crate) fn not_forwarded(self) -> Self {
+        Self { is_forwarded: false, ..self }
+    }
+
     fn render(&self, format: Format) -> String {
         let time = Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true);
-        let level = match self.level {
-            Level::Debug => "debug",
-            Level::Info => "info",
-            Level::Warn => "warn",
-        };
+        let level = self.level.as_str();
         match format {
             Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text)),
             Format::Json => {
@@ -99,6 +113,18 @@ pub(crate) struct Log {
     lines: SyncSender<Request>,
     lost: Arc<AtomicU64>,
     notes: Arc<Mutex<HashMap<(QueueName, Lease), String>>>,
+    /// Whether lines are printed even if they are forwarded.
+    is_printed: bool,
+    forward: Arc<RwLock<Option<Forward>>>,
+}
+
+/// Passes a line to the application's logger, and returns whether it could.
+struct Forward(Box<dyn Fn(&Line) -> bool + Send + Sync>);
+
+impl std::fmt::Debug for Forward {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Forward")
+    }
 }
 
 #[derive(Debug)]
@@ -114,11 +140,49 @@ impl Log {
         let lost = Arc::new(AtomicU64::new(0));
         let counter = lost.clone();
         thread::Builder::new().name("vtq-log".into()).spawn(move || write(&requests, format, &counter))?;
-        Ok(Self { min_level, lines, lost, notes: Arc::default() })
+        Ok(Self { min_level, lines, lost, notes: Arc::default(), is_printed: true, forward: Arc::default() })
+    }
+
+    /// Prints only the lines that cannot be forwarded.
+    pub(crate) fn print_as_last_resort(self) -> Self {
+        Self { is_printed: false, ..self }
+    }
+
+    /// Also passes each line to `forward`, which must not block.
+    pub(super) fn forward(&self, forward: impl Fn(&Line) -> bool + Send + Sync + 'static) {
+        *self.forward.write().unwrap_or_else(PoisonError::into_inner) = Some(Forward(Box::new(forward)));
+    }
+
+    /// Prints all further lines, and the forwarded ones that have not arrived.
+    pub(super) fn stop_forwarding(&self, undelivered: Vec<Line>) {
+        *self.forward.write().unwrap_or_else(PoisonError::into_inner) = None;
+        undelivered.into_iter().filter(|_| !self.is_printed).for_each(|line| self.print(line));
+        self.flush();
     }
 
     pub(crate) fn emit(&self, line: Line) {
-        if line.level >= self.min_level && self.lines.try_send(Request::Write(line)).is_err() {
+        if line.level < self.min_level {
+            return;
+        }
+        let forward = self.forward.read().unwrap_or_else(PoisonError::into_inner);
+        let is_delivered =
+            forward.as_ref().is_some_and(|Forward(forward)| !line.is_forwarded || forward(&line));
+        if self.is_printed || !is_delivered {
+            self.print(line);
+        }
+    }
+
+    /// Passes a line to the application's logger. The caller prints its text.
+    pub(crate) fn only_forward(&self, line: &Line) {
+        if let (Some(Forward(forward)), false) =
+            (&*self.forward.read().unwrap_or_else(PoisonError::into_inner), self.is_printed)
+        {
+            forward(line);
+        }
+    }
+
+    fn print(&self, line: Line) {
+        if self.lines.try_send(Request::Write(line)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -1,4 +1,4 @@
-//! `--socket-fd` and `vtq migrate --manifest`: the test is the language package.
+//! `--socket-fd` and `vtq migrate --manifest`. The test is a language package that uses protocol 1, as released ones do.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -187,10 +187,10 @@ async fn handler_that_ignores_its_timeout_keeps_its_slot() {
 
     wait_for_row(&world, "vtq.q_attempts WHERE outcome = 'timed_out'").await;
     let next = world.send_with("2", KIND_A).await;
-    wait_for_row(&world, "vtq.q_attempts WHERE outcome = 'released' AND reason LIKE 'every slot%'").await;
+    wait_for_row(&world, "vtq.stuck_handlers() WHERE (queue, msg_id, kind) = ('q', 1, 'a')").await;
     package.reply(&stuck, json!({"outcome": "done"})).await;
     let job = package.expect("job").await;
-    assert_eq!((&job["msg_id"], &job["attempt"]), (&json!(next.to_string()), &json!(1)));
+    assert_eq!((&job["msg_id"], &job["read_ct"]), (&json!(next.to_string()), &json!(1)));
     assert_eq!(world.fate(1).await, "dead");
 }
 
@@ -252,7 +252,7 @@ async fn errors_are_reported_in_a_frame() {
         manifest
     };
     for (manifest, frame, words) in [
-        (json!({"protocol": 2, "new": 1}), None, "uses protocol 2, but"),
+        (json!({"protocol": 3, "new": 1}), None, "uses protocol 3, but"),
         (with("queus", json!([])), None, "unknown field `queus`"),
         (with("queues", json!([])), None, "queue `q`: the application defines no job"),
         (

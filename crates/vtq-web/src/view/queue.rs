@@ -65,10 +65,12 @@ pub(crate) fn view(
                 (done::table(data.done))
             }
         }
+        @let serving = snapshot.serving(name).collect::<Vec<_>>();
+        (workers::stuck_handlers(&serving, Some(name), visitor))
         div.two {
             section #workers {
                 h2 { "Workers" }
-                (workers::table(&snapshot.serving(name).collect::<Vec<_>>(), false, visitor))
+                (workers::table(&serving, false, visitor))
             }
             section #settings {
                 h2 { "Settings" }

@@ -33,9 +33,39 @@ pub(crate) fn view(workers: &[WorkerInfo], visitor: &Visitor) -> View {
             p.lead { "Workers that shut down cleanly are removed from this list. To start a worker, run: " (super::command("vtq start --queues QUEUE --exec 'COMMAND'")) }
         } @else {
             section.first { h2.sr { "Workers" } (table(&all, true, visitor)) }
+            (stuck_handlers(&all, None, visitor))
         }
     };
     View { tab: Tab::Workers, ..View::new(title, body, "vtq status") }
+}
+
+/// Renders the stuck handlers of one queue or of all, if there are any.
+pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visitor: &Visitor) -> Markup {
+    let all =
+        workers.iter().flat_map(|worker| worker.stuck_handlers.iter().map(move |handler| (worker, handler)));
+    let stuck: Vec<_> = all.filter(|(_, handler)| queue.is_none_or(|queue| queue == handler.queue)).collect();
+    html! {
+        @if !stuck.is_empty() {
+            section {
+                h2 { "Stuck handlers" }
+                p.why { "These handlers are still running after their timeout and grace period. Restart their workers to stop them." }
+                table {
+                    thead { tr { th { "Message" } th { "Kind" } th.n { "Attempt" } th { "Started" } th { "Worker" } } }
+                    tbody {
+                        @for (worker, handler) in stuck {
+                            tr {
+                                td { a.m href=(format!("/q/{}/{}", handler.queue, handler.id)) { (handler.queue) "/" (handler.id) } }
+                                td { (handler.kind.as_deref().unwrap_or("–")) }
+                                td.n data-l="attempt" { (handler.attempt) }
+                                td data-l="started" { (visitor.clock.when(handler.started_at)) }
+                                td { span.m { (worker.id) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Renders one row per worker. `serves` adds a column with its queues.

@@ -14,6 +14,7 @@ use crate::error::Result;
 use crate::message::{MessageId, kind_in};
 use crate::queue::Queue;
 use crate::shards::merge::{first, listed};
+use crate::sql;
 use crate::sql::call::{self, column};
 use crate::sql::param::Params;
 use crate::sql::wire::RawJson;
@@ -183,6 +184,12 @@ impl Queue {
             SELECT $2 AS msg_id, dead_lettered_at, enqueued_at, read_ct, headers, message \
             FROM vtq.dlq_show($1, $2)";
         self.query("show a dead letter of", statement, &[&self.name.as_str(), &id]).on_shard_of(id).await
+    }
+
+    /// Returns the higher IDs that were dead-lettered together with `id`, for the same reason.
+    pub(crate) async fn dead_lettered_with(&self, id: MessageId) -> Result<Vec<MessageId>> {
+        let (statement, params): (_, Params<'_>) = (sql::per_queue::dead_lettered_with(&self.name), &[&id]);
+        self.query("list dead letters of", &statement, params).on_shard_of(id).await
     }
 
     /// Sends a test notification to the [`on_dead`](crate::QueueOptions::on_dead) queue, and returns that queue's name.

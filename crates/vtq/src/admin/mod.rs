@@ -70,7 +70,7 @@ pub use self::simulate::{SimulatedFailure, Simulation, TimeToDeadLetter};
 pub use self::stats::{Figures, Histogram, Percentiles, Throughput, Totals};
 pub use self::tokens::{Scope, Token};
 pub use self::undo::{Act, KeptMessage, MovedReport, Undo};
-pub use self::workers::{WorkerInfo, WorkerState};
+pub use self::workers::{StuckHandler, WorkerInfo, WorkerState};
 pub use crate::migrate::import::{ImportReport, ImportedQueue};
 pub use crate::migrate::{MigrateReport, SchemaState};
 pub use crate::shards::compare::{DifferenceKind, ShardDifference};

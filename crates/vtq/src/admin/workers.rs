@@ -4,11 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
 use tokio_postgres::Row;
+use tokio_postgres::types::Json;
 
 use crate::admin::query::{FromRow, Query};
 use crate::client::Vtq;
 use crate::error::Result;
+use crate::message::MessageId;
 use crate::shards::merge::Listed;
 use crate::sql::call::column;
 use crate::sql::wire::Interval;
@@ -46,8 +49,27 @@ pub struct WorkerInfo {
     /// How it detects new messages when idle: `listening`, `polling`, or `deaf` (polling because notifications do not
     /// arrive). `None` if this is not known yet.
     pub wake_up: Option<String>,
+    /// Its handlers that still run after their timeout and grace period, longest first.
+    pub stuck_handlers: Vec<StuckHandler>,
     /// How long it may be silent before it counts as gone or stalled.
     pub(crate) allowed_silence: Duration,
+}
+
+/// A handler that still runs after its timeout and grace period.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StuckHandler {
+    /// The queue.
+    pub queue: String,
+    /// The message id.
+    #[serde(rename = "msg_id")]
+    pub id: MessageId,
+    /// The message's job kind.
+    pub kind: Option<String>,
+    /// The number of the attempt.
+    pub attempt: i32,
+    /// When the attempt began.
+    pub started_at: DateTime<Utc>,
 }
 
 /// The state of a worker, derived from its last heartbeat and its last read.
@@ -111,6 +133,7 @@ impl FromRow for WorkerInfo {
             last_claim_age: column::<Option<Interval>>(row, "last_claim_age", what)?.map(|age| age.0),
             in_flight: column(row, "in_flight", what)?,
             wake_up: column(row, "wake_up", what)?,
+            stuck_handlers: column::<Json<_>>(row, "stuck_handlers", what)?.0,
             allowed_silence: column::<Interval>(row, "allowed_silence", what)?.0,
         })
     }
@@ -122,13 +145,16 @@ impl Listed for WorkerInfo {
         self.id.clone()
     }
 
-    fn add(&mut self, other: Self) {
+    fn add(&mut self, mut other: Self) {
+        let mut stuck_handlers = std::mem::take(&mut self.stuck_handlers);
+        stuck_handlers.append(&mut other.stuck_handlers);
+        stuck_handlers.sort_by_key(|handler| handler.started_at);
         let (in_flight, started_at) =
             (self.in_flight + other.in_flight, self.started_at.min(other.started_at));
         if other.heartbeat_age < self.heartbeat_age {
             *self = other;
         }
-        (self.in_flight, self.started_at) = (in_flight, started_at);
+        (self.in_flight, self.started_at, self.stuck_handlers) = (in_flight, started_at, stuck_handlers);
     }
 
     fn weight(&self) -> i64 {
@@ -142,13 +168,17 @@ impl Vtq {
     /// A worker that stopped cleanly is not listed. A crashed worker is listed for a day.
     ///
     /// # SQL
-    /// `vtq.workers`
+    /// `vtq.workers`, `vtq.stuck_handlers`
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
         let statement = "\
             SELECT worker_id, host, pid, version, queues, started_at, heartbeat_at, heartbeat_age, \
             last_claim_at, last_claim_age, in_flight, wake_up, vtq._worker_silence(worker_id) AS \
-            allowed_silence \
-            FROM vtq.workers()";
+            allowed_silence, coalesce(s.handlers, '[]') AS stuck_handlers \
+            FROM vtq.workers() AS w LEFT JOIN ( \
+                SELECT h.worker_id AS id, jsonb_agg(h ORDER BY h.started_at) AS handlers \
+                FROM vtq.stuck_handlers() AS h GROUP BY h.worker_id \
+            ) AS s ON s.id = w.worker_id \
+            ORDER BY w.started_at, w.worker_id COLLATE \"C\"";
         Query::new(self, "list the workers", statement, &[]).on_available().await
     }
 }

@@ -257,6 +257,26 @@ pub(crate) async fn fail_many<'a, C: Caller>(
     deliveries: impl Iterator<Item = (Lease, &'a Settlement<'a>)>,
     holder: i32,
 ) -> Result<Vec<Answer>> {
+    fail_with(sql::FAIL_MANY, client, queue, deliveries, holder).await
+}
+
+/// Records the failure of a message that has ended its handler process; see `vtq._fail_culprit`.
+pub(crate) async fn fail_culprit<'a, C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    delivery: (Lease, &'a Settlement<'a>),
+    holder: i32,
+) -> Result<Vec<Answer>> {
+    fail_with(sql::FAIL_CULPRIT, client, queue, std::iter::once(delivery), holder).await
+}
+
+async fn fail_with<'a, C: Caller>(
+    statement: &str,
+    client: &C,
+    queue: &QueueName,
+    deliveries: impl Iterator<Item = (Lease, &'a Settlement<'a>)>,
+    holder: i32,
+) -> Result<Vec<Answer>> {
     #[derive(Serialize)]
     struct Delivery<'a> {
         msg_id: MessageId,
@@ -270,7 +290,7 @@ pub(crate) async fn fail_many<'a, C: Caller>(
         deliveries.map(|(lease, verb)| Delivery { msg_id: lease.id, read_ct: lease.read_ct, verb });
     let deliveries = payload::encode("error", &deliveries.collect::<Vec<_>>())?;
     let params: Params<'_> = &[&queue.as_str(), &Json(&deliveries), &holder];
-    let rows = call::rows(client, &what, sql::FAIL_MANY, params).await?;
+    let rows = call::rows(client, &what, statement, params).await?;
     let answer = |row| {
         let text = |column| call::column::<Option<String>>(row, column, &what);
         let refusal = text("refusal_code")?.zip(text("refusal")?);
@@ -309,6 +329,20 @@ pub(crate) async fn release<C: Caller>(
     let reason = reason.map(clean);
     let params = leases.and(&[&reason, &holder]);
     call::values(client, &format!("release messages in queue `{queue}`"), sql::RELEASE, &params).await
+}
+
+/// Releases messages whose handler process has crashed; see `vtq._release_suspects`.
+pub(crate) async fn release_suspects<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    leases: &[Lease],
+    reason: Option<&str>,
+    holder: Holder,
+) -> Result<Vec<MessageId>> {
+    let leases = LeaseParams::new(queue, leases);
+    let params = leases.and(&[&reason, &holder]);
+    call::values(client, &format!("release messages in queue `{queue}`"), sql::RELEASE_SUSPECTS, &params)
+        .await
 }
 
 fn fate(row: &Row, what: &str) -> Result<Fate> {

@@ -7,6 +7,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Signals within this interval count as one. It is shorter than the time between two key presses.
 const DEBOUNCE: Duration = Duration::from_millis(100);
+/// The same for a worker behind a launcher, such as `tsx` or nodemon, which repeats the signals of the terminal.
+const RELAY_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// SIGTERM from supervisors, SIGINT from the terminal, SIGHUP when the terminal is gone.
 #[derive(Debug)]
@@ -14,6 +16,7 @@ pub struct Signals {
     term: Option<Signal>,
     int: Option<Signal>,
     hup: Option<Signal>,
+    usr2: Option<Signal>,
     debounce: Debounce,
 }
 
@@ -23,10 +26,16 @@ impl Signals {
         Ok(Self { hup: catch(SignalKind::hangup())?, ..Self::catch_but_hangup()? })
     }
 
+    /// Like [`catch`](Self::catch), for the worker of a language package. It also catches SIGUSR2, which nodemon sends.
+    pub fn catch_relayed() -> io::Result<Self> {
+        let debounce = Debounce { interval: RELAY_DEBOUNCE, last: None };
+        Ok(Self { usr2: catch(SignalKind::user_defined2())?, debounce, ..Self::catch()? })
+    }
+
     /// Installs handlers for SIGTERM and SIGINT only, since many services use SIGHUP to reload their configuration.
     pub(super) fn catch_but_hangup() -> io::Result<Self> {
         let (term, int) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
-        Ok(Self { term, int, hup: None, debounce: Debounce::default() })
+        Ok(Self { term, int, hup: None, usr2: None, debounce: Debounce { interval: DEBOUNCE, last: None } })
     }
 
     /// Waits for a signal, and returns its name. Simultaneous signals count as one. Cancel safe.
@@ -36,6 +45,7 @@ impl Signals {
                 () = given(&mut self.term) => "SIGTERM",
                 () = given(&mut self.int) => "SIGINT",
                 () = given(&mut self.hup) => "SIGHUP",
+                () = given(&mut self.usr2) => "SIGUSR2",
             };
             if self.debounce.is_new() {
                 return name;
@@ -45,15 +55,18 @@ impl Signals {
 }
 
 /// Filters out duplicate signals: `timeout` signals its command, and then the command's whole process group.
-#[derive(Debug, Default)]
-struct Debounce(Option<Instant>);
+#[derive(Debug)]
+struct Debounce {
+    interval: Duration,
+    last: Option<Instant>,
+}
 
 impl Debounce {
     /// Records a signal, and returns whether it is a new request.
     fn is_new(&mut self) -> bool {
-        let is_new = self.0.is_none_or(|last| last.elapsed() > DEBOUNCE);
+        let is_new = self.last.is_none_or(|last| last.elapsed() > self.interval);
         if is_new {
-            self.0 = Some(Instant::now());
+            self.last = Some(Instant::now());
         }
         is_new
     }

@@ -215,6 +215,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worke
 pub(super) const HAS_KEY_HISTORY: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._taken') AND a.attname = 'saved_until')";
 
+/// Whether migration 10 has run.
+pub(super) const HAS_STUCK_HANDLERS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'stuck')";
+
 /// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
 /// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
 /// settings, and SECURITY DEFINER.

@@ -10,9 +10,11 @@ use crate::message::Message;
 use crate::name::QueueName;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::context::Context;
+use crate::worker::handler::dead_letter_hook::DeadLetterHook;
 use crate::worker::handler::kind::Kinds;
 use crate::worker::handler::middleware::{Middleware, Next};
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::remote::Location;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
 use crate::worker::pattern::QueuePattern;
@@ -27,9 +29,10 @@ pub struct Capsule {
     /// The only queues that its patterns may match, if there is such a limit.
     pub(super) allowed: Option<Vec<QueuePattern>>,
     pub(super) concurrency: usize,
+    pub(super) location: Location,
     pub(super) handler: Arc<dyn AnyHandler>,
     /// The job types that the handler dispatches to. It is empty for any other handler.
-    jobs: Kinds,
+    pub(super) jobs: Kinds,
     has_custom_concurrency: bool,
 }
 
@@ -46,6 +49,7 @@ impl Capsule {
             queues,
             allowed: None,
             concurrency: 10,
+            location: Location::Local,
             handler: Arc::new(handler),
             jobs: Kinds::default(),
             has_custom_concurrency: false,
@@ -56,6 +60,13 @@ impl Capsule {
     #[doc(hidden)]
     pub fn allow_only(mut self, queues: Vec<QueuePattern>) -> Self {
         self.allowed = Some(queues);
+        self
+    }
+
+    /// Declares where the handler runs. For `vtq start`.
+    #[doc(hidden)]
+    pub fn location(mut self, location: Location) -> Self {
+        self.location = location;
         self
     }
 
@@ -106,6 +117,7 @@ pub struct WorkerBuilder {
     pub(super) vtq: Vtq,
     pub(super) capsules: Vec<Capsule>,
     pub(super) middleware: Vec<Middleware>,
+    pub(super) dead_letter_hooks: Vec<DeadLetterHook>,
     pub(super) settings: Settings,
 }
 
@@ -141,7 +153,13 @@ impl Default for Settings {
 
 impl WorkerBuilder {
     pub(super) fn new(vtq: Vtq) -> Self {
-        Self { vtq, capsules: Vec::new(), middleware: Vec::new(), settings: Settings::default() }
+        Self {
+            vtq,
+            capsules: Vec::new(),
+            middleware: Vec::new(),
+            dead_letter_hooks: Vec::new(),
+            settings: Settings::default(),
+        }
     }
 
     /// Adds a worker pool. The [job types](Capsule::job) of one queue share a pool, with the concurrency that was set last.
@@ -211,6 +229,8 @@ impl WorkerBuilder {
     }
 
     /// Sets how long a cancelled handler may take to return before its future is dropped. Default: 10 s.
+    ///
+    /// A handler that blocks its thread beyond its timeout and this period is [stuck](WorkerEvent::HandlerStuck).
     pub fn grace(mut self, limit: Duration) -> Self {
         self.settings.grace = limit.min(LONGEST);
         self

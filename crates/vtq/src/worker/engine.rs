@@ -81,6 +81,9 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
 
     let drained_by = Instant::now() + shared.settings.drain_timeout;
     drain(&shared).await;
+    // Their leases are left to expire, which gives the process time to exit before their keys are free.
+    let stuck_ct = shared.deliveries().stuck_ct();
+    shared.tally().interrupted += stuck_ct as u64;
     shared.close.cancel();
     let left = drained_by.saturating_duration_since(Instant::now()).max(FINAL_SETTLE_LIMIT);
     if timeout(left, settler).await.is_err() {

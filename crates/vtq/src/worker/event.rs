@@ -1,6 +1,5 @@
 //! The events that a worker emits, for users' logs and for tests.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use chrono::{DateTime, Utc};
 
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
+use crate::worker::ending::Ending;
 use crate::worker::handler::cancel::CancelCause;
 
 /// An event in a worker. Events never contain a payload, a header or a password.
@@ -97,6 +97,21 @@ pub enum WorkerEvent {
         id: MessageId,
         /// The reason for the cancellation.
         cause: CancelCause,
+    },
+    /// A handler still runs after its timeout and grace period, and occupies a slot. Its attempt is recorded as timed out.
+    /// If the message has a key, that happens only when the handler returns, so that no other message gets the key.
+    #[non_exhaustive]
+    HandlerStuck {
+        /// The queue.
+        queue: QueueName,
+        /// The delivery.
+        lease: Lease,
+        /// The number of the attempt.
+        attempt: i32,
+        /// The message's job kind.
+        kind: Option<String>,
+        /// How long the handler has run.
+        ran: Duration,
     },
     /// A connection was lost during a statement, and the worker reconnects immediately. Emitted only once, because this
     /// is harmless and may recur. If reconnecting fails, [`DatabaseLost`](Self::DatabaseLost) follows.
@@ -277,39 +292,4 @@ pub enum WorkerEvent {
         /// How many handlers are running.
         running: usize,
     },
-}
-
-/// The result of an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Ending {
-    /// The message was completed.
-    Done,
-    /// The attempt failed, and the message will be retried.
-    Retried,
-    /// The message was deferred or released. The delivery does not count as an attempt.
-    GivenBack,
-    /// The message was dead-lettered, because no attempts remain or the failure is permanent.
-    Dead,
-    /// The message was archived instead of requeued, because a newer message has the same unique key.
-    Superseded,
-    /// The lease was lost, so the outcome was not applied.
-    LeaseLost,
-    /// The connection was lost while recording the outcome, and the lease was gone on the retry. Either the first try
-    /// succeeded, or the message was redelivered.
-    Unknown,
-}
-
-impl fmt::Display for Ending {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Done => "done",
-            Self::Retried => "retry",
-            Self::GivenBack => "given back",
-            Self::Dead => "dead",
-            Self::Superseded => "superseded",
-            Self::LeaseLost => "lease lost",
-            Self::Unknown => "unknown",
-        })
-    }
 }

@@ -33,19 +33,31 @@ pub enum Condition {
     /// The server has rejected the password of the connection options for at least 10 s, as after a rotation. The
     /// process must be restarted with the new password. A password file never causes this state.
     PasswordRejected,
+    /// Stuck handlers keep the worker from processing messages, so it is stopping. The process must be restarted.
+    Stuck,
 }
 
 impl WorkerHealth {
     /// Returns the worker's current state. With several shards, it is `Working` if at least one shard is working and
     /// none is stalled.
     pub fn condition(&self) -> Condition {
-        use Condition::{Disconnected, PasswordRejected, Stalled, Starting, Stopped, Stopping, Working};
+        use Condition::{
+            Disconnected, PasswordRejected, Stalled, Starting, Stopped, Stopping, Stuck, Working,
+        };
         let Some(engines) = self.0.get() else { return Starting };
         let all: Vec<_> = engines.iter().filter_map(Weak::upgrade).map(|shared| condition(&shared)).collect();
-        [Stopping, PasswordRejected, Stalled, Working, Disconnected, Starting]
+        [Stuck, Stopping, PasswordRejected, Stalled, Working, Disconnected, Starting]
             .into_iter()
             .find(|one| all.contains(one))
             .unwrap_or(Stopped)
+    }
+
+    /// Stops the worker with an error, because its handlers' process does not respond. For `vtq start`.
+    #[doc(hidden)]
+    pub fn give_up(&self, reason: String) {
+        if let Some(shared) = self.0.get().into_iter().flatten().find_map(Weak::upgrade) {
+            shared.give_up(reason);
+        }
     }
 
     /// Returns the worker's counts so far. They are zero after the worker stops, when
@@ -60,6 +72,7 @@ fn condition(shared: &Shared) -> Condition {
     let slowest = shared.settings.slowest_poll.unwrap_or_default();
     let has_asked = |at: std::time::Instant| at.elapsed() < SILENCE.max(3 * slowest);
     match *lock(&shared.last_claim) {
+        _ if shared.stuck_reason.get().is_some() => Condition::Stuck,
         _ if shared.stop.is_cancelled() => Condition::Stopping,
         _ if is_password_rejected(shared) => Condition::PasswordRejected,
         _ if shared.connectivity.is_down() => Condition::Disconnected,

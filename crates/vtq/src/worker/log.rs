@@ -9,9 +9,10 @@ use std::sync::Arc;
 use tracing::{Level, Span, debug, error, error_span, info, warn};
 
 use crate::error::{Error, chain};
-use crate::message::Lease;
+use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
-use crate::worker::event::{Ending, WorkerEvent};
+use crate::worker::ending::Ending;
+use crate::worker::event::WorkerEvent;
 
 /// The target of all events and spans. The filter `vtq::worker=off` disables them.
 const TARGET: &str = "vtq::worker";
@@ -36,6 +37,12 @@ pub(super) fn search_failed(error: &Error) {
     warn!(error = clean(&chain(error)), "cannot list the queues that match the patterns");
 }
 
+/// Logs that a hook for a dead letter did not run or did not finish.
+pub(super) fn hook_failed(queue: &QueueName, id: MessageId, why: &str) {
+    // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
+    error!(%queue, id, error = clean(why), "the hook for a dead letter failed");
+}
+
 /// Returns whether per-message events are logged.
 pub(super) fn is_detailed() -> bool {
     tracing::enabled!(target: TARGET, Level::DEBUG)
@@ -55,6 +62,15 @@ pub(super) struct Events {
 impl Events {
     pub(super) fn new(hook: impl Fn(&WorkerEvent, Option<&Error>) + Send + Sync + 'static) -> Self {
         Self { hook: Some(Arc::new(hook)), filter: None }
+    }
+
+    /// Calls `observer` for each event, in addition to the user's hook.
+    pub(super) fn observe(&mut self, observer: impl Fn(&WorkerEvent) + Send + Sync + 'static) {
+        let hook = self.hook.take();
+        self.hook = Some(Arc::new(move |event, cause| {
+            observer(event);
+            hook.iter().for_each(|hook| hook(event, cause));
+        }));
     }
 
     pub(super) fn filter(&mut self, filter: impl Fn(&mut WorkerEvent) -> bool + Send + Sync + 'static) {
@@ -130,6 +146,10 @@ pub(super) fn write(event: &WorkerEvent) {
         }
         E::Cancelled { queue, id, cause } => {
             warn!(target: TARGET, %queue, id, ?cause, "attempt cancelled");
+        }
+        E::HandlerStuck { queue, lease, attempt, kind, ran } => {
+            let (id, kind) = (lease.id, kind.as_deref().map(clean));
+            error!(target: TARGET, %queue, id, attempt, kind, ?ran, "handler is stuck: it ignores its timeout");
         }
         E::FoundDead { queue, reason, dead, ids } => {
             error!(target: TARGET, %queue, reason, dead, ?ids, "messages dead-lettered without a handler error");

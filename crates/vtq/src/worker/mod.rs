@@ -9,6 +9,8 @@
 mod backoff;
 mod builder;
 mod connection;
+mod dead_letters;
+mod ending;
 mod engine;
 mod event;
 mod fetch;
@@ -28,8 +30,11 @@ mod shared;
 mod upkeep;
 
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
-pub use event::{Ending, WorkerEvent};
+pub use ending::Ending;
+pub use event::WorkerEvent;
 pub use handler::batch::batch_fn;
+#[doc(hidden)]
+pub use handler::cancel::Blame;
 pub(crate) use handler::cancel::Cancel;
 pub use handler::cancel::CancelCause;
 pub use handler::context::Context;
@@ -37,6 +42,8 @@ pub use handler::context::Context;
 pub use handler::kind::select_kind;
 pub use handler::middleware::Next;
 pub use handler::outcome::{IntoOutcome, Outcome};
+#[doc(hidden)]
+pub use handler::remote::Location;
 pub use handler::transaction::Transaction;
 pub(crate) use handler::typed;
 pub use handler::{Handler, handler_fn, json};
@@ -105,10 +112,17 @@ impl Worker {
     ///
     /// # Errors
     /// Only permanent errors: an invalid configuration, a queue that does not exist at the start, or a schema that does
-    /// not match this library.
+    /// not match this library. [`ErrorKind::Stuck`](crate::ErrorKind::Stuck) if handlers that block their threads keep
+    /// the worker from processing messages. Dropping the runtime would wait for them, so call [`std::process::exit`].
     /// # Cancel safety
     /// Dropping the future stops the worker immediately. Its messages are redelivered when their leases expire.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<Stopped> {
-        shards::run(self.builder, &self.health, shutdown).await
+        let Self { mut builder, health } = self;
+        let hooks = dead_letters::Runner::start(&mut builder);
+        let stopped = shards::run(builder, &health, shutdown).await;
+        if let Some(hooks) = hooks {
+            hooks.finish().await;
+        }
+        stopped
     }
 }

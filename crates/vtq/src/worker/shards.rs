@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use crate::worker::builder::{WakeUp, WorkerBuilder};
 use crate::worker::engine;
 use crate::worker::event::WorkerEvent;
@@ -28,6 +28,7 @@ pub(super) async fn run(
     health: &WorkerHealth,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<Stopped> {
+    let stuck_reason = Arc::<OnceLock<String>>::default();
     let (vtq, stop) = (&builder.vtq, &CancellationToken::new());
     let count = vtq.shards().len();
     let permits: Vec<_> =
@@ -39,6 +40,7 @@ pub(super) async fn run(
         let (sender, reports) = mpsc::unbounded_channel();
         let mut shared =
             Shared::new(of_shard(&builder, position, &filter), Handle::current(), sender, stop.clone())?;
+        shared.stuck_reason = stuck_reason.clone();
         if vtq.list().is_some() {
             shared.shard = Some(Shard { position, all: vtq.clone(), engines: health.0.clone() });
             for (slots, permits) in shared.capsules.iter_mut().zip(&permits) {
@@ -67,6 +69,12 @@ pub(super) async fn run(
             running.await
         }
     };
+    if let Some(reason) = stuck_reason.get() {
+        return Err(Error::new(
+            ErrorKind::Stuck,
+            format!("the worker cannot continue: {reason}. Restart the process"),
+        ));
+    }
     ended.into_iter().try_fold(Stopped::default(), |all, one| Ok(all.plus(one?)))
 }
 

@@ -386,6 +386,11 @@ impl Generator {
             |m: &&Message| m.id.0 == queue && (m.lease.is_some() || m.is_dead && m.swept_lease.is_some());
         let ns: Vec<i64> =
             world.messages.values().filter(leased).map(|m| m.payload.n).sample(&mut self.rng, qty);
+        let outcome = match (outcome, &ns[..]) {
+            (Outcome::Release, [n, ..]) if n % 2 == 0 => Outcome::ReleaseSuspects,
+            (Outcome::Fail(delay), [n]) if n % 4 == 0 => Outcome::FailCulprit(delay),
+            _ => outcome,
+        };
         (!ns.is_empty()).then(|| Call::Settle { ns, outcome, is_stale: self.rng.random_bool(0.04) })
     }
 

@@ -186,6 +186,11 @@ impl Statement {
             Outcome::Fail(delay) => format!("vtq.fail('{q}', {id}, {read_ct}, 'error', {})", hours(delay)),
             Outcome::Defer(delay) => format!("vtq.defer('{q}', {id}, {read_ct}, {})", hours(delay)),
             Outcome::Release => format!("vtq.release({leases})"),
+            Outcome::ReleaseSuspects => format!("vtq._release_suspects({leases}, 'crash', NULL)"),
+            Outcome::FailCulprit(delay) => {
+                let delivery = format!(r#""msg_id": {id}, "read_ct": {read_ct}, "wait": {}"#, delay * 3600);
+                format!(r#"vtq._fail_culprit('{q}', '[{{{delivery}, "verb": "fail"}}]', NULL)"#)
+            }
             Outcome::DeadLetter => format!("vtq.dead_letter('{q}', {id}, {read_ct})"),
             Outcome::Extend => format!("vtq.extend({leases}, {}, '{{true}}')", hours(VISIBILITY_TIMEOUT)),
         }

@@ -150,6 +150,9 @@ pub(super) enum Outcome {
     Fail(i64),
     Defer(i64),
     Release,
+    /// A handler process has crashed while it ran several messages, or only this one.
+    ReleaseSuspects,
+    FailCulprit(i64),
     DeadLetter,
     Extend,
 }

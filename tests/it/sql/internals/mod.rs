@@ -25,5 +25,6 @@ mod security_definer;
 mod session_settings;
 mod stats;
 mod subtransactions;
+mod suspects;
 mod version;
 mod wake;

@@ -79,6 +79,19 @@ pub(super) fn line(
                 .with("msg_id", *id)
                 .with("cause", cause)
         }
+        WorkerEvent::HandlerStuck { queue, lease, attempt, kind, ran, .. } => {
+            let job = kind.as_ref().map(|kind| format!(" of {kind}")).unwrap_or_default();
+            let text = format!(
+                "{queue}/{} attempt {attempt}: the handler{job} is stuck: it ignores its timeout, and has run for {}",
+                lease.id,
+                brief(*ran)
+            );
+            let line = Line::warn("handler_stuck", text)
+                .queue(queue)
+                .with("msg_id", lease.id)
+                .with("attempt", *attempt);
+            line.with("kind", kind.clone()).with("ran_ms", millis(*ran))
+        }
         WorkerEvent::RunsAlone { queue, id } => {
             let text = format!(
                 "{queue}/{id}: running in isolation because its last delivery may have crashed a worker"
@@ -148,6 +161,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
                 .with("attempt", *attempt)
                 .with("ending", ending.to_string())
                 .with("ran_ms", millis(*ran));
+            let line = if level == Level::Warn { line.not_forwarded() } else { line };
             Some(match why {
                 Some(why) => line.with("class", why),
                 None => line,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::time::timeout;
-use vtq::worker::{Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
+use vtq::signals::Signals;
+use vtq::worker::{Location, Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
 use vtq::{Vtq, Worker};
 
 use super::events;
@@ -16,10 +17,11 @@ use crate::args::serve::PageArgs;
 use crate::args::start::{Format, StartArgs};
 use crate::environment::variable;
 use crate::exit::Exit;
+use crate::manifest::Manifest;
 use crate::runner::child::Groups;
 use crate::runner::handlers::Handlers;
 use crate::runner::log::{Level, Line, Log};
-use crate::runner::parent::Parent;
+use crate::runner::remote::Remote;
 use crate::runner::shutdown::Shutdown;
 use crate::support::web_server::WebServer;
 
@@ -40,25 +42,43 @@ pub(super) struct Service<'a> {
 }
 
 impl<'a> Service<'a> {
-    pub(super) fn new(global: &'a Global, args: &'a StartArgs) -> anyhow::Result<Self> {
-        let log = start_log(global, args)?;
+    pub(super) fn new(
+        global: &'a Global,
+        args: &'a StartArgs,
+        manifest: Option<&Manifest>,
+    ) -> anyhow::Result<Self> {
+        let mut log = start_log(global, args)?;
+        if manifest.is_some_and(|manifest| manifest.worker.has_logger) && args.log.is_none() && !global.json {
+            log = log.print_as_last_resort();
+        }
         // Do not connect yet: the worker must start while the database is down, and then waits for it.
         let vtq = global.lazy_for_service()?;
         Ok(Self { global, args, log, vtq, groups: Groups::default(), shutdown: Shutdown::default() })
     }
 
-    /// Runs `prepare`, and then the worker. If `abort` completes, it returns without waiting for the handlers.
+    /// Begins the shutdown at the first signal, and returns at the second.
+    pub(super) async fn until_second_signal(&self, signals: &mut Signals) -> anyhow::Result<()> {
+        let name = signals.next().await;
+        let text = format!("{name}: stopping; signal again to exit immediately");
+        self.log.emit(Line::info("signal", text).with("signal", name));
+        self.shutdown.begin();
+        signals.next().await;
+        Ok(())
+    }
+
+    /// Runs `prepare`, and then the worker. If `abort` completes, it returns `None` without waiting for the handlers.
     pub(super) async fn run(
         &self,
         handlers: Handlers,
-        parent: Option<&Parent>,
+        remote: Option<&Remote>,
         prepare: impl Future<Output = anyhow::Result<()>>,
         abort: impl Future<Output = anyhow::Result<()>>,
-    ) -> anyhow::Result<Exit> {
+    ) -> anyhow::Result<Option<Stopped>> {
         let Self { global, args, log, vtq, groups, shutdown } = self;
         let traces = Traces::start(log);
         let name = Arc::new(OnceLock::new());
-        let worker = builder(vtq, args, log, &handlers, &name, parent.cloned())?.build()?;
+        let worker = builder(vtq, args, log, &handlers, &name, remote.cloned())?.build()?;
+        remote.iter().for_each(|remote| remote.set_health(worker.health()));
         let page = match args.http {
             Some(address) => Some(serve(global, address, worker.health(), log).await?),
             None => None,
@@ -93,7 +113,7 @@ impl<'a> Service<'a> {
                     let _ = timeout(DEREGISTER_TIMEOUT, vtq.worker_left(name)).await;
                 }
                 log.flush();
-                return aborted.map(|()| Exit::Interrupted);
+                return aborted.map(|()| None);
             }
         };
         // No command should be running by now, but none may outlive the worker.
@@ -102,11 +122,16 @@ impl<'a> Service<'a> {
         stopped.interrupted += shutdown.interrupted();
         log.emit(events::summary(&stopped));
         log.flush();
-        if let Some(parent) = parent {
-            parent.send_stopped(&stopped);
-        }
-        let is_whole = stopped.interrupted + stopped.unrecorded == 0;
-        Ok(if is_whole { Exit::Done } else { Exit::HandlersInterrupted })
+        Ok(Some(stopped))
+    }
+}
+
+/// Returns the exit code for the result of [`Service::run`].
+pub(super) fn exit(stopped: Option<&Stopped>) -> Exit {
+    match stopped {
+        None => Exit::Interrupted,
+        Some(stopped) if stopped.interrupted + stopped.unrecorded > 0 => Exit::HandlersInterrupted,
+        Some(_) => Exit::Done,
     }
 }
 
@@ -151,20 +176,33 @@ fn builder(
     log: &Log,
     handlers: &Handlers,
     name: &Arc<OnceLock<Arc<str>>>,
-    parent: Option<Parent>,
+    remote: Option<Remote>,
 ) -> anyhow::Result<WorkerBuilder> {
     let (queues, handler) = (handlers.served.clone(), handlers.name.clone());
     let (log, name) = (log.clone(), name.clone());
-    let mut builder = Worker::builder(vtq)
+    let margin = match remote.as_ref().map(Remote::location) {
+        Some(Location::Parent) => Duration::ZERO,
+        // A handler process first gets a second to exit by itself.
+        Some(_) => 2 * REAP_MARGIN,
+        None => REAP_MARGIN,
+    };
+    let mut builder = Worker::builder(vtq);
+    if let Some(remote) = remote.clone().filter(Remote::wants_outcomes) {
+        builder = builder.on_swept(move |queue, letter| {
+            let remote = remote.clone();
+            async move { remote.report_swept(queue, letter).await }
+        });
+    }
+    builder = builder
         .drain_timeout(args.drain_timeout)
-        .grace(if parent.is_some() { args.grace } else { args.grace.saturating_add(REAP_MARGIN) })
+        .grace(args.grace.saturating_add(margin))
         .wake_up(args.wake_up(vtq.shards().len())?)
         .circuit_breaker(!args.no_circuit_breaker)
         .on_event_with_cause(move |event, cause| {
             if let WorkerEvent::Started { worker_id } = event {
                 let _ = name.set(worker_id.clone());
-                if let Some(parent) = &parent {
-                    parent.send_ready(worker_id);
+                if let Some(remote) = &remote {
+                    remote.send_ready(worker_id);
                 }
             }
             if let Some(line) = events::line(&log, event, cause, &queues, &handler) {

@@ -1,6 +1,7 @@
 //! Findings about workers and schedules.
 
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
 use super::{Site, runnable};
 use crate::worker::Worker;
@@ -70,6 +71,24 @@ async fn a_worker_with_a_problem_is_restarted() {
 
         site.gone(&finding).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_handler_is_shown_with_its_job_until_its_worker_is_restarted() {
+    let site = Site::new("{}").await;
+    let worker = running(&site, START).await;
+    let handlers = r#"[{"queue": "q", "msg_id": 7, "kind": "report", "attempt": 2, "seconds": 90}]"#;
+    site.sql(&format!("SELECT vtq._record_stuck_handlers(worker_id, '{handlers}') FROM vtq.workers()")).await;
+
+    let finding = site.finding("worker.stuck_handler").await;
+
+    assert!(finding.text.contains("q/7 (report)") && finding.fix.starts_with("Restart"), "{finding:?}");
+    let status = site.shell("vtq status").ended().await.stdout;
+    assert!(status.lines().any(|line| line.contains("q/7") && line.contains("report")), "{status}");
+    let json = site.shell("vtq status --json").ended().await.stdout;
+    assert_eq!(serde_json::from_str::<Value>(&json).unwrap()[0]["stuck_handlers"][0]["msg_id"], 7);
+    stop(worker).await;
+    site.gone(&finding).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Instant;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::queue::result::{HandlerResult, ProgressReport};
+use crate::worker::ending::Ending;
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
 
 /// The reason why a handler is asked to stop early.
@@ -20,8 +23,17 @@ pub enum CancelCause {
     Shutdown,
 }
 
-/// State that an attempt shares with its worker: a one-time cancellation signal with its cause, whether the handler
-/// has acknowledged the message itself, and what it has reported.
+/// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Blame {
+    /// Several handlers were running. This applies to a released message.
+    Suspect,
+    /// No other handler was running. This applies to a failed attempt.
+    Culprit,
+}
+
+/// State that an attempt shares with its worker: a one-time cancellation signal with its cause, when the handler
+/// started, whether it has acknowledged the message itself, and what it has reported.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cancel {
     // Every message has one, so it is a single allocation. A `CancellationToken` also supports children, which are not
@@ -33,6 +45,8 @@ pub(crate) struct Cancel {
 struct Signal {
     cause: OnceLock<CancelCause>,
     given: Notify,
+    started_at: OnceLock<Instant>,
+    is_stuck: AtomicBool,
     is_settled: AtomicBool,
     output: Mutex<Output>,
 }
@@ -42,6 +56,9 @@ struct Signal {
 pub(crate) struct Output {
     pub(crate) result: Option<Box<HandlerResult>>,
     pub(crate) progress: Option<Box<ProgressReport>>,
+    pub(crate) blame: Option<Blame>,
+    /// Receives the outcome once the database has recorded it.
+    pub(crate) on_recorded: Option<oneshot::Sender<(Ending, Outcome)>>,
 }
 
 impl Cancel {
@@ -50,6 +67,25 @@ impl Cancel {
         if self.signal.cause.set(cause).is_ok() {
             self.signal.given.notify_waiters();
         }
+    }
+
+    /// Records when the handler started. Only the first call counts.
+    pub(crate) fn start(&self, at: Instant) {
+        let _ = self.signal.started_at.set(at);
+    }
+
+    pub(crate) fn started_at(&self) -> Option<Instant> {
+        self.signal.started_at.get().copied()
+    }
+
+    /// Records that the handler has outlived its timeout and grace period.
+    pub(crate) fn set_stuck(&self) {
+        self.give(CancelCause::TimedOut);
+        self.signal.is_stuck.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.signal.is_stuck.load(Ordering::Acquire)
     }
 
     /// Records that the handler has acknowledged the message itself.

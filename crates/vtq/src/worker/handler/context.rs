@@ -109,12 +109,6 @@ impl Context {
         }
     }
 
-    /// Returns the `holder` argument of `vtq.ack`, and the shard to call it on. For `vtq start`.
-    #[doc(hidden)]
-    pub fn holder_and_shard(&self) -> Option<(i32, usize)> {
-        self.run.as_ref().map(|run| (run.worker, run.shard))
-    }
-
     /// Returns why the attempt was cancelled, or `None` if it was not.
     pub fn cancelled(&self) -> Option<CancelCause> {
         self.cancel.cause()

@@ -3,9 +3,11 @@
 pub(crate) mod batch;
 pub(crate) mod cancel;
 pub(crate) mod context;
+pub(crate) mod dead_letter_hook;
 pub(crate) mod kind;
 pub(crate) mod middleware;
 pub(crate) mod outcome;
+pub(crate) mod remote;
 pub(crate) mod transaction;
 
 use std::fmt;

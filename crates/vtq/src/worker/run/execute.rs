@@ -17,8 +17,10 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::{Cancel, CancelCause};
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::{Outcome, panic_text};
+use crate::worker::handler::remote::Location;
 use crate::worker::log;
 use crate::worker::mutex::lock;
+use crate::worker::shared::calls::Call;
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -30,13 +32,19 @@ const TRACE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let Delivery { queue, message } = delivery;
     let (lease, attempt, timeout) = (message.lease, message.attempt, message.timeout);
-    let overdue = timeout.map(|limit| limit + shared.settings.grace + Duration::from_secs(1));
-    let started = Instant::now();
-    let cancel = shared.deliveries().start(queue, lease, started, overdue);
+    let is_local = shared.capsules[capsule].location == Location::Local;
+    let now = Instant::now();
+    let cancel = shared.deliveries().start(queue, lease, now);
     let Some(cancel) = cancel else {
         // The message waited too long, or its lease is lost; either way it never ran.
         return shared.release(queue, lease, "not started in time");
     };
+    if is_local {
+        cancel.start(now);
+    }
+    let _call = timeout.map(|timeout| {
+        shared.calls.register(Call { queue, lease, attempt, timeout, cancel: cancel.clone() })
+    });
     let name = &shared.queues[queue].name;
     shared.events.emit_with(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
 
@@ -64,15 +72,24 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
     let returned = match std::panic::catch_unwind(AssertUnwindSafe(start)) {
-        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, timeout).await,
+        Ok(future) => {
+            let grace = is_local.then_some(shared.settings.grace);
+            supervise(traced.follow(future.instrument(span)), &cancel, timeout, grace).await
+        }
         Err(panic) => Returned::Panic(panic),
     };
-    let outcome = outcome_of(shared, returned, cancel.cause(), timeout);
+    let outcome = match returned {
+        // Another job has kept it from finishing, so its timeout does not count.
+        Returned::Outcome(released @ Outcome::Released { .. }) if !is_local && !cancel.is_stuck() => released,
+        returned => outcome_of(shared, returned, cancel.cause(), timeout),
+    };
     // The return value is ignored if the handler has acknowledged the message itself.
     let (name, class) = if cancel.is_settled() { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
     let result = wants_result.then(|| cancel.output().result.take().unwrap_or_default());
-    shared.report_run(Ended { result, ..Ended::new(queue, lease, attempt, started.elapsed(), outcome) });
+    let blame = if is_local { None } else { cancel.output().blame };
+    let ran = cancel.started_at().map_or(Duration::ZERO, |at| at.elapsed());
+    shared.report_run(Ended { result, blame, ..Ended::new(queue, lease, attempt, ran, outcome) });
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {
@@ -92,29 +109,35 @@ enum Returned {
     Dropped,
 }
 
+/// Without a `grace` period, the future is never dropped.
 async fn supervise(
-    shared: &Shared,
     future: impl Future<Output = Outcome>,
     cancel: &Cancel,
     timeout: Option<Duration>,
+    grace: Option<Duration>,
 ) -> Returned {
     let mut running = pin!(AssertUnwindSafe(future).catch_unwind());
     let returned = |result: Result<Outcome, _>| result.map_or_else(Returned::Panic, Returned::Outcome);
-    let time_is_up = async {
-        match timeout {
-            Some(limit) => tokio::time::sleep(limit).await,
-            None => std::future::pending().await,
-        }
-    };
     tokio::select! {
         biased;
         result = &mut running => return returned(result),
         _ = cancel.wait() => {}
-        () = time_is_up => cancel.give(CancelCause::TimedOut),
+        () = time_is_up(cancel, timeout) => cancel.give(CancelCause::TimedOut),
     }
-    match tokio::time::timeout(shared.settings.grace, running).await {
-        Ok(result) => returned(result),
-        Err(_) => Returned::Dropped,
+    match grace {
+        Some(grace) => tokio::time::timeout(grace, running).await.map_or(Returned::Dropped, returned),
+        None => returned(running.await),
+    }
+}
+
+/// Completes when the handler has run for `timeout`. It may not have started yet.
+async fn time_is_up(cancel: &Cancel, timeout: Option<Duration>) {
+    let Some(limit) = timeout else { return std::future::pending().await };
+    loop {
+        match cancel.started_at() {
+            Some(at) => return tokio::time::sleep(limit.saturating_sub(at.elapsed())).await,
+            None => tokio::time::sleep(limit).await,
+        }
     }
 }
 

@@ -68,7 +68,7 @@ async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use chrono::Utc;
     use tokio::sync::mpsc;
@@ -115,9 +115,7 @@ mod tests {
         let (shared, mut outcomes) = Shared::example();
         for id in 1..=200 {
             let lease = Lease { id, read_ct: 1 };
-            shared
-                .deliveries()
-                .begin(0, HeldDelivery::example(id, Phase::Running { since: Instant::now(), overdue: None }));
+            shared.deliveries().begin(0, HeldDelivery::example(id, Phase::Running));
             let ended = Ended::new(0, lease, 1, Duration::ZERO, Outcome::Done);
             std::thread::scope(|scope| {
                 scope.spawn(|| shared.report_run(ended));

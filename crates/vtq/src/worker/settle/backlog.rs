@@ -6,7 +6,7 @@ use crate::error::{Error, ErrorKind};
 use crate::queue::settle;
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
-use crate::worker::event::Ending;
+use crate::worker::ending::Ending;
 use crate::worker::settle::finish::{Recorded, account_for};
 use crate::worker::settle::record::Recorder;
 use crate::worker::shared::report::Ended;

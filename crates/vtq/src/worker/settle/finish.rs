@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use chrono::{DateTime, Utc};
 
-use crate::worker::event::{Ending, WorkerEvent};
+use crate::worker::ending::Ending;
+use crate::worker::event::WorkerEvent;
 use crate::worker::mutex::lock;
 use crate::worker::settle::breaker;
 use crate::worker::shared::held::HeldDelivery;
@@ -62,6 +63,10 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
     }
     if let Some(waited) = delivery.waited {
         lock(&shared.stats).count(queue, ending, waited, ran);
+    }
+    if let Some(listener) = delivery.cancel.output().on_recorded.take() {
+        // This fails if the handler no longer waits.
+        let _ = listener.send((ending, ended.outcome.clone()));
     }
     served.ended_ct.fetch_add(1, Ordering::Relaxed);
     match ending {

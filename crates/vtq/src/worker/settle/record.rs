@@ -8,7 +8,9 @@ use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ack_results};
 use crate::queue::settle::{self, Answer, Settlement};
-use crate::worker::event::{Ending, WorkerEvent};
+use crate::worker::ending::Ending;
+use crate::worker::event::WorkerEvent;
+use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::settle::breaker;
 use crate::worker::settle::finish::{Recorded, account_for, finish};
@@ -41,7 +43,7 @@ impl<'a> Recorder<'a> {
 
     /// Records the outcomes. After an error, some of them may already be recorded.
     pub(super) async fn record(&self, outcomes: &[Ended]) -> Result<()> {
-        let Sorted { settled, done, with_result, released, late, failed } =
+        let Sorted { settled, done, with_result, released, late, failed, culprits } =
             Sorted::new(outcomes, &self.shared.deliveries());
         let (client, name, holder) = (self.client, self.name, Some(self.shared.holder()));
         finish(self.shared, &settled);
@@ -55,8 +57,11 @@ impl<'a> Recorder<'a> {
             let held = ack_results(client, name, &results, self.shared.holder()).await?;
             self.conclude(self.endings(&batch, &held, Ending::Done)).await?;
         }
-        for (reason, batch) in released {
-            let held = settle::release(client, name, &leases(&batch), reason, holder).await?;
+        for ((reason, blame), batch) in released {
+            let held = match blame {
+                Some(_) => settle::release_suspects(client, name, &leases(&batch), reason, holder).await?,
+                None => settle::release(client, name, &leases(&batch), reason, holder).await?,
+            };
             // Released messages are before the fetcher's read position.
             self.shared.wake_for(self.queue, News::BeforePosition);
             self.conclude(self.endings(&batch, &held, Ending::GivenBack)).await?;
@@ -77,6 +82,11 @@ impl<'a> Recorder<'a> {
             } else {
                 refusals.extend(self.conclude_failures(batch, answers).await?);
             }
+        }
+        for culprit in culprits.chunks(1) {
+            let delivery = (culprit[0].0.lease, &culprit[0].1);
+            let answers = settle::fail_culprit(client, name, delivery, self.shared.holder()).await?;
+            refusals.extend(self.conclude_failures(culprit, answers).await?);
         }
         refusals.pop().map_or(Ok(()), Err)
     }
@@ -140,10 +150,11 @@ struct Sorted<'a> {
     done: Vec<&'a Ended>,
     with_result: Vec<(&'a Ended, &'a HandlerResult)>,
     /// By their reason.
-    released: BTreeMap<Option<&'a str>, Vec<&'a Ended>>,
+    released: BTreeMap<(Option<&'a str>, Option<Blame>), Vec<&'a Ended>>,
     /// Each with whether it was a success.
     late: Vec<(Lease, bool)>,
     failed: Vec<(&'a Ended, Settlement<'a>)>,
+    culprits: Vec<(&'a Ended, Settlement<'a>)>,
 }
 
 impl<'a> Sorted<'a> {
@@ -161,7 +172,10 @@ impl<'a> Sorted<'a> {
                 },
                 Outcome::Released { reason } => {
                     let reason = reason.as_deref().filter(|reason| !reason.is_empty());
-                    sorted.released.entry(reason).or_default().push(ended);
+                    sorted.released.entry((reason, ended.blame)).or_default().push(ended);
+                }
+                Outcome::Failed(failure) if ended.blame == Some(Blame::Culprit) => {
+                    sorted.culprits.push((ended, Settlement::of_failure(failure)))
                 }
                 Outcome::Failed(failure) => sorted.failed.push((ended, Settlement::of_failure(failure))),
                 Outcome::Deferred { delay, reason } => {

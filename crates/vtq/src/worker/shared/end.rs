@@ -6,7 +6,8 @@ use chrono::{DateTime, Utc};
 
 use crate::failure::Failure;
 use crate::message::{Lease, MessageId};
-use crate::worker::event::{Ending, WorkerEvent};
+use crate::worker::ending::Ending;
+use crate::worker::event::WorkerEvent;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Slots;
@@ -26,8 +27,9 @@ impl Shared {
 
     /// Ends a delivery from outside its handler. Does nothing if the delivery has already ended.
     pub(crate) fn end(&self, queue: usize, lease: Lease, ran: Duration, outcome: Outcome) {
-        let attempt = self.deliveries().get(queue, lease).map_or(0, |delivery| delivery.attempt);
-        let _ = self.hand_to_settler(Ended::new(queue, lease, attempt, ran, outcome));
+        let held = self.deliveries().get(queue, lease).map(|one| (one.attempt, one.cancel.output().blame));
+        let (attempt, blame) = held.unwrap_or_default();
+        let _ = self.hand_to_settler(Ended { blame, ..Ended::new(queue, lease, attempt, ran, outcome) });
     }
 
     /// Releases a message without using an attempt.

@@ -41,6 +41,11 @@ pub(crate) struct HeldDelivery {
 }
 
 impl HeldDelivery {
+    /// Whether an expired lease would count as an attempt.
+    fn has_started(&self) -> bool {
+        self.cancel.started_at().is_some() || matches!(self.phase, Phase::Unrecorded)
+    }
+
     /// Whether the lease may have expired, as far as this process knows.
     fn may_have_expired(&self) -> bool {
         self.leased_at.elapsed() >= self.leased_for
@@ -76,8 +81,10 @@ impl HeldDelivery {
 pub(crate) enum Phase {
     /// Leased, and not started.
     Waiting,
-    /// A handler is running. It must finish by `overdue`, which includes the grace period.
-    Running { since: Instant, overdue: Option<Instant> },
+    /// Passed to its handler. A handler in another process starts later: see [`Cancel::started_at`].
+    Running,
+    /// Its handler is stuck and cannot be stopped. The lease is renewed, so that the message keeps its key.
+    Stuck,
     /// Finished, but not yet recorded in the database.
     Unrecorded,
 }
@@ -182,23 +189,23 @@ impl HeldDeliveries {
         }
     }
 
-    /// Marks a delivery as started `now`, and returns its cancellation signal. Returns `None` if its lease was lost or
+    /// Marks a delivery as running `now`, and returns its cancellation signal. Returns `None` if its lease was lost or
     /// released, or may have expired while it waited.
-    pub(crate) fn start(
-        &mut self,
-        queue: usize,
-        lease: Lease,
-        now: Instant,
-        overdue: Option<Duration>,
-    ) -> Option<Cancel> {
+    pub(crate) fn start(&mut self, queue: usize, lease: Lease, now: Instant) -> Option<Cancel> {
         let delivery = self.held(queue, lease)?;
         if delivery.may_have_expired() || !matches!(delivery.phase, Phase::Waiting) {
             return None;
         }
-        delivery.phase =
-            Phase::Running { since: now, overdue: overdue.and_then(|limit| now.checked_add(limit)) };
+        delivery.phase = Phase::Running;
         delivery.waited = Some(delivery.due_for + now.saturating_duration_since(delivery.read_at));
         Some(delivery.cancel.clone())
+    }
+
+    /// Marks a running delivery as stuck.
+    pub(crate) fn set_stuck(&mut self, queue: usize, lease: Lease) {
+        if let Some(delivery) = self.held(queue, lease).filter(|one| matches!(one.phase, Phase::Running)) {
+            delivery.phase = Phase::Stuck;
+        }
     }
 
     /// Marks a delivery as ended; false when its lease is lost or something else has ended it.
@@ -268,13 +275,13 @@ impl HeldDeliveries {
     /// Returns the leases to extend in a queue, each with whether its attempt has started.
     pub(crate) fn leases(&self, queue: usize) -> Vec<(Lease, bool)> {
         let of_queue = self.queues[queue].values().filter(|delivery| !delivery.cancel.is_settled());
-        of_queue.map(|delivery| (delivery.lease, !matches!(delivery.phase, Phase::Waiting))).collect()
+        of_queue.map(|delivery| (delivery.lease, delivery.has_started())).collect()
     }
 
     /// Returns a queue's attempts that started at least `least` ago and whose start is not recorded yet.
     pub(crate) fn unrecorded_starts(&self, queue: usize, least: Duration) -> Vec<(Lease, bool)> {
-        let is_due = |delivery: &HeldDelivery| match delivery.phase {
-            Phase::Running { since, .. } => {
+        let is_due = |delivery: &HeldDelivery| match (delivery.phase, delivery.cancel.started_at()) {
+            (Phase::Running | Phase::Stuck, Some(since)) => {
                 !delivery.is_start_recorded && !delivery.cancel.is_settled() && since.elapsed() >= least
             }
             _ => false,
@@ -310,19 +317,15 @@ impl HeldDeliveries {
         lost
     }
 
-    /// Returns the attempts that have exceeded their timeout and grace period, because they ignore the cancellation.
-    pub(crate) fn overdue(&self, now: Instant) -> Vec<(usize, Lease, Duration)> {
-        let late = |delivery: &HeldDelivery| match delivery.phase {
-            Phase::Running { since, overdue: Some(overdue) } if overdue <= now => Some(now - since),
-            _ => None,
-        };
-        self.all().filter_map(|(queue, delivery)| Some((queue, delivery.lease, late(delivery)?))).collect()
+    /// Returns the number of deliveries that are stuck.
+    pub(crate) fn stuck_ct(&self) -> usize {
+        self.all().filter(|(_, delivery)| matches!(delivery.phase, Phase::Stuck)).count()
     }
 
     /// Returns the deliveries whose handlers are running.
     pub(crate) fn running(&self) -> Vec<(usize, Lease, Cancel)> {
         self.all()
-            .filter(|(_, delivery)| matches!(delivery.phase, Phase::Running { .. }))
+            .filter(|(_, delivery)| matches!(delivery.phase, Phase::Running))
             .map(|(queue, delivery)| (queue, delivery.lease, delivery.cancel.clone()))
             .collect()
     }
@@ -336,7 +339,7 @@ impl HeldDeliveries {
     }
 
     /// Returns the deliveries on their last attempt that have waited for a slot for `limit` or longer.
-    pub(crate) fn stuck_last_attempts(&self, limit: Duration) -> Vec<(usize, Lease)> {
+    pub(crate) fn delayed_last_attempts(&self, limit: Duration) -> Vec<(usize, Lease)> {
         self.all()
             .filter(|(_, delivery)| delivery.is_last_attempt && matches!(delivery.phase, Phase::Waiting))
             .filter(|(_, delivery)| delivery.read_at.elapsed() >= limit)
@@ -345,8 +348,7 @@ impl HeldDeliveries {
     }
 
     pub(crate) fn is_last_attempt_running(&self) -> bool {
-        self.all()
-            .any(|(_, delivery)| delivery.is_last_attempt && matches!(delivery.phase, Phase::Running { .. }))
+        self.all().any(|(_, delivery)| delivery.is_last_attempt && matches!(delivery.phase, Phase::Running))
     }
 
     /// Returns the number of leased messages in these queues.
@@ -413,8 +415,8 @@ mod tests {
         );
         deliveries.begin(0, HeldDelivery::example(2, Phase::Waiting));
 
-        assert!(deliveries.start(0, Lease { id: 1, read_ct: 1 }, Instant::now(), None).is_none());
-        assert!(deliveries.start(0, Lease { id: 2, read_ct: 1 }, Instant::now(), None).is_some());
+        assert!(deliveries.start(0, Lease { id: 1, read_ct: 1 }, Instant::now()).is_none());
+        assert!(deliveries.start(0, Lease { id: 2, read_ct: 1 }, Instant::now()).is_some());
     }
 
     #[test]
@@ -432,7 +434,7 @@ mod tests {
         let lost = deliveries.extended(0, &asked, &[2], &[], Moment::now(), Duration::from_secs(3600));
 
         assert_eq!(lost.iter().map(|delivery| delivery.lease.id).collect::<Vec<_>>(), [1]);
-        assert!(deliveries.start(0, lease(1), Instant::now(), None).is_none());
-        assert!(deliveries.start(0, lease(2), Instant::now(), None).is_some());
+        assert!(deliveries.start(0, lease(1), Instant::now()).is_none());
+        assert!(deliveries.start(0, lease(2), Instant::now()).is_some());
     }
 }

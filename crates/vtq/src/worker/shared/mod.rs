@@ -1,7 +1,8 @@
 //! State that the parts of the engine share. These modules run no tasks, and depend on none of the parts.
 
 pub(crate) mod breaker;
-pub(crate) mod connectivity;
+pub(super) mod calls;
+pub(super) mod connectivity;
 mod end;
 pub(crate) mod gate;
 pub(crate) mod held;

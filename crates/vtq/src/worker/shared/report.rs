@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::message::Lease;
 use crate::queue::result::HandlerResult;
+use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::outcome::Outcome;
 
 /// Something for the settler to record.
@@ -36,10 +37,12 @@ pub(crate) struct Ended {
     pub(crate) result: Option<Box<HandlerResult>>,
     /// Whether its lease was lost before it ended. Then only the fact is recorded, and the message stays as it is.
     pub(crate) is_late: bool,
+    /// Its part in the end of its handler process, if that has ended.
+    pub(crate) blame: Option<Blame>,
 }
 
 impl Ended {
     pub(crate) fn new(queue: usize, lease: Lease, attempt: i32, ran: Duration, outcome: Outcome) -> Self {
-        Self { queue, lease, attempt, ran, outcome, result: None, is_late: false }
+        Self { queue, lease, attempt, ran, outcome, result: None, is_late: false, blame: None }
     }
 }

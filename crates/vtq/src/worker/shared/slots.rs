@@ -8,6 +8,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::message::Message;
 use crate::worker::handler::AnyHandler;
+use crate::worker::handler::remote::Location;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::permits::Permits;
@@ -27,6 +28,7 @@ pub(crate) struct Slots {
     /// The only queues that the patterns may match, if there is such a limit.
     pub(crate) allowed: Option<Vec<QueuePattern>>,
     pub(crate) concurrency: usize,
+    pub(crate) location: Location,
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// The permits that the pool shares with the engines of other shards, if there are any.
     pub(crate) permits: Option<Arc<Permits>>,
@@ -75,6 +77,7 @@ impl Slots {
             patterns: Vec::new(),
             allowed: None,
             concurrency,
+            location: Location::Local,
             handler,
             permits: None,
             state: Mutex::new(state),

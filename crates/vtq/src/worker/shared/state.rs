@@ -15,6 +15,7 @@ use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
+use crate::worker::shared::calls::Calls;
 use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::held::HeldDeliveries;
@@ -43,6 +44,10 @@ pub(crate) struct Shared {
     pub(crate) handlers: Handle,
     /// Held only briefly, and never across an await.
     pub(crate) deliveries: Mutex<HeldDeliveries>,
+    /// The handlers that have not returned, even if their leases are gone.
+    pub(crate) calls: Calls,
+    /// Why stuck handlers have stopped the worker. All shards share it.
+    pub(crate) stuck_reason: Arc<OnceLock<String>>,
     /// The channel to the settler.
     pub(crate) reports: mpsc::UnboundedSender<Report>,
     /// Wakes the fetcher.
@@ -103,7 +108,7 @@ impl Shared {
         let mut slots: Vec<Slots> = Vec::new();
         for capsule in capsules {
             let mut pool = Slots::new(capsule.concurrency, capsule.handler);
-            pool.allowed = capsule.allowed;
+            (pool.allowed, pool.location) = (capsule.allowed, capsule.location);
             for (rank, entry) in capsule.queues.iter().enumerate() {
                 let pattern: QueuePattern = entry.parse()?;
                 match pattern.name() {
@@ -123,6 +128,8 @@ impl Shared {
             events,
             settings,
             deliveries: Mutex::default(),
+            calls: Calls::default(),
+            stuck_reason: Arc::default(),
             stats: Mutex::default(),
             queues: ServedQueues::default(),
             capsules: slots,
@@ -186,6 +193,13 @@ impl Shared {
     pub(crate) fn of_other_shards(&self) -> Vec<Arc<Self>> {
         let engines = self.shard.iter().filter_map(|shard| shard.engines.get()).flatten();
         engines.filter_map(Weak::upgrade).filter(|shared| !std::ptr::eq(&**shared, self)).collect()
+    }
+
+    /// Stops the worker with an error, because stuck handlers keep it from processing messages.
+    pub(crate) fn give_up(&self, reason: String) {
+        // Only the first reason is kept.
+        let _ = self.stuck_reason.set(reason);
+        self.stop.cancel();
     }
 
     /// Stores the number that the database has assigned to this worker.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde::Serialize;
 
-use crate::worker::event::Ending;
+use crate::worker::ending::Ending;
 
 /// Buckets for each doubling of the duration, which makes percentiles accurate to 9 %; see `vtq._percentiles`.
 const BUCKETS_PER_DOUBLING: f64 = 4.0;

@@ -1,10 +1,12 @@
 //! The worker's periodic writes, on the settler's connection: `renew.rs` extends its leases, `heartbeat.rs`
-//! reports that it is alive, `progress.rs` stores its handlers' progress, and `stats.rs` sends its statistics.
+//! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck, and
+//! `stats.rs` sends its statistics.
 
 pub(super) mod heartbeat;
 mod progress;
 pub(super) mod renew;
 mod stats;
+mod stuck;
 
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -12,6 +14,7 @@ use crate::worker::connection::Session;
 use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
 use crate::worker::upkeep::renew::Renewal;
+use crate::worker::upkeep::stuck::StuckHandlers;
 
 /// The state of the periodic writes.
 #[derive(Debug)]
@@ -20,17 +23,24 @@ pub(super) struct Upkeep {
     pub(super) clock: Interval,
     renewal: Renewal,
     heartbeat: Heartbeat,
+    stuck: StuckHandlers,
 }
 
 impl Upkeep {
     pub(super) fn new(shared: &Shared) -> Self {
-        Self { clock: clock(shared), renewal: Renewal::default(), heartbeat: Heartbeat::default() }
+        Self {
+            clock: clock(shared),
+            renewal: Renewal::default(),
+            heartbeat: Heartbeat::default(),
+            stuck: StuckHandlers::default(),
+        }
     }
 
     /// Runs the writes that are due.
     pub(super) async fn run(&mut self, shared: &Shared, session: &mut Session) {
         self.renewal.tick(shared, session).await;
         self.heartbeat.tick(shared, session).await;
+        self.stuck.tick(shared, session).await;
         progress::flush(shared, session).await;
         stats::flush(shared, session).await;
         // A queue that was added may have a shorter visibility timeout.

@@ -1,12 +1,11 @@
 //! Periodically extends all leases of this process.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::handler::cancel::CancelCause;
-use crate::worker::handler::outcome::Outcome;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::Starting;
 use crate::worker::shared::state::Shared;
@@ -31,8 +30,7 @@ impl Renewal {
 
     /// Extends every lease if a renewal is due. Otherwise it only records the attempts that have started.
     pub(crate) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
-        end_overdue(shared);
-        release_stuck_last_attempts(shared);
+        release_delayed_last_attempts(shared);
         // Send a renewal that is due within half an interval now, because it would be late at the next check.
         let early = Self::interval(shared) / 2;
         let is_due = self.last_renewal.is_none_or(|last| last.elapsed() + early >= shared.renew_interval());
@@ -97,21 +95,13 @@ async fn is_locked(shared: &Shared, session: &mut Session, one: &Starting) -> bo
 }
 
 /// Releases prefetched messages that a crash would dead-letter although they have not started.
-fn release_stuck_last_attempts(shared: &Shared) {
+fn release_delayed_last_attempts(shared: &Shared) {
     // A suspect that has closed the gate is the only waiting message, and must keep its place.
     if shared.gate.has_suspect() {
         return;
     }
-    let stuck = shared.deliveries().stuck_last_attempts(LAST_ATTEMPT_WAIT);
-    for (queue, lease) in stuck {
+    let delayed = shared.deliveries().delayed_last_attempts(LAST_ATTEMPT_WAIT);
+    for (queue, lease) in delayed {
         shared.release(queue, lease, "waited too long for a slot on its last attempt");
-    }
-}
-
-/// Ends attempts whose handlers ignore the cancellation, so that their leases are not extended indefinitely.
-fn end_overdue(shared: &Shared) {
-    let overdue = shared.deliveries().overdue(Instant::now());
-    for (queue, lease, ran) in overdue {
-        shared.end(queue, lease, ran, Outcome::Failed(shared.timed_out(None)));
     }
 }

@@ -1,7 +1,7 @@
 //! The rules for the outcome of a delivery, and for the removal of one message.
 
 use super::super::step::{Outcome, VISIBILITY_TIMEOUT};
-use super::super::world::{Id, Lease, Message, World};
+use super::super::world::{Id, Lease, Message, Observed, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -58,9 +58,22 @@ impl Check<'_> {
             }
             Outcome::DeadLetter => self.dead_letter(id),
             Outcome::Release => self.requeue(id)?,
-            Outcome::Fail(delay) | Outcome::Defer(delay) => {
-                let (due, is_failure) = (self.now.plus(delay), matches!(outcome, Outcome::Fail(_)));
+            Outcome::ReleaseSuspects => {
+                self.requeue(id)?;
+                let max_attempts = self.before.options(id.0).max_attempts;
+                let is_spared = |row: &Observed| {
+                    row.attempts < attempts && row.attempts + row.unstarted_ct < max_attempts
+                };
+                ensure!(
+                    self.changes.row(id).is_none_or(|row| is_spared(&row.observed)),
+                    "the suspect {id} was charged"
+                );
+            }
+            Outcome::Fail(delay) | Outcome::FailCulprit(delay) | Outcome::Defer(delay) => {
+                let (due, is_failure) = (self.now.plus(delay), !matches!(outcome, Outcome::Defer(_)));
                 let retry_until = message.retry_until.filter(|_| is_failure || attempts > 1);
+                let is_culprit = matches!(outcome, Outcome::FailCulprit(_));
+                let attempts = attempts + if is_culprit { message.observed.unstarted_ct } else { 0 };
                 let is_dead = is_failure && attempts >= self.before.options(id.0).max_attempts
                     || message.expires_at.into_iter().chain(retry_until).any(|deadline| deadline <= due.to);
                 let expected = if is_dead {

@@ -1,0 +1,251 @@
+//! The handler of a worker pool whose jobs run in other processes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::ensure;
+use serde::Deserialize;
+use tokio::time::sleep;
+use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_kind};
+use vtq::{Context, Failure, Message};
+
+use super::frame::Outbound;
+use super::outcome::{Attempt, Origin};
+use super::process::{Call, End, Link, Reply};
+use super::{Remote, Sent};
+use crate::args::start::{CapsuleArg, StartArgs};
+use crate::manifest::Manifest;
+use crate::runner::reply;
+use crate::runner::run_result::RunResult;
+
+/// A signal for a process group can end a handler's subprocess this much earlier than the worker learns of it.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone)]
+pub(in crate::runner) struct Pool {
+    remote: Remote,
+    kinds: Vec<(QueuePattern, Vec<String>)>,
+    defer: Duration,
+    /// The number of jobs after which a process is replaced.
+    max_jobs: Option<u64>,
+}
+
+impl Pool {
+    pub(in crate::runner) fn new(
+        remote: &Remote,
+        manifest: &Manifest,
+        spec: &CapsuleArg,
+        args: &StartArgs,
+    ) -> anyhow::Result<Self> {
+        let kinds = manifest.kinds()?;
+        for queue in &spec.queues {
+            ensure!(
+                kinds.iter().any(|(entry, _)| entry.matches(queue.as_ref()) || queue.matches(entry.as_ref())),
+                "cannot process queue `{queue}`: the application defines no job for it"
+            );
+        }
+        Ok(Self { remote: remote.clone(), kinds, defer: args.defer, max_jobs: args.max_jobs })
+    }
+
+    /// The queues and patterns for which the application defines jobs.
+    pub(in crate::runner) fn queues(&self) -> Vec<QueuePattern> {
+        self.kinds.iter().map(|(queue, _)| queue.clone()).collect()
+    }
+
+    pub(in crate::runner) fn location(&self) -> Location {
+        self.remote.location()
+    }
+
+    pub(in crate::runner) async fn run(&self, message: Message, context: &Context) -> RunResult {
+        let of_queue = self.kinds.iter().filter(|(queue, _)| queue.matches(context.queue().as_str()));
+        let mut kinds: Vec<&String> = of_queue.flat_map(|(_, kinds)| kinds).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
+        let kind = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
+            Ok(position) => kinds[position].clone(),
+            Err(outcome) => return self.unknown_kind(message, context, outcome).await,
+        };
+        let timeout = message.timeout;
+        let attempt = Arc::new(Attempt::new(message, kind, context));
+        let mut has_seen_crash = false;
+        loop {
+            let call = Call { job: Some(context.clone()), timeout };
+            let Some(mut run) = self.send(call, &attempt, context).await else {
+                return context
+                    .cancelled()
+                    .map_or_else(|| released("no handler process is running"), cancelled);
+            };
+            let ended = match self.reply(&mut run, &attempt, context).await {
+                Reply::Result(line, link) => return self.conclude(&line, link, run, &attempt, context).await,
+                // A payload that crashes two processes while they read it must not be sent indefinitely.
+                Reply::NotStarted(end @ End::Crashed { .. }) if has_seen_crash => {
+                    lost(end, Some(if attempt.is_suspect { Blame::Culprit } else { Blame::Suspect }), context)
+                }
+                Reply::NotStarted(end) => match context.cancelled() {
+                    Some(cause) => cancelled(cause),
+                    None => {
+                        has_seen_crash |= matches!(end, End::Crashed { .. });
+                        continue;
+                    }
+                },
+                Reply::Stuck => cancelled(CancelCause::TimedOut),
+                Reply::Lost(end, blame) => lost(end, blame, context),
+            };
+            if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {
+                self.remote.report_outcome(attempt, context, None).await;
+            }
+            return ended;
+        }
+    }
+
+    /// Returns `None` if the attempt is cancelled first, or if no process will run it.
+    async fn send(&self, call: Call, attempt: &Attempt, context: &Context) -> Option<Run> {
+        let is_inline = self.remote.0.protocol == 1;
+        let sending = self.remote.send(call, None, |process, id| {
+            let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
+            job.payload = payload.filter(|_| is_inline);
+            process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
+            process.job_ct += 1;
+            if Some(process.job_ct) == self.max_jobs {
+                self.remote.retire(process, "max_jobs", &format!("it has been sent {} jobs", process.job_ct));
+            }
+        });
+        let sending = async {
+            // A crash would otherwise lose the hooks in progress, and could be their fault.
+            if attempt.is_suspect {
+                self.remote.0.reports.all_finished().await;
+            }
+            sending.await
+        };
+        tokio::select! {
+            biased;
+            sent = sending => sent.map(|sent| Run { sent, is_reported: false }),
+            _ = context.until_cancelled() => None,
+        }
+    }
+
+    /// Waits for the end of a call, and passes on its cancellation.
+    async fn reply(&self, run: &mut Run, attempt: &Arc<Attempt>, context: &Context) -> Reply {
+        let Sent { process, id, reply } = &mut run.sent;
+        let reply = tokio::select! {
+            biased;
+            reply = &mut *reply => reply,
+            cause = context.until_cancelled() => {
+                self.remote.with(*process, |one| one.writer.send(&Outbound::Cancel { id: *id, cause: name(cause) }));
+                // The outcome of a stuck handler is recorded while it still runs.
+                run.is_reported = true;
+                let origin = Origin { process: *process, job_id: *id, link: None };
+                self.remote.report_outcome(attempt.clone(), context, Some(origin)).await;
+                reply.await
+            }
+        };
+        // The sender is only dropped when the worker exits.
+        reply.unwrap_or(Reply::Lost(End::Replaced, None))
+    }
+
+    /// Converts a result frame.
+    async fn conclude(
+        &self,
+        line: &[u8],
+        link: Arc<Link>,
+        run: Run,
+        attempt: &Arc<Attempt>,
+        context: &Context,
+    ) -> RunResult {
+        reply::set_result(line, context);
+        let mut ended = reply::outcome(line, attempt.msg_id, self.defer).unwrap_or_else(|why| {
+            RunResult::failed("InvalidResult", Failure::new(why).class("InvalidResult"))
+        });
+        if let Outcome::Failed(failure) = &ended.outcome {
+            if let Some(cause) = context.cancelled() {
+                ended = RunResult::cancelled(cause, &reply::error_text(line));
+            } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id).await {
+                ended = self.remote.0.shutdown.release();
+            }
+        } else if matches!(ended.outcome, Outcome::Done)
+            && context.cancelled().is_none()
+            && !wants_outcome(line)
+        {
+            return ended;
+        }
+        if !run.is_reported {
+            let origin = Origin { process: run.sent.process, job_id: run.sent.id, link: Some(link) };
+            self.remote.report_outcome(attempt.clone(), context, Some(origin)).await;
+        }
+        ended
+    }
+
+    /// Returns whether a failure may be due to a stop signal that also reached the handler's subprocesses.
+    async fn was_signalled(&self, link: &Link, id: u64) -> bool {
+        if self.remote.0.shutdown.has_begun() && !link.was_signalled(id) {
+            sleep(SIGNAL_DELAY).await;
+        }
+        link.was_signalled(id)
+    }
+
+    /// Returns the result for a message that has no handler. Only its first delivery logs a warning.
+    async fn unknown_kind(&self, message: Message, context: &Context, outcome: Outcome) -> RunResult {
+        let warning = match &outcome {
+            Outcome::Deferred { reason: Some(reason), .. } if message.lease.read_ct == 1 => {
+                Some(("unknown_kind", format!("deferred because {reason}")))
+            }
+            _ => None,
+        };
+        let kind = message.kind().unwrap_or_default();
+        self.remote.report_outcome(Arc::new(Attempt::new(message, kind, context)), context, None).await;
+        RunResult { warning, ..RunResult::other("unknown kind", outcome) }
+    }
+}
+
+/// A job that a process has been sent.
+struct Run {
+    sent: Sent,
+    /// Whether its outcome will be reported.
+    is_reported: bool,
+}
+
+fn wants_outcome(line: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Frame {
+        wants_outcome: bool,
+    }
+    // Most results are shorter than any frame with this key.
+    line.len() > r#"{"type":"result","id":1,"outcome":"done","wants_outcome":true}"#.len()
+        && serde_json::from_slice(line).is_ok_and(|Frame { wants_outcome }| wants_outcome)
+}
+
+/// Returns the result of a job whose process has ended.
+fn lost(end: End, blame: Option<Blame>, context: &Context) -> RunResult {
+    if let Some(cause) = context.cancelled().filter(|cause| *cause != CancelCause::TimedOut) {
+        return cancelled(cause);
+    }
+    blame.into_iter().for_each(|blame| context.set_blame(blame));
+    match (end, blame) {
+        (End::Crashed { description, code }, Some(Blame::Culprit)) => {
+            let failure =
+                Failure::new(format!("the handler process {description}")).class("crashed").code(code);
+            RunResult::failed("crashed", failure)
+        }
+        (End::Crashed { description, .. }, _) => {
+            released(&format!("the handler process {description} while it ran several jobs"))
+        }
+        (End::Blocked, _) => released("one of several jobs blocked the handler process"),
+        (End::Replaced, _) => released("another job blocked the handler process"),
+    }
+}
+
+fn cancelled(cause: CancelCause) -> RunResult {
+    RunResult::cancelled(cause, "")
+}
+
+fn released(reason: &str) -> RunResult {
+    RunResult::other(reason, Outcome::Released { reason: Some(reason.to_owned()) })
+}
+
+fn name(cause: CancelCause) -> &'static str {
+    match cause {
+        CancelCause::TimedOut => "timeout",
+        CancelCause::Shutdown => "shutdown",
+        _ => "lease_lost",
+    }
+}

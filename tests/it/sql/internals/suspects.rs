@@ -1,0 +1,54 @@
+//! A crash of a handler process is charged to the message that has caused it.
+
+use serde_json::{Value, json};
+
+use crate::sql::session::Session;
+
+async fn read(s: &Session) -> Value {
+    s.value("SELECT jsonb_agg(jsonb_build_array(msg_id, attempt, is_suspect) ORDER BY msg_id) FROM vtq.read('q', qty => 9)")
+        .await
+}
+
+async fn fail_culprit(s: &Session, read_ct: i32) -> String {
+    let delivery = json!([{"msg_id": 1, "read_ct": read_ct, "verb": "fail", "wait": 0}]);
+    s.value(&format!("SELECT outcome FROM vtq._fail_culprit('q', '{delivery}', NULL)")).await
+}
+
+async fn after_a_shared_crash(max_attempts: i32) -> Session {
+    let s = Session::with_queue(&format!(r#"{{"max_attempts": {max_attempts}}}"#)).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', qty => 2)").await;
+    s.run("SELECT vtq._release_suspects('q', '{1,2}', '{1,1}', 'crash', NULL)").await;
+    s
+}
+
+#[tokio::test]
+async fn shared_crash_counts_for_the_culprit_and_not_for_a_bystander() {
+    let s = after_a_shared_crash(3).await;
+    assert_eq!(read(&s).await, json!([[1, 1, true], [2, 1, true]]));
+
+    assert_eq!(fail_culprit(&s, 2).await, "retry");
+    s.run("SELECT vtq.fail('q', 2, 2, 'declined', '0 s')").await;
+
+    assert_eq!(read(&s).await, json!([[1, 3, true], [2, 2, false]]));
+    assert_eq!(fail_culprit(&s, 3).await, "dead");
+}
+
+#[tokio::test]
+async fn suspect_keeps_its_only_attempt() {
+    let s = after_a_shared_crash(1).await;
+
+    assert_eq!(read(&s).await, json!([[1, 1, true], [2, 1, true]]));
+    assert_eq!(fail_culprit(&s, 2).await, "dead");
+}
+
+#[tokio::test]
+async fn stale_lease_changes_nothing() {
+    let s = after_a_shared_crash(5).await;
+    read(&s).await;
+    let before = s.rows("SELECT * FROM vtq.q ORDER BY msg_id").await;
+
+    s.run("SELECT vtq._release_suspects('q', '{1,2}', '{1,1}', 'crash', NULL)").await;
+    fail_culprit(&s, 1).await;
+
+    assert_eq!(s.rows("SELECT * FROM vtq.q ORDER BY msg_id").await, before);
+}
