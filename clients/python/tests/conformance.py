@@ -23,6 +23,7 @@ class Flaky(Exception):
 
 def record(event, ctx, **fields):
     line = {"event": event, "kind": ctx.kind, "msg_id": str(ctx.msg_id), "attempt": ctx.attempt, **fields}
+    line["pid"] = os.getpid()
     os.write(1, f"{json.dumps(line)}\n".encode())
 
 
@@ -111,7 +112,43 @@ def atomic(ctx: vtq.Context):
     record("finished", ctx)
 
 
+def take_key(ctx, key_file):
+    if key_file:
+        if key_file.exists() and Path("/proc", key_file.read_text() or "none").exists():
+            record("overlap", ctx)
+        key_file.write_text(str(os.getpid()))
+
+
+@app.job(queue=QUEUE)
+def good(ctx: vtq.Context, key_file: Path | None):
+    take_key(ctx, key_file)
+    time.sleep(0.002)
+    if key_file:
+        key_file.unlink()
+
+
+@app.job(queue=QUEUE)
+def sleep_forever(ctx: vtq.Context, key_file: Path | None):
+    take_key(ctx, key_file)
+    time.sleep(3600)
+
+
+@app.job(queue=QUEUE)
+def spin_forever(ctx: vtq.Context, key_file: Path | None):
+    take_key(ctx, key_file)
+    while True:
+        pass
+
+
+@app.job(queue=QUEUE)
+def crash(ctx: vtq.Context, key_file: Path | None):
+    take_key(ctx, key_file)
+    os._exit(70)
+
+
 match sys.argv[1:]:
+    case _ if __name__ != "__main__":
+        pass
     case ["migrate"]:
         app.migrate()
     case ["send", kind, payload, "commit" | "rollback" as end]:

@@ -1,6 +1,7 @@
 """Each test gets a database on the server of DATABASE_URL. VTQ_BINARY is the `vtq` program."""
 
 import itertools
+import json
 import os
 import subprocess
 import sys
@@ -74,7 +75,7 @@ def python():
 
     def start(url, *arguments, cwd=None):
         command = [sys.executable, *map(str, arguments)]
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "start_new_session": True}
         processes.append(subprocess.Popen(command, env={**os.environ, "DATABASE_URL": url}, cwd=cwd, **pipes))
         return processes[-1]
 
@@ -89,6 +90,14 @@ def finish(process, code=0):
     stdout, stderr = process.communicate(timeout=120)
     assert process.returncode == code, stdout + stderr
     return stdout + stderr
+
+
+def send(conn, kind, payload=None, *, timeout=None, max_attempts=None, exclusive_key=None):
+    """Sends a job that another process defines. Its retries are immediate."""
+    policy = {"backoff": {"kind": "fixed", "base": 0.01}} | ({"timeout": timeout} if timeout else {})
+    values = [*map(json.dumps, (payload or {}, {"vtq_kind": kind}, policy)), max_attempts, exclusive_key]
+    sql = "SELECT vtq.send('default', %s, %s, policy => %s, max_attempts => %s::integer, exclusive_key => %s)"
+    return conn.execute(sql, values).fetchone()[0]
 
 
 def rows(conn, sql, *parameters):

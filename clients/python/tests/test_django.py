@@ -31,3 +31,9 @@ def test_results_are_stored_and_awaited(empty_url, python, monkeypatch):
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings_with_results")
 
     finish(python(empty_url, "results.py", cwd=SITE))
+
+
+def test_task_finished_reports_the_recorded_status(empty_url, python, monkeypatch):
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings_with_results")
+
+    finish(python(empty_url, "finished.py", cwd=SITE))

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 from datetime import timedelta
 
 import pytest
@@ -13,6 +14,7 @@ from vtq import testing
 
 JOBS = """
 import multiprocessing
+import sys
 import time
 import vtq
 
@@ -37,7 +39,14 @@ def fork():
     child.terminate()
     child.join()
     print(child.exitcode, flush=True)
+
+if __name__ == "__main__":
+    try:
+        app.run(flags=sys.argv[1:])
+    except vtq.EngineError as error:
+        sys.exit(error.exit_code)
 """
+COMMAND, EMBEDDED = ("-m", "vtq", "start", "jobs"), ("jobs.py",)
 
 
 def test_migrate_applies_queues_and_schedules(url, db):
@@ -125,42 +134,54 @@ def test_cancelling_arun_waits_for_running_jobs(app, db):
 
 @pytest.fixture(params=["hang_thread", "hang_loop"])
 def start_hanging(request, app, url, db, python, tmp_path):
-    def start(*flags):
+    def start(how, *flags):
         (tmp_path / "jobs.py").write_text(JOBS)
         app.job(kind=request.param)(lambda: None).enqueue(db)
-        worker = python(url, "-m", "vtq", "start", "jobs", *flags, cwd=tmp_path)
+        worker = python(url, *how, *flags, cwd=tmp_path)
         assert worker.stdout.readline() == "started\n"
         return worker
 
     return start
 
 
-def test_the_drain_timeout_releases_a_blocked_job(start_hanging, db):
-    worker = start_hanging("--drain-timeout", "100ms", "--grace", "100ms")
+@pytest.mark.parametrize("how", [COMMAND, EMBEDDED])
+def test_the_drain_timeout_releases_a_blocked_job(start_hanging, db, how):
+    worker = start_hanging(how, "--drain-timeout", "100ms", "--grace", "100ms")
 
     worker.terminate()
 
-    assert "interrupted running jobs" in finish(worker, code=3)
+    assert "1 interrupted" in finish(worker, code=3)
     assert rows(db, "SELECT state, attempts FROM vtq.find('default')") == [("ready", 0)]
 
 
-def test_a_second_signal_does_not_wait_for_a_blocked_job(start_hanging):
-    worker = start_hanging("--drain-timeout", "10m")
+@pytest.mark.parametrize("how", [COMMAND, EMBEDDED])
+def test_a_second_signal_does_not_wait_for_a_blocked_job(start_hanging, how):
+    worker = start_hanging(how, "--drain-timeout", "10m")
 
-    worker.send_signal(signal.SIGINT)
-    worker.terminate()
+    # Signals in quick succession are one request.
+    while worker.poll() is None:
+        worker.terminate()
+        time.sleep(0.3)
 
-    assert "second signal" in finish(worker, code=130)
+    finish(worker, code=130)
 
 
-def test_a_blocked_worker_exits_when_the_engine_is_killed(start_hanging):
-    worker = start_hanging()
-    with open(f"/proc/{worker.pid}/task/{worker.pid}/children") as file:
-        [pid] = map(int, file.read().split())
+def test_a_blocked_worker_exits_when_the_engine_is_killed(start_hanging, db):
+    worker = start_hanging(EMBEDDED)
+    [(pid,)] = rows(db, "SELECT pid FROM vtq.workers() ORDER BY started_at DESC LIMIT 1")
 
     os.kill(pid, signal.SIGKILL)
 
-    assert "killed by signal 9" in finish(worker, code=2)
+    finish(worker, code=2)
+
+
+def test_a_blocked_handler_process_exits_when_the_engine_is_killed(start_hanging):
+    worker = start_hanging(COMMAND)
+
+    worker.kill()
+
+    # The handler process has inherited the pipes.
+    finish(worker, code=-signal.SIGKILL)
 
 
 def test_a_signal_to_a_forked_process_does_not_stop_the_worker(app, url, db, python, tmp_path):

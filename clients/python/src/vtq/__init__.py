@@ -16,7 +16,8 @@ from ._batches import (
     seal_batch,
 )
 from ._context import BatchSummary, Context
-from ._errors import Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter
+from ._errors import AttemptError, Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter
+from ._hooks import Failure
 from ._job import Job, Schedule
 from ._options import Backoff, SendOptions
 from ._progress import Progress
@@ -26,6 +27,7 @@ from ._worker import Summary, WorkerOptions
 
 __all__ = [
     "App",
+    "AttemptError",
     "Backoff",
     "BatchOptions",
     "BatchStatus",
@@ -33,6 +35,7 @@ __all__ = [
     "Context",
     "Defer",
     "EngineError",
+    "Failure",
     "Job",
     "LeaseLost",
     "Message",

@@ -5,8 +5,10 @@ import importlib
 import os
 import sys
 
+from . import _command
 from ._app import App
 from ._errors import EngineError
+from ._worker import WorkerOptions
 
 
 def main() -> None:
@@ -22,18 +24,24 @@ def main() -> None:
         command.add_argument("app", metavar="MODULE[:NAME]", help="the vtq.App; NAME defaults to app")
     start.add_argument("--queues", action="append", help='such as "orders: 20; emails" (default: all with a job)')
     start.add_argument("--concurrency", type=int, default=10, help="concurrent jobs in each queue (default: 10)")
+    _command.add_arguments(start)
     args, flags = parser.parse_known_args()
     if args.command == "migrate" and flags:
         parser.error(f"unrecognized arguments: {' '.join(flags)}")
 
+    directory = os.getcwd()
     app = _load(parser, args.app)
     try:
         if args.command == "migrate":
             app.migrate()
-        elif args.queues:
-            app.run(queues=";".join(args.queues), concurrency=args.concurrency, flags=flags)
-        else:
-            app.run(concurrency=args.concurrency, flags=flags)
+            return
+        options = WorkerOptions(concurrency=args.concurrency, flags=[*_command.process_flags(vars(args)), *flags])
+        if args.queues:
+            options["queues"] = ";".join(args.queues)
+        if "VTQ_SOCKET_FD" not in os.environ:
+            # The handler processes must find the module, even if it changes the directory.
+            os.chdir(directory)
+        _command.start(app, options)
     except EngineError as error:
         print(f"error: {str(error).removeprefix('error: ')}", file=sys.stderr)
         sys.exit(error.exit_code)

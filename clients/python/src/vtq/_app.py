@@ -1,17 +1,20 @@
-"""An application: its jobs, queues and middleware."""
+"""An application: its jobs, queues, middleware and hooks."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
 from . import _engine
 from ._context import Context
+from ._hooks import FailureHook, Hooks
 from ._job import AnyJob, Arguments, Job, Result, Schedule
 from ._middleware import Middleware, MiddlewareFunction
 from ._options import SendOptions
 from ._send import to_json
-from ._worker import Summary, Worker, WorkerOptions
+from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
+OnFailure = TypeVar("OnFailure", bound=FailureHook)
+OnReady = TypeVar("OnReady", bound=Callable[[], object])
 
 
 class JobDecorator(Protocol):
@@ -38,6 +41,7 @@ class App:
         self._queue_options = dict(queues or {})
         self._jobs: dict[tuple[str, str], AnyJob] = {}
         self._middleware = Middleware()
+        self._hooks = Hooks()
 
     @overload
     def job(
@@ -93,12 +97,27 @@ class App:
         self._middleware.add(function)
         return function
 
+    def on_ready(self, function: OnReady) -> OnReady:
+        """Adds a function that is called once, when a worker has connected to the database."""
+        self._hooks.on_ready.append(function)
+        return function
+
+    def on_error(self, function: OnFailure) -> OnFailure:
+        """Adds a function that gets a `Failure` for each failed attempt, after its outcome is recorded."""
+        self._hooks.on_error.append(function)
+        return function
+
+    def on_dead_letter(self, function: OnFailure) -> OnFailure:
+        """Adds a function that gets a `Failure` for each job that a worker of this app dead-letters."""
+        self._hooks.on_dead_letter.append(function)
+        return function
+
     def migrate(self) -> None:
         """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions."""
-        _engine.migrate(self._database_url, self._manifest())
+        _engine.migrate(self._database_url, to_json(self._manifest()))
 
     def run(self, **options: Unpack[WorkerOptions]) -> Summary:
-        """Runs a worker until SIGTERM or SIGINT. Raises `EngineError` unless it stops cleanly."""
+        """Runs a worker in this process until SIGTERM or SIGINT. Raises `EngineError` unless it stops cleanly."""
         return Worker(self, options).run()
 
     async def arun(self, *, signals: bool = True, **options: Unpack[WorkerOptions]) -> Summary:
@@ -106,9 +125,14 @@ class App:
 
         Pass `signals=False` if other code, such as a web server, handles SIGTERM and SIGINT.
         """
-        return await Worker(self, options).arun(signals=signals)
+        try:
+            return await Worker(self, options).arun(signals=signals)
+        except Exception as error:
+            # A server may not await this task until it shuts down.
+            log_failure(error)
+            raise
 
-    def _manifest(self) -> str:
+    def _manifest(self) -> dict[str, Any]:
         kinds: dict[str, list[str]] = {queue: [] for queue in self._queue_options}
         schedules: dict[str, dict[str, Any]] = {}
         for job in self._jobs.values():
@@ -123,4 +147,4 @@ class App:
         manifest = {"protocol": _engine.PROTOCOL, "queues": queues, "schedules": list(schedules.values())}
         if subscriptions := [job._manifest_subscription(topic) for job in self._jobs.values() for topic in job._topics]:
             manifest["subscriptions"] = subscriptions
-        return to_json(manifest)
+        return manifest

@@ -1,44 +1,143 @@
 """Converts between values of one Python type and JSON text."""
 
-from typing import Any
+import functools
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
+from typing_extensions import TypedDict
 
-from . import _json
+from . import _json, _unset
+from ._compare import Difference, Path, check_keys, compare
 from ._errors import PayloadError
+from ._headers import UNSET_HEADER
+from ._shape import Shape, has_fields
+
+_ANY: TypeAdapter[Any] = TypeAdapter(Any)
+_ADVICE = (
+    "The annotation must restore the value from JSON: name subclasses in it, give the members of a union a Literal field, "
+    "and make validators accept their own output"
+)
+
+
+class Encoded(NamedTuple):
+    text: str
+    unset: list[dict[str, list[str]]]
+    """The unset fields of its models."""
+
+    def headers(self, others: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns the headers of a message with this payload. `others` may be copied from another message."""
+        headers = {name: value for name, value in others.items() if name != UNSET_HEADER}
+        return headers | {UNSET_HEADER: self.unset} if self.unset else headers
+
+
+class _Dump(NamedTuple):
+    converted: Any
+    """The value in JSON's types."""
+    original: Any
+    """The same structure with Python's types."""
 
 
 class Codec:
     """In errors, `root` names the value, such as "payload", and `owner` names its job or topic."""
 
-    def __init__(self, adapter: TypeAdapter[Any], root: str, owner: str) -> None:
-        self._adapter = adapter
+    def __init__(self, annotation: Any, root: str, owner: str) -> None:
+        self._adapter = _ANY if annotation is Any else TypeAdapter[Any](annotation)
+        self._shape = Shape([annotation])
         self._root = root
         self._owner = owner
 
-    def encode(self, value: Any) -> str:
-        """Returns the JSON text, after checking that `decode` can restore the value."""
-        text, decimals = self.dump(self._validate(value))
-        received = self.decode(text)
-        if decimals and (lost := set(decimals).difference(self.dump(received)[1])):
-            raise self._error(f"{min(lost)} is a Decimal, but would arrive as a float or int: annotate it as Decimal")
+    def encode(self, value: Any) -> Encoded:
+        """Returns the first JSON form from which `decode` restores the value."""
+        text, models = self._encode(value, self._validate(value))
+        return Encoded(text, _unset.header(models))
+
+    def encode_without_header(self, value: Any) -> str:
+        """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
+        validated = self._validate(value)
+        text, models = self._encode(value, validated)
+        if exclude := _unset.exclusions(models):
+            return self._encode(value, validated, exclude)[0]
         return text
 
-    def decode(self, text: str) -> Any:
+    def decode(self, text: str, unset: Any = None) -> Any:
         try:
             value = _json.loads(text)
         except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
-        return self._validate(value)
+        value = self._validate(value)
+        if unset:
+            _unset.restore(value, unset)
+        return value
 
-    def dump(self, value: Any) -> tuple[str, list[str]]:
-        """Returns the JSON text without validating it, and the path of each `Decimal`."""
+    def write(self, value: Any) -> str:
+        """Returns the JSON text without checking how it would arrive."""
+        return self._write(self._dump(value, by_alias=True))[0]
+
+    def _encode(self, value: Any, validated: Any, exclude: Any = None) -> tuple[str, list[tuple[Path, BaseModel]]]:
+        problems: list[PayloadError] = []
+        try:
+            check_keys(value, validated, ())
+            for dump in self._dumps(value, validated, exclude):
+                try:
+                    return self._check(dump, validated)
+                except PayloadError as error:
+                    problems.append(error)
+        except Difference as difference:
+            problems.append(self._error(f"{self._name(difference.path)} {difference}"))
+        except PayloadError as error:
+            problems.append(error)
+        raise problems[0] from None
+
+    def _dumps(self, value: Any, validated: Any, exclude: Any) -> Iterator[_Dump]:
+        if exclude:
+            yield self._dump(validated, by_alias=True, exclude=exclude)
+        by_alias = self._dump(validated, by_alias=True)
+        yield by_alias
+        # A serialization alias is not read back. Programs in other languages may rely on it, so both keys are preferred.
+        by_name = self._dump(validated, by_alias=False, exclude=exclude or None)
+        yield _Dump(*map(_merged, by_alias, by_name))
+        yield by_name
+        # Pydantic does not validate defaults.
+        yield self._dump(validated, by_alias=True, exclude_unset=True)
+        yield self._dump(validated, by_alias=False, exclude_unset=True)
+        # A validator of a parameter then runs once, in the worker.
+        yield self._dump(value, _ANY, by_alias=True)
+
+    def _check(self, dump: _Dump, validated: Any) -> tuple[str, list[tuple[Path, BaseModel]]]:
+        text, decimals = self._write(dump)
+        models: list[tuple[Path, BaseModel]] = []
+        try:
+            received = self.decode(text)
+            compare(validated, received, self._shape, (), models)
+        except Difference as difference:
+            raise self._error(f"{self._name(difference.path)} {difference}. {_ADVICE}") from None
+        except PayloadError:
+            raise
+        except Exception as error:
+            raise self._error(f"a validator raises {type(error).__name__} for its JSON form. {_ADVICE}") from error
+        # The comparison has skipped the positions that have no annotation.
+        if decimals and (lost := set(self._decimals(validated)).difference(self._decimals(received))):
+            raise self._error(f"{min(lost)} is a Decimal, but would arrive as a float or int: annotate it as Decimal")
+        return text, models
+
+    def _decimals(self, value: Any) -> list[str]:
+        return self._write(self._dump(value, by_alias=True))[1]
+
+    def _dump(self, value: Any, adapter: TypeAdapter[Any] | None = None, **options: Any) -> _Dump:
+        dump = functools.partial((adapter or self._adapter).dump_python, round_trip=True, warnings=False, **options)
+        try:
+            original = dump(value)
+            return _Dump(dump(value, mode="json"), original)
+        except (ValueError, TypeError) as error:
+            raise self._error(str(error)) from None
+
+    def _write(self, dump: _Dump) -> tuple[str, list[str]]:
+        """Returns the JSON text, and the path of each `Decimal`."""
         decimals: list[str] = []
         try:
-            original = self._adapter.dump_python(value, by_alias=True, round_trip=True)
-            converted = self._adapter.dump_python(value, mode="json", by_alias=True, round_trip=True)
-            return _json.dumps(converted, original, self._root, decimals), decimals
-        except ValueError as error:
+            return _json.dumps(dump.converted, dump.original, self._root, decimals), decimals
+        except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
 
     def _validate(self, value: Any) -> Any:
@@ -47,8 +146,53 @@ class Codec:
             return self._adapter.validate_python(value, strict=False, by_name=True)
         except ValidationError as error:
             # The message omits the values, because payloads must stay out of logs.
-            problems = (f"{'.'.join(map(str, (self._root, *e['loc'])))}: {e['msg']}" for e in error.errors())
-            raise self._error("; ".join(problems)) from None
+            raise self._error("; ".join(f"{self._name(e['loc'])}: {e['msg']}" for e in error.errors())) from None
+
+    def _name(self, path: Path) -> str:
+        return ".".join(map(str, (self._root, *path)))
 
     def _error(self, problem: str) -> PayloadError:
         return PayloadError(f"invalid {self._root} for {self._owner}: {problem}")
+
+
+def encode_by_value(value: Any, owner: str) -> Encoded:
+    """Encodes a payload that has no annotation. Its models and dataclasses must survive as their own classes."""
+    if (annotation := _annotation(value)) is not Any and (codec := _codec(annotation, owner)):
+        return codec.encode(value)
+    return Encoded(Codec(Any, "payload", owner).write(value), [])
+
+
+@functools.lru_cache(maxsize=256)
+def _codec(annotation: Any, owner: str) -> Codec | None:
+    try:
+        codec = Codec(annotation, "payload", owner)
+        codec._adapter.rebuild(raise_errors=True)
+    except (PydanticUserError, NameError):
+        return None
+    return codec
+
+
+def _annotation(value: Any) -> Any:
+    """Returns a type that names the classes of the models and dataclasses in a value, or `Any` if it has none."""
+    if type(value) is list:
+        members = {_annotation(item) for item in value}
+        return list[members.pop()] if len(members) == 1 and Any not in members else Any  # type: ignore[misc]
+    if type(value) is dict:
+        fields = tuple((key, _annotation(item)) for key, item in value.items())
+        is_typed = any(member is not Any for _, member in fields) and all(type(key) is str for key in value)
+        return _typed_dict(fields) if is_typed else Any
+    return type(value) if has_fields(value) else Any
+
+
+@functools.lru_cache(maxsize=256)
+def _typed_dict(fields: tuple[tuple[str, Any], ...]) -> Any:
+    return TypedDict("Payload", dict(fields))  # type: ignore[operator]
+
+
+def _merged(first: Any, second: Any) -> Any:
+    """Combines two dumps of one value, which differ in their keys."""
+    if isinstance(first, dict) and isinstance(second, dict):
+        return second | {key: _merged(item, second.get(key)) for key, item in first.items()}
+    if isinstance(first, list | tuple) and isinstance(second, list | tuple) and len(first) == len(second):
+        return list(map(_merged, first, second))
+    return first

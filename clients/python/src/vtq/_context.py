@@ -1,5 +1,6 @@
 """The attempt that a handler is running."""
 
+import contextvars
 import json
 import math
 from asyncio import CancelledError
@@ -46,6 +47,11 @@ class Context:
         self._is_acknowledged = False
         self._cancel_cause: str | None = None
         self._error_code: str | None = None
+        self._error: BaseException | None = None
+        self._variables: contextvars.Context | None = None
+        """The handler's context variables, in which the hooks run."""
+        self._on_done: Callable[[], None] | None = None
+        """Called once the database has recorded the attempt's success."""
         self.queue: str = frame["queue"]
         self.kind: str = frame["kind"]
         self.msg_id = int(frame["msg_id"])

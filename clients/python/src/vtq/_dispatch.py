@@ -1,70 +1,166 @@
-"""Runs the jobs that the engine delivers, and sends one result for each."""
+"""Handles the engine's frames: runs jobs and hooks, and sends one result for each."""
 
 import asyncio
 import contextvars
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from . import _outcome, _patterns
+from . import _hooks, _log, _outcome, _patterns
+from ._channel import Channel, Frame
 from ._context import Context
 from ._errors import PermanentError
+from ._hooks import Failure
 from ._job import AnyJob
-from ._middleware import Middleware
 from ._threads import Threads
+
+if TYPE_CHECKING:
+    from ._app import App
 
 
 class Dispatcher:
-    """Create it on the event loop. Call its public methods from the thread that reads frames."""
+    """Create it on the event loop, and call `read` in another thread."""
 
-    def __init__(
-        self, jobs: Mapping[tuple[str, str], AnyJob], middleware: Middleware, send: Callable[[str], None]
-    ) -> None:
-        self._jobs = jobs
-        self._middleware = middleware
-        self._send = send
+    def __init__(self, app: "App", channel: Channel) -> None:
+        self._jobs = dict(app._jobs)
+        self._middleware = app._middleware
+        self._hooks = app._hooks
+        self._channel = channel
         self._loop = asyncio.get_running_loop()
         # Each job gets a copy, so that context variables do not leak between jobs.
         self._variables = contextvars.copy_context()
         self._threads = Threads()
-        self._running: dict[int, Context] = {}
+        # The attempts that are running, or whose outcome the engine has yet to report.
+        self._attempts: dict[int, Context] = {}
+        self._is_ping_pending = False
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
-    def start(self, frames: list[dict[str, Any]]) -> None:
-        for_loop = []
+    def read(self) -> Frame | None:
+        """Handles frames until the socket closes. Returns the last frame that reports the engine's state."""
+        state = None
+        try:
+            for frames in self._channel.receive():
+                self._start([frame for frame in frames if frame["type"] == "job"])
+                for frame in frames:
+                    match frame["type"]:
+                        case "cancel":
+                            self._cancel(frame["id"], frame["cause"])
+                        case "outcome":
+                            self._report(frame)
+                        case "ping":
+                            self._ping()
+                        case "log":
+                            self._log(frame)
+                        case "ready":
+                            state = frame
+                            self._in_thread(partial(_hooks.call_all, self._hooks.on_ready, (), self._loop))
+                        case "stopped" | "error":
+                            state = frame
+        finally:
+            self._close()
+        return state
+
+    async def read_in_thread(self) -> None:
+        # The loop's default executor belongs to the handlers.
+        await self._await_thread(self.read)
+
+    def _start(self, frames: list[Frame]) -> None:
+        for_loop: list[tuple[AnyJob, Context]] = []
+        for_threads: list[tuple[AnyJob, Context]] = []
         for frame in frames:
             job = self._find(frame["queue"], frame["kind"])
-            ctx = self._running[frame["id"]] = Context(frame, self._send, job._encode_result)
-            if self._middleware.needs_loop(job):
-                for_loop.append((job, ctx))
-            else:
+            if job is None:
+                self._reject(frame)
+                continue
+            ctx = self._attempts[frame["id"]] = Context(frame, self._channel.send, job._encode_result)
+            (for_loop if self._middleware.needs_loop(job) else for_threads).append((job, ctx))
+        if for_threads:
+            self._channel.send_now("\n".join([_started(ctx._frame, "thread") for _, ctx in for_threads]))
+            for job, ctx in for_threads:
                 self._threads.submit(partial(self._variables.copy().run, self._run_in_thread, job, ctx))
         if for_loop:
             self._loop.call_soon_threadsafe(self._create_tasks, for_loop)
 
-    def cancel(self, attempt_id: int, cause: str) -> None:
-        ctx = self._running.get(attempt_id)
+    def _reject(self, frame: Frame) -> None:
+        """A replacement process may have loaded code that differs from the worker's manifest."""
+        error = {"class": "UnknownKind", "message": f"this process has no handler for the kind {frame['kind']}"}
+        self._channel.send(json.dumps({"type": "result", "id": frame["id"], "outcome": "retry", "error": error}))
+
+    def _cancel(self, attempt_id: int, cause: str) -> None:
+        ctx = self._attempts.get(attempt_id)
         # A handler that has acknowledged its job in a transaction no longer needs the lease.
         if ctx is None or ctx.cancelled or (cause == "lease_lost" and ctx._is_acknowledged):
             return
         ctx._cancel_cause = cause
-        if self._find(ctx.queue, ctx.kind)._is_async:
+        if (job := self._find(ctx.queue, ctx.kind)) and job._is_async:
             # The task can be cancelled after its first step, which a second callback follows.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._loop.call_soon, self._cancel_task, attempt_id, cause)
 
-    def close(self) -> None:
-        for attempt_id in self._running.copy():
-            self.cancel(attempt_id, "shutdown")
+    def _report(self, frame: Frame) -> None:
+        """Runs the hooks for an `outcome` frame."""
+        job = self._find(frame["queue"], frame["kind"])
+        ctx = self._attempts.pop(frame["job_id"], None) or Context(frame, lambda _: None, json.dumps)
+        done = f'{{"type":"result","id":{frame["id"]},"outcome":"done"}}'
+        if (error := _hooks.error_of(ctx, frame["error"])) is not None:
+            report = partial(self._hooks.report, Failure(error, frame["outcome"], ctx, job), self._loop)
+        elif ctx._on_done and frame["outcome"] == "done":
+            report = partial(_hooks.call_all, [ctx._on_done], (), self._loop)
+        else:
+            return self._channel.send(done)
+        self._channel.send_now(_started(frame, "thread"))
+        self._in_thread(report, ctx._variables, partial(self._channel.send, done))
+
+    def _in_thread(
+        self,
+        function: Callable[[], None],
+        variables: contextvars.Context | None = None,
+        then: Callable[[], None] = lambda: None,
+    ) -> None:
+        def call() -> Callable[[], None]:
+            # An exception in a logging filter, for example, must not end the thread.
+            with suppress(Exception):
+                function()
+            return then
+
+        self._threads.submit(partial((self._variables if variables is None else variables).copy().run, call))
+
+    def _log(self, frame: Frame) -> None:
+        with suppress(Exception):
+            self._variables.copy().run(_log.log_event, frame)
+        self._channel.send(f'{{"type":"logged","id":{frame["id"]}}}')
+
+    def _ping(self) -> None:
+        """Lets the event loop answer. If it has not answered the previous ping, names the job that blocks it."""
+        if not self._is_ping_pending:
+            self._is_ping_pending = True
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._pong)
+            return
+        current = asyncio.current_task(self._loop)
+        blocker = next((attempt_id for attempt_id, task in self.tasks.copy().items() if task is current), None)
+        self._channel.send(json.dumps({"type": "blocking", "id": blocker}))
+
+    def _pong(self) -> None:
+        self._is_ping_pending = False
+        self._channel.send('{"type":"pong"}')
+
+    def _close(self) -> None:
+        for attempt_id, ctx in self._attempts.copy().items():
+            if (error := _hooks.error_of(ctx, None)) is not None:
+                # The engine has exited before it recorded the outcome.
+                _hooks.log(Failure(error, "unknown", ctx))
+            else:
+                self._cancel(attempt_id, "shutdown")
         self._threads.close()
 
-    def _find(self, queue: str, kind: str) -> AnyJob:
+    def _find(self, queue: str, kind: str) -> AnyJob | None:
         """A job of the queue itself takes precedence. Patterns are tried in order of definition."""
         return self._jobs.get((queue, kind)) or next(
-            job for job in self._jobs.values() if job.kind == kind and _patterns.matches(job.queue, queue)
+            (job for job in self._jobs.values() if job.kind == kind and _patterns.matches(job.queue, queue)), None
         )
 
     def _create_tasks(self, attempts: list[tuple[AnyJob, Context]]) -> None:
@@ -79,7 +175,7 @@ class Dispatcher:
     def _run_in_thread(self, job: AnyJob, ctx: Context) -> Callable[[], None]:
         is_decoding = True
         try:
-            payload = job._signature().decode(ctx._frame["payload"])
+            payload = job._decode(ctx)
             is_decoding = False
             frame = _done(ctx, self._middleware.call(job, ctx, payload))
         except BaseException as error:  # noqa: BLE001
@@ -90,7 +186,8 @@ class Dispatcher:
         is_decoding = True
         try:
             ctx.raise_if_cancelled()
-            payload = job._signature().decode(ctx._frame["payload"])
+            self._channel.send_now(_started(ctx._frame, "loop"))
+            payload = job._decode(ctx)
             is_decoding = False
             frame = _done(ctx, await self._middleware.acall(job, ctx, payload, self._await_thread))
         except BaseException as error:  # noqa: BLE001
@@ -116,8 +213,13 @@ class Dispatcher:
         return result
 
     def _finish(self, ctx: Context, frame: str) -> None:
-        del self._running[ctx._frame["id"]]
-        self._send(frame)
+        if ctx._error is None and not ctx.cancelled and not ctx._on_done:
+            self._attempts.pop(ctx._frame["id"], None)
+        self._channel.send(frame)
+
+
+def _started(frame: Frame, runs_on: str) -> str:
+    return f'{{"type":"started","id":{frame["id"]},"on":"{runs_on}"}}'
 
 
 def _done(ctx: Context, value: object) -> str:
@@ -126,11 +228,11 @@ def _done(ctx: Context, value: object) -> str:
     except Exception as error:
         # A retry would repeat the handler's work, and then fail in the same way.
         raise PermanentError(str(error)) from error
-    suffix = "" if result is None else f',"result":{result}'
+    suffix = ("" if result is None else f',"result":{result}') + (',"wants_outcome":true' if ctx._on_done else "")
     return f'{{"type":"result","id":{ctx._frame["id"]},"outcome":"done"{suffix}}}'
 
 
 def _failed(ctx: Context, error: BaseException, *, is_decoding: bool) -> str:
-    return json.dumps(
-        {"type": "result", "id": ctx._frame["id"], **_outcome.report(ctx, error, is_decoding=is_decoding)}
-    )
+    ctx._error = error
+    outcome = _outcome.of_error(ctx, error, is_decoding=is_decoding)
+    return json.dumps({"type": "result", "id": ctx._frame["id"], **outcome})

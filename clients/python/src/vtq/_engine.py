@@ -1,21 +1,21 @@
-"""Runs the `vtq` program, and exchanges frames with it. docs/internals/protocol.md specifies the protocol."""
+"""Runs the engine, which is the `vtq` program."""
 
 import json
-import logging
 import os
 import shutil
 import socket
 import subprocess
-import threading
-from collections.abc import Iterator, Sequence
+import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from importlib import metadata
-from queue import SimpleQueue
-from typing import Any
+from typing import NoReturn
 
+from ._channel import Channel
 from ._errors import EngineError
+from ._log import logger
 
-PROTOCOL = 1
+PROTOCOL = 2
 
 _URL_FLAGS = ("--database-url", "--shard-urls")
 _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
@@ -49,13 +49,12 @@ def describe_exit(code: int) -> str:
 
 
 class Engine:
-    """A `vtq start` process. Threads serve its socket, so a blocked event loop delays no result and no cancellation."""
+    """A `vtq start` process that sends its jobs to this process."""
 
-    def __init__(self, database_url: str | None, manifest: str, arguments: Sequence[str]) -> None:
+    def __init__(self, database_url: str | None, arguments: Sequence[str]) -> None:
         environment = _environment(database_url)
         _warn_without_database(environment, arguments)
-        self._socket, theirs = socket.socketpair()
-        self._socket.settimeout(None)
+        ours, theirs = socket.socketpair()
         with theirs:
             try:
                 self._process = subprocess.Popen(
@@ -66,55 +65,43 @@ class Engine:
                     pass_fds=[theirs.fileno()],
                 )
             except BaseException:
-                self._socket.close()
+                ours.close()
                 raise
-        self._outgoing: SimpleQueue[str | None] = SimpleQueue()
-        self._outgoing.put(manifest)
-        self._writer = threading.Thread(target=self._write, name="vtq-writer", daemon=True)
-        self._writer.start()
-
-    def send(self, frame: str) -> None:
-        """Queues a frame. Any thread or signal handler may call this."""
-        self._outgoing.put(frame)
-
-    def receive(self) -> Iterator[list[dict[str, Any]]]:
-        """Yields the frames of each read, until the socket closes."""
-        pending = bytearray()
-        with suppress(ConnectionError):
-            while data := self._socket.recv(1 << 16):
-                lines, newline, rest = data.rpartition(b"\n")
-                if newline:
-                    pending += lines
-                    yield json.loads(b"[" + pending.replace(b"\n", b",") + b"]")
-                    pending.clear()
-                pending += rest
-
-    def disconnect(self) -> None:
-        """Makes the process exit without waiting for handlers."""
-        with suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)
+        self.channel = Channel(ours)
 
     def close(self) -> int:
         """Disconnects, and returns the exit code of the process."""
-        self.disconnect()
-        self._outgoing.put(None)
-        self._writer.join()
-        self._socket.close()
+        self.channel.close()
         try:
             return self._process.wait(10)
         except subprocess.TimeoutExpired:
             self._process.kill()
             return self._process.wait()
 
-    def _write(self) -> None:
-        # The reader reports a closed socket.
-        with suppress(OSError):
-            while True:
-                frames = [self._outgoing.get()]
-                frames += (self._outgoing.get() for _ in range(self._outgoing.qsize()))
-                if None in frames:
-                    return
-                self._socket.sendall("".join(f"{frame}\n" for frame in frames).encode())
+
+def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoReturn:
+    """Replaces this process with an engine, which runs the same command line again for each handler process."""
+    environment = _environment(database_url)
+    _warn_without_database(environment, arguments)
+    # A handler process imports the application again, so it gets the variables that the first import has seen.
+    wanted = dict(os.environ) | _initial_environment()
+    changes = {name: value for name, value in wanted.items() if value != environment.get(name)}
+    environment["VTQ_HANDLER_ENV"] = json.dumps({"DATABASE_URL": wanted.get("DATABASE_URL"), **changes})
+    binary = find_binary()
+    sys.stdout.flush()
+    sys.stderr.flush()
+    try:
+        os.execvpe(binary, [binary, "start", *arguments, "--spawn", sys.executable, *sys.orig_argv[1:]], environment)
+    except OSError as error:
+        raise EngineError(f"could not start {binary}: {error}") from error
+
+
+def _initial_environment() -> dict[str, str]:
+    """Returns the variables with which this process has started, if the system keeps them."""
+    with suppress(OSError), open("/proc/self/environ", "rb") as file:
+        entries = (os.fsdecode(entry).partition("=") for entry in file.read().split(b"\0"))
+        return {name: value for name, separator, value in entries if separator}
+    return {}
 
 
 def _environment(database_url: str | None) -> dict[str, str]:
@@ -129,6 +116,6 @@ def _environment(database_url: str | None) -> dict[str, str]:
 def _warn_without_database(environment: dict[str, str], arguments: Sequence[str]) -> None:
     has_variable = any(environment.get(name) for name in ("DATABASE_URL", "VTQ_SHARD_URLS", *_LIBPQ_VARIABLES))
     if not has_variable and not any(argument.startswith(_URL_FLAGS) for argument in arguments):
-        logging.getLogger("vtq").warning(
+        logger.warning(
             "no database URL is set, so the worker uses libpq's defaults: set DATABASE_URL, or pass the URL to vtq.App"
         )

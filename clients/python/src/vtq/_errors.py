@@ -1,15 +1,31 @@
 """The exceptions that handlers raise to select an outcome, and those that the package raises."""
 
+from typing import Any
+
 from ._options import Duration, seconds
 
 
-class PermanentError(Exception):
+class _Picklable(Exception):
+    """Survives the trip from another process, whatever the arguments of its constructor are."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restore, (type(self), self.args), self.__dict__
+
+
+def _restore(cls: type[Exception], args: tuple[Any, ...]) -> Exception:
+    return cls.__new__(cls, *args)
+
+
+class PermanentError(_Picklable):
     """Raise this in a handler to dead-letter the job without a retry."""
 
+    _vtq_outcome = "permanent"
 
-class RetryAfter(Exception):
+
+class RetryAfter(_Picklable):
     """Raise this in a handler to fail the attempt, and retry after `delay` instead of the backoff."""
 
+    _vtq_outcome = "retry"
     delay: float | None = None
 
     def __init__(self, delay: Duration, message: str = "the handler requested a retry") -> None:
@@ -17,14 +33,23 @@ class RetryAfter(Exception):
         self.delay = seconds("delay", delay)
 
 
-class Defer(Exception):
+class Defer(_Picklable):
     """Raise this in a handler to run the job again after `delay`, without using an attempt."""
 
+    _vtq_outcome = "defer"
     delay: float | None = None
 
     def __init__(self, delay: Duration, reason: str = "") -> None:
         super().__init__(reason)
         self.delay = seconds("delay", delay)
+
+
+class AttemptError(_Picklable):
+    """An attempt has failed without an exception in this process. `error_class` is a class such as `crashed`."""
+
+    def __init__(self, message: str, error_class: str) -> None:
+        super().__init__(message)
+        self.error_class = error_class
 
 
 class PayloadError(ValueError):

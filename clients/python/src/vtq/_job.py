@@ -8,8 +8,11 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, overload
 
 from . import _drivers, _options, _patterns, _progress, _send, _tracing, _waiting
+from ._context import Context
 from ._drivers import Connection
-from ._headers import BATCH_HEADER, KIND_HEADER
+from ._eager import eager
+from ._headers import BATCH_HEADER, KIND_HEADER, UNSET_HEADER
+from ._hooks import FailureHook
 from ._options import Duration, SendOptions
 from ._progress import Progress
 from ._send import Message, MsgId
@@ -22,6 +25,7 @@ Arguments = ParamSpec("Arguments")
 HandlerArguments = ParamSpec("HandlerArguments")
 Result = TypeVar("Result", covariant=True)  # noqa: PLC0105
 Value = TypeVar("Value")
+OnFailure = TypeVar("OnFailure", bound=FailureHook)
 
 _SUBSCRIPTION_OPTIONS = ("priority", "max_attempts", "policy")
 _SCHEDULE_OPTIONS = (*_SUBSCRIPTION_OPTIONS, "delay", "headers", "unique_key", "group_key", "exclusive_key")
@@ -67,6 +71,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         self._is_async = inspect.iscoroutinefunction(function)
         self._schedule = schedule
         self._topics = topics
+        self._on_dead_letter: list[FailureHook] = []
         self._options = options
         self._sql_options = _options.to_sql(options)
         # Annotations are resolved on first use, because they can name classes that are defined later.
@@ -77,6 +82,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def __call__(self, /, *args: HandlerArguments.args, **kwargs: HandlerArguments.kwargs) -> Result:
         return self._function(*args, **kwargs)
+
+    def on_dead_letter(self, function: OnFailure) -> OnFailure:
+        """Adds a final-failure handler, which gets a `Failure` after a worker has dead-lettered this job.
+
+        It runs at most once per dead letter, and not if the arguments cannot be decoded.
+        """
+        self._on_dead_letter.append(function)
+        return function
 
     def using(self, **options: Unpack[SendOptions]) -> Self:
         """Returns a copy of the job that is enqueued with these options."""
@@ -99,10 +112,13 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         _drivers.sync_driver(conn)
         return _send.send(conn, self.prepare(*args, **kwargs))
 
-    async def aenqueue(self, conn: Connection, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> MsgId:
+    @eager
+    def aenqueue(
+        self, conn: Connection, /, *args: Arguments.args, **kwargs: Arguments.kwargs
+    ) -> Coroutine[Any, Any, MsgId]:
         """Like `enqueue`, for an asynchronous connection."""
         _drivers.async_driver(conn)
-        return await _send.asend(conn, self.prepare(*args, **kwargs))
+        return _send.asend(conn, self.prepare(*args, **kwargs))
 
     def prepare(self, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Message:
         """Validates the arguments, and returns a message for a bulk send or a batch."""
@@ -157,10 +173,15 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return self._queue_name(), int(msg_id), _options.seconds("timeout", timeout)
 
     def _encode_result(self, value: object) -> str:
-        return self._signature().result.encode(value)
+        return self._signature().result.encode_without_header(value)
 
     def _decode_result(self, text: str | None) -> Any:
         return None if text is None else self._signature().result.decode(text)
+
+    def _decode(self, ctx: Context) -> Any:
+        # Most messages lack the header, and their headers are not parsed.
+        unset = ctx.headers.get(UNSET_HEADER) if UNSET_HEADER in (ctx._frame["headers"] or "") else None
+        return self._signature().decode(ctx._frame["payload"], unset)
 
     def _message(self, queue: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Message:
         options = dict(self._sql_options)
@@ -170,7 +191,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         if "keep_result" in options:
             # Reports an unsupported return type before the job can run.
             _ = self._signature().result
-        return Message(queue, self.kind, self._signature().encode(args, kwargs), headers, options)
+        payload = self._signature().encode(args, kwargs)
+        return Message(queue, self.kind, payload.text, payload.headers(headers), options)
 
     def _manifest_subscription(self, pattern: str) -> dict[str, Any]:
         situation = f"job {self.kind!r} has a subscription"
@@ -179,13 +201,15 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _manifest_schedule(self, schedule: Schedule) -> dict[str, Any]:
         _options.require_only(self._sql_options, _SCHEDULE_OPTIONS, f"job {self.kind!r} has a schedule")
+        payload = self._signature().encode_named(schedule.arguments)
         return {
             **self._sql_options,
+            "headers": payload.headers(self._sql_options.get("headers", {})),
             "name": schedule.name or self.kind,
             "cron": schedule.cron,
             "queue": self.queue,
             "kind": self.kind,
-            "payload": self._signature().encode_named(schedule.arguments),
+            "payload": payload.text,
             "timezone": schedule.timezone,
             "missed": schedule.missed,
             "missed_cap": schedule.missed_cap,

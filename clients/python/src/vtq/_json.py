@@ -59,7 +59,12 @@ def dumps(value: Any, original: Any, path: str, decimals: list[str]) -> str:
         raise PayloadError(f"{path} is a secret, which Pydantic would replace with asterisks")
     if isinstance(value, str):
         return _string(value, path)
+    if isinstance(value, float) and 1e16 <= abs(value) < math.inf:
+        # PostgreSQL would turn the exponent form into an integer.
+        return f"{Decimal(repr(value)):f}.0"
     if isinstance(value, dict):
+        if isinstance(original, dict) and len(value) < len(original) and not all(type(key) is str for key in original):
+            raise PayloadError(f"{path} has different keys that are equal as strings")
         fields = (
             f"{_string(key, path)}:{dumps(item, source, f'{path}.{key}', decimals)}"
             for (key, item), source in zip(value.items(), _children(original, len(value)), strict=True)

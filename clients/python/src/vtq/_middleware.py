@@ -1,5 +1,6 @@
 """Calls a handler inside an application's middleware."""
 
+import contextvars
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import (
@@ -12,7 +13,7 @@ from contextlib import (
 )
 from typing import Any
 
-from . import _tracing
+from . import _sentry, _tracing
 from ._context import Context
 from ._job import AnyJob
 
@@ -41,28 +42,41 @@ class Middleware:
     def call(self, job: AnyJob, ctx: Context, payload: Any) -> Any:
         """Calls a job for which `needs_loop` is false."""
         with ExitStack() as stack:
-            if _tracing.is_enabled():
-                stack.enter_context(_tracing.continue_trace(ctx))
+            _enter_integrations(stack, ctx)
             return self._call_sync(job, ctx, payload)
 
     async def acall(self, job: AnyJob, ctx: Context, payload: Any, run_in_thread: RunInThread) -> Any:
         async with AsyncExitStack() as stack:
-            if _tracing.is_enabled():
-                stack.enter_context(_tracing.continue_trace(ctx))
+            _enter_integrations(stack, ctx)
             for enter_async in self._async:
                 await stack.enter_async_context(enter_async(ctx))
             if not job._is_async:
                 return await run_in_thread(lambda: self._call_sync(job, ctx, payload))
             for enter in self._sync:
                 stack.enter_context(enter(ctx))
-            return await job._signature().call(job._function, ctx, payload)
+            try:
+                return await job._signature().call(job._function, ctx, payload)
+            finally:
+                ctx._variables = contextvars.copy_context()
 
     def _call_sync(self, job: AnyJob, ctx: Context, payload: Any) -> Any:
         with ExitStack() as stack:
             for enter in self._sync:
                 stack.enter_context(enter(ctx))
-            result = job._signature().call(job._function, ctx, payload)
+            try:
+                result = job._signature().call(job._function, ctx, payload)
+            finally:
+                ctx._variables = contextvars.copy_context()
             if inspect.iscoroutine(result):
                 result.close()
                 raise TypeError(f"job {job.kind!r} returned a coroutine: define it and its decorators with async def")
             return result
+
+
+def _enter_integrations(stack: ExitStack | AsyncExitStack, ctx: Context) -> None:
+    if _sentry.is_enabled():
+        stack.enter_context(_sentry.job_scope())
+    if _tracing.is_enabled():
+        stack.enter_context(_tracing.continue_trace(ctx))
+    # A failure in middleware, or a handler that never returns, is reported with these variables.
+    ctx._variables = contextvars.copy_context()

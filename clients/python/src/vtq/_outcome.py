@@ -1,44 +1,43 @@
 """Converts a handler's exception to the outcome in a result frame."""
 
-import logging
 from asyncio import CancelledError
 from typing import Any
 
 from . import _traceback
 from ._context import Context
-from ._errors import Defer, PayloadError, PermanentError, RetryAfter
-
-logger = logging.getLogger("vtq")
+from ._errors import PayloadError
 
 
-def report(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[str, Any]:
-    """Logs a failure, and returns its outcome."""
-    # A task group wraps even a single exception.
-    cause = error
-    while isinstance(cause, BaseExceptionGroup) and len(cause.exceptions) == 1:
-        cause = cause.exceptions[0]
-
-    if isinstance(cause, Defer):
-        return {"outcome": "defer", "delay": cause.delay, "reason": _message(cause) or None}
-    outcome: dict[str, Any] = {"outcome": "retry"}
-    if isinstance(cause, PermanentError):
-        outcome["outcome"] = "permanent"
-    elif isinstance(cause, PayloadError) and is_decoding:
+def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[str, Any]:
+    cause = _unwrapped(error)
+    outcome: dict[str, Any] = {"outcome": _requested(cause) or "retry"}
+    if outcome["outcome"] == "defer":
+        return outcome | {"delay": getattr(cause, "delay", None), "reason": _message(cause) or None}
+    if isinstance(cause, PayloadError) and is_decoding:
         outcome["outcome"] = "undecodable"
-    elif isinstance(cause, RetryAfter):
-        outcome["retry_after"] = cause.delay
-
-    if not (ctx.cancelled and isinstance(cause, CancelledError)):
-        is_final = outcome["outcome"] != "retry" or ctx.attempt >= ctx.max_attempts
-        logger.log(
-            logging.ERROR if is_final else logging.WARNING,
-            "job %s (%s/%d) failed on attempt %d of %d",
-            *(ctx.kind, ctx.queue, ctx.msg_id, ctx.attempt, ctx.max_attempts),
-            exc_info=error,
-        )
+    elif _requested(cause) == "retry":
+        outcome["retry_after"] = getattr(cause, "delay", None)
     detail = _traceback.describe(error)
     code = {"code": ctx._error_code} if ctx._error_code else {}
     return outcome | {"error": {"class": type(cause).__name__, "message": _message(cause), "detail": detail, **code}}
+
+
+def is_failure(ctx: Context, error: BaseException) -> bool:
+    """Returns false if the handler has only deferred its job, or has stopped because it was cancelled."""
+    cause = _unwrapped(error)
+    return _requested(cause) != "defer" and not (ctx.cancelled and isinstance(cause, CancelledError))
+
+
+def _requested(error: BaseException) -> str | None:
+    # `isinstance` would miss the classes of a second copy of this package.
+    return getattr(type(error), "_vtq_outcome", None)
+
+
+def _unwrapped(error: BaseException) -> BaseException:
+    """A task group wraps even a single exception."""
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    return error
 
 
 def _message(error: BaseException) -> str:

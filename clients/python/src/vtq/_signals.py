@@ -1,13 +1,16 @@
-"""Detects SIGTERM and SIGINT, even while a handler blocks the main thread."""
+"""Detects the signals that stop a worker, even while a handler blocks the main thread."""
 
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
-SIGNALS = (signal.SIGTERM, signal.SIGINT)
+SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
+# Signals within this many seconds are one request, because launchers repeat the signals of the terminal.
+_RELAY_SECONDS = 0.5
 
 _restorers: list[Callable[[], None]] = []
 
@@ -21,41 +24,52 @@ def _restore_after_fork() -> None:
 os.register_at_fork(after_in_child=_restore_after_fork)
 
 
+class _Counter:
+    def __init__(self, on_request: Callable[[int], None]) -> None:
+        self._on_request = on_request
+        self._count = 0
+        self._counted_at = 0.0
+
+    def add(self) -> None:
+        if self._count == 0 or time.monotonic() - self._counted_at > _RELAY_SECONDS:
+            self._count += 1
+            self._counted_at = time.monotonic()
+            self._on_request(self._count)
+
+
 @contextmanager
-def watch(on_signal: Callable[[int], None]) -> Iterator[None]:
-    """Calls `on_signal` with the number of signals so far. It can report the same number twice.
+def watch(on_request: Callable[[int], None]) -> Iterator[None]:
+    """Calls `on_request` with the number of requests to stop so far. It can report the same number twice.
 
     Python runs a signal handler only in the main thread, but writes to the wakeup descriptor immediately. This function
     watches both, because `loop.add_signal_handler` replaces the descriptor.
     """
-    handled = 0
+    # The application may use SIGHUP and SIGUSR2 for something else.
+    numbers = [number for number in SIGNALS if number in SIGNALS[:2] or signal.getsignal(number) == signal.SIG_DFL]
+    handled, written = _Counter(on_request), _Counter(on_request)
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
 
     def handle(_number: int, _frame: FrameType | None) -> None:
-        nonlocal handled
-        handled += 1
-        on_signal(handled)
+        handled.add()
 
     def read() -> None:
-        count = 0
         # Zero is not a signal, and marks the end.
         while (number := os.read(reader, 1)) != b"\0":
             if previous_writer != -1:
                 with suppress(OSError):
                     os.write(previous_writer, number)
-            if number[0] in SIGNALS:
-                count += 1
-                on_signal(count)
+            if number[0] in numbers:
+                written.add()
 
     def restore() -> None:
         if (current := signal.set_wakeup_fd(previous_writer)) != writer:
             signal.set_wakeup_fd(current)
-        for number, handler in zip(SIGNALS, previous_handlers, strict=True):
+        for number, handler in zip(numbers, previous_handlers, strict=True):
             signal.signal(number, signal.SIG_DFL if handler is None else handler)
 
     previous_writer = signal.set_wakeup_fd(writer)
-    previous_handlers = [signal.signal(number, handle) for number in SIGNALS]
+    previous_handlers = [signal.signal(number, handle) for number in numbers]
     _restorers.append(restore)
     thread = threading.Thread(target=read, name="vtq-signals", daemon=True)
     thread.start()

@@ -7,10 +7,10 @@ from inspect import Parameter
 from types import SimpleNamespace
 from typing import Any, NotRequired, get_type_hints
 
-from pydantic import ConfigDict, PydanticUserError, TypeAdapter, with_config
+from pydantic import ConfigDict, PydanticUserError, with_config
 from typing_extensions import TypedDict
 
-from ._codec import Codec
+from ._codec import Codec, Encoded
 from ._context import Context
 
 
@@ -40,10 +40,10 @@ class Signature:
         if self._whole and len(parameters) > 1:
             raise TypeError(f"the positional-only parameter of job {kind!r} is the payload, so no other is allowed")
         try:
-            adapter = TypeAdapter[Any](types[self._whole.name] if self._whole else self._object_type(types))
+            annotation = types[self._whole.name] if self._whole else self._object_type(types)
+            self._payload = Codec(annotation, "payload", f"job {kind!r}")
         except PydanticUserError as error:
             raise TypeError(f"a parameter of job {kind!r} has a type that cannot be stored as JSON") from error
-        self._payload = Codec(adapter, "payload", f"job {kind!r}")
 
     @cached_property
     def result(self) -> Codec:
@@ -51,13 +51,12 @@ class Signature:
         annotation = inspect.signature(self._function).return_annotation
         returned = Parameter("result", Parameter.POSITIONAL_ONLY, annotation=annotation)
         try:
-            adapter = TypeAdapter[Any](_resolve_types(self._function, [returned])["result"])
+            return Codec(_resolve_types(self._function, [returned])["result"], "result", f"job {self._kind!r}")
         except (NameError, PydanticUserError) as error:
             raise TypeError(f"the return type of job {self._kind!r} cannot be stored as JSON") from error
-        return Codec(adapter, "result", f"job {self._kind!r}")
 
-    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
-        """Returns the payload for a call, after checking that the handler can decode it."""
+    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Encoded:
+        """Returns the payload for a call, after checking that the handler would get the same arguments."""
         try:
             payload: Any = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
@@ -68,7 +67,7 @@ class Signature:
             payload.update(payload.pop(self._rest, {}))
         return self._payload.encode(payload)
 
-    def encode_named(self, arguments: Mapping[str, Any]) -> str:
+    def encode_named(self, arguments: Mapping[str, Any]) -> Encoded:
         """Like `encode`, but also accepts a positional-only parameter by name."""
         kwargs = dict(arguments)
         args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
@@ -78,9 +77,9 @@ class Signature:
         """Returns a decoded payload as arguments by name."""
         return {self._whole.name: payload} if self._whole else payload
 
-    def decode(self, text: str) -> Any:
+    def decode(self, text: str, unset: Any) -> Any:
         """Returns a payload with the handler's types."""
-        return self._payload.decode(text)
+        return self._payload.decode(text, unset)
 
     def call(self, function: Callable[..., Any], context: Context, payload: Any) -> Any:
         leading = (context,) if self.takes_context else ()

@@ -1,15 +1,14 @@
 """Publishes a message to the queues that subscribe to its topic."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple, TypedDict, Unpack
 
-from pydantic import TypeAdapter
-
 from . import _drivers, _options, _tracing
-from ._codec import Codec
+from ._codec import encode_by_value
 from ._drivers import Connection
+from ._eager import eager
 from ._options import Duration
 from ._send import to_json
 
@@ -20,8 +19,6 @@ FROM jsonb_to_record($1::text::jsonb) AS o (topic text, message text, headers js
 vtq.publish(o.topic, o.message::jsonb, o.headers, delay => o.delay * interval '1 second', visible_at => o.visible_at,
     expires_at => o.expires_at, group_key => o.group_key) AS p
 """
-
-_ANY_TYPE: TypeAdapter[Any] = TypeAdapter(Any)
 
 
 class PublishOptions(TypedDict, total=False):
@@ -46,19 +43,25 @@ def publish(conn: Connection, topic: str, payload: object, /, **options: Unpack[
     return _parse(_drivers.fetch(conn, _PUBLISH, _record(topic, payload, options)))
 
 
-async def apublish(
+@eager
+def apublish(
     conn: Connection, topic: str, payload: object, /, **options: Unpack[PublishOptions]
-) -> list[Published]:
+) -> Coroutine[Any, Any, list[Published]]:
     """Like `publish`, for an asynchronous connection."""
-    return _parse(await _drivers.afetch(conn, _PUBLISH, _record(topic, payload, options)))
+    return _apublish(conn, _record(topic, payload, options))
+
+
+async def _apublish(conn: Connection, record: str) -> list[Published]:
+    return _parse(await _drivers.afetch(conn, _PUBLISH, record))
 
 
 def _record(topic: str, payload: object, options: PublishOptions) -> str:
     _options.reject_unknown(options, PublishOptions)
     arguments = _options.to_sql(options)
-    headers = {**_tracing.current_headers(), **arguments.pop("headers", {})}
-    message, _ = Codec(_ANY_TYPE, "payload", f"topic {topic!r}").dump(payload)
-    return to_json({**arguments, "topic": _options.typed("topic", topic, str), "message": message, "headers": headers})
+    _options.typed("topic", topic, str)
+    message = encode_by_value(payload, f"topic {topic!r}")
+    headers = message.headers({**_tracing.current_headers(), **arguments.pop("headers", {})})
+    return to_json({**arguments, "topic": topic, "message": message.text, "headers": headers})
 
 
 def _parse(text: str) -> list[Published]:

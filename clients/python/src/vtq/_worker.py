@@ -1,12 +1,11 @@
-"""The life cycle of a worker: startup, signals and shutdown."""
+"""The life cycle of a worker whose handlers run in this process: startup, signals and shutdown."""
 
 import asyncio
 import os
-import sys
 import threading
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, TypedDict
 
@@ -14,7 +13,9 @@ from . import _signals
 from ._dispatch import Dispatcher
 from ._engine import Engine, describe_exit
 from ._errors import EngineError
+from ._log import logger
 from ._options import Duration, reject_unknown, seconds
+from ._send import to_json
 
 if TYPE_CHECKING:
     from ._app import App
@@ -34,7 +35,7 @@ class WorkerOptions(TypedDict, total=False):
     drain_timeout: Duration
     """How long a shutdown waits for running handlers. The default is 30 seconds."""
     grace: Duration
-    """How long a cancelled handler may continue before its outcome is recorded. The default is 10 seconds."""
+    """How long a handler may continue after its timeout before it counts as stuck. The default is 10 seconds."""
     visibility_timeout: Duration
     """Overrides the queues' setting."""
     flags: Sequence[str]
@@ -55,7 +56,7 @@ class Worker:
     def __init__(self, app: "App", options: WorkerOptions) -> None:
         self._app = app
         self._manifest = app._manifest()
-        self._arguments = _arguments(options, list(dict.fromkeys(queue for queue, _ in app._jobs)))
+        self._arguments = arguments(app, options)
         self._is_forced = False
         self._has_returned = threading.Event()
 
@@ -66,15 +67,17 @@ class Worker:
             self._has_returned.set()
 
     async def arun(self, *, signals: bool, owns_process: bool = False) -> Summary:
-        self._engine = Engine(self._app._database_url, self._manifest, self._arguments)
-        dispatcher = Dispatcher(dict(self._app._jobs), self._app._middleware, self._engine.send)
+        is_main_thread = threading.current_thread() is threading.main_thread()
+        owns_process = owns_process and is_main_thread
+        self._engine = Engine(self._app._database_url, self._arguments)
+        self._engine.channel.send(worker_manifest(self._manifest, owns_process=owns_process))
+        dispatcher = Dispatcher(self._app, self._engine.channel)
         result: Future[Summary] = Future()
         result.set_running_or_notify_cancel()
         finished = asyncio.wrap_future(result)
-        is_main_thread = threading.current_thread() is threading.main_thread()
 
         with _signals.watch(self._on_signal) if signals and is_main_thread else nullcontext():
-            args = (dispatcher, result, owns_process and is_main_thread)
+            args = (dispatcher, result, owns_process)
             threading.Thread(target=self._supervise, args=args, name="vtq-reader", daemon=True).start()
             try:
                 await asyncio.wait([finished])
@@ -83,48 +86,38 @@ class Worker:
                 await finished
                 raise
             finally:
-                self._engine.disconnect()
+                self._engine.channel.disconnect()
+                if not owns_process:
+                    self._has_returned.set()
                 if dispatcher.tasks:
                     await asyncio.wait(dispatcher.tasks.values(), timeout=_CLEANUP_SECONDS)
         return finished.result()
 
     def _stop(self) -> None:
-        self._engine.send('{"type":"stop"}')
+        self._engine.channel.send('{"type":"stop"}')
 
     def _on_signal(self, count: int) -> None:
         if count == 1:
             self._stop()
         else:
             self._is_forced = True
-            self._engine.disconnect()
+            self._engine.channel.disconnect()
 
     def _supervise(self, dispatcher: Dispatcher, result: Future[Summary], owns_process: bool) -> None:
         try:
             try:
-                last_frame = self._read(dispatcher)
+                last_frame = dispatcher.read()
             finally:
-                dispatcher.close()
                 code = self._engine.close()
             result.set_result(self._summarize(last_frame, code))
         except Exception as error:  # noqa: BLE001
             result.set_exception(error)
-            if owns_process and not self._has_returned.wait(2 * _CLEANUP_SECONDS):
-                # A handler is blocking the event loop, and its lease is no longer renewed.
-                with suppress(OSError, ValueError):
-                    print(f"error: {error}", file=sys.stderr, flush=True)
+            if self._has_returned.wait(2 * _CLEANUP_SECONDS):
+                return
+            # A handler is blocking the event loop, so the error cannot be raised.
+            log_failure(error)
+            if owns_process:
                 os._exit(error.exit_code if isinstance(error, EngineError) else 1)
-
-    def _read(self, dispatcher: Dispatcher) -> dict[str, Any] | None:
-        """Dispatches frames until the socket closes. Returns the last frame that reports the engine's state."""
-        state = None
-        for frames in self._engine.receive():
-            dispatcher.start([frame for frame in frames if frame["type"] == "job"])
-            for frame in frames:
-                if frame["type"] == "cancel":
-                    dispatcher.cancel(frame["id"], frame["cause"])
-                elif frame["type"] in ("ready", "stopped", "error"):
-                    state = frame
-        return state
 
     def _summarize(self, state: dict[str, Any] | None, code: int) -> Summary:
         if state and state["type"] == "error":
@@ -141,8 +134,18 @@ class Worker:
         raise EngineError(f"the vtq process {describe_exit(code)}")
 
 
-def _arguments(options: WorkerOptions, all_queues: list[str]) -> list[str]:
+def log_failure(error: Exception) -> None:
+    logger.error("the worker has stopped: %s", error, extra={"event": "failed"})
+
+
+def worker_manifest(manifest: dict[str, Any], *, owns_process: bool = False) -> str:
+    return to_json({**manifest, "worker": {"has_logger": logger.hasHandlers(), "owns_process": owns_process}})
+
+
+def arguments(app: "App", options: WorkerOptions) -> list[str]:
+    """Returns the flags of `vtq start`."""
     reject_unknown(options, WorkerOptions)
+    all_queues = list(dict.fromkeys(queue for queue, _ in app._jobs))
     if not all_queues:
         raise ValueError("the app has no jobs: import the modules that define them before you run a worker")
     if isinstance(flags := options.get("flags", ()), str):

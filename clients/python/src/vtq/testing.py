@@ -11,20 +11,20 @@ from . import _drivers
 from ._app import App
 from ._context import BatchSummary, Context
 from ._drivers import Connection
-from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, KIND_HEADER, TOPIC_HEADER
+from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, KIND_HEADER, TOPIC_HEADER, UNSET_HEADER
 from ._job import AnyJob
 from ._worker import Summary, Worker, WorkerOptions
 
 __all__ = ["FakeContext", "adrain", "aenqueued", "arun", "assert_enqueued", "context", "drain", "enqueued", "run"]
 
 # vtq.find returns at most 1,000 messages per call.
-_ENQUEUED = """
+_ENQUEUED = f"""
 WITH RECURSIVE a AS (SELECT * FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter jsonb)),
 pages (oldest, payloads) AS (
-    SELECT NULL::bigint, '{}'::text[]
+    SELECT NULL::bigint, ARRAY[]::jsonb[]
     UNION ALL
     SELECT page.* FROM pages, a, LATERAL (
-        SELECT min(f.msg_id), array_agg(f.message::text ORDER BY f.msg_id)
+        SELECT min(f.msg_id), array_agg(jsonb_build_array(f.message::text, f.headers -> '{UNSET_HEADER}') ORDER BY f.msg_id)
         FROM vtq.find(a.queue, a.filter, 1000, pages.oldest) AS f HAVING count(*) > 0
     ) AS page
 )
@@ -124,7 +124,7 @@ def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tupl
     message = job._message(job.queue, args, kwargs)
     ctx._frame["wants_result"], ctx._encode_result = "keep_result" in message._options, job._encode_result
     ctx.queue, ctx.kind, ctx.headers = job.queue, job.kind, message._headers | ctx.headers
-    return ctx, job._signature().decode(message._payload)
+    return ctx, job._signature().decode(message._payload, message._headers.get(UNSET_HEADER))
 
 
 def _received(job: AnyJob, ctx: Context, value: object) -> Any:
@@ -138,4 +138,4 @@ def _filter(job: AnyJob) -> str:
 
 def _decode(job: AnyJob, payloads: str) -> list[dict[str, Any]]:
     signature = job._signature()
-    return [signature.named(signature.decode(payload)) for payload in json.loads(payloads)]
+    return [signature.named(signature.decode(*payload)) for payload in json.loads(payloads)]

@@ -1,19 +1,22 @@
 """Runs Django's tasks as jobs. The kind of a task is its module path."""
 
+import copy
 import os
 import re
 import socket
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from django import db
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 from django.utils.module_loading import autodiscover_modules
 
-from .. import App, Context, Defer, SendOptions
+from .. import App, Context, Failure, PayloadError, SendOptions
 from . import _results
 from ._database import connection_string
 from ._tasks import InvalidTask, TaskResultDoesNotExist, backends, base, signals
@@ -21,6 +24,8 @@ from ._tasks import InvalidTask, TaskResultDoesNotExist, backends, base, signals
 # Django creates a backend for each thread, so the tasks that have been defined are recorded here.
 _tasks: dict[str, Any] = {}
 _queues: set[tuple[str, str]] = set()
+# The result of each attempt in this process, until its outcome has been reported.
+_running: WeakKeyDictionary[Context, Any] = WeakKeyDictionary()
 
 
 def close_old_connections(ctx: Context) -> Iterator[None]:
@@ -108,6 +113,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         options = {name: self._queue_options.get(name, {}) for name in sorted({*names, *self._queue_options})}
         app = App(connection_string(self.database), queues=options)
         app.middleware(close_old_connections)
+        app.on_error(self._report_failure)
         # Task.using can send a task to any queue.
         for queue in (*options, *dict.fromkeys(patterns)):
             for path, task in _tasks.items():
@@ -121,27 +127,58 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         return handle
 
     def _execute(self, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
+        result = _running[ctx] = self._running_result(task, ctx, args, kwargs)
+        signals.task_started.send(type(self), task_result=result)
+        leading = [base.TaskContext(task_result=result)] if task.takes_context else []
+        try:
+            value = task.call(*leading, *args, **kwargs)
+        except BaseException as error:
+            ctx._error_code = _class_path(error) if self.supports_get_result else None
+            raise
+        # The task has succeeded only once that is recorded, so the running result stays as it is.
+        finished = copy.copy(result)
+        _update(finished, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
+        ctx._on_done = partial(self._send_finished, finished)
+        return finished
+
+    def _report_failure(self, failure: Failure) -> None:
+        """Sends `task_finished` with the recorded status, which is READY if the task will run again."""
+        ctx, error = failure.context, failure.error
+        if (result := _running.get(ctx)) is None:
+            # The task ran in a process that has ended, or it never started.
+            try:
+                call = failure.arguments
+            except PayloadError:
+                return
+            result = self._running_result(_tasks[ctx.kind], ctx, call["args"], call["kwargs"])
+        text = "".join(traceback.format_exception(error))
+        result.errors.append(base.TaskError(exception_class_path=_class_path(error), traceback=text))
+        if failure.outcome == "dead":
+            _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
+        else:
+            _update(result, status=base.TaskResultStatus.READY)
+        # Django's own receiver logs the exception that is being handled.
+        original = error.__traceback__
+        try:
+            raise error
+        except BaseException:  # noqa: BLE001
+            error.__traceback__ = original
+            self._send_finished(result)
+
+    def _send_finished(self, result: Any) -> None:
+        db.close_old_connections()
+        try:
+            signals.task_finished.send(type(self), task_result=result)
+        finally:
+            db.close_old_connections()
+
+    def _running_result(self, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
         result = self._result(task, args, kwargs)
         now = timezone.now()
         _update(result, id=f"{ctx.queue}/{ctx.msg_id}", status=base.TaskResultStatus.RUNNING)
         _update(result, enqueued_at=ctx.enqueued_at, started_at=now, last_attempted_at=now)
         # Django counts attempts by the length of this list.
         result.worker_ids.extend([f"{socket.gethostname()}:{os.getpid()}"] * ctx.attempt)
-        signals.task_started.send(type(self), task_result=result)
-        leading = [base.TaskContext(task_result=result)] if task.takes_context else []
-        try:
-            value = task.call(*leading, *args, **kwargs)
-        except Defer:
-            raise
-        except BaseException as error:
-            path = f"{type(error).__module__}.{type(error).__qualname__}"
-            ctx._error_code = path if self.supports_get_result else None
-            result.errors.append(base.TaskError(exception_class_path=path, traceback=traceback.format_exc()))
-            _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
-            signals.task_finished.send(type(self), task_result=result)
-            raise
-        _update(result, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
-        signals.task_finished.send(type(self), task_result=result)
         return result
 
     def _result(self, task: Any, args: Any, kwargs: Any) -> Any:
@@ -157,6 +194,10 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             worker_ids=[],
             **times,
         )
+
+
+def _class_path(error: BaseException) -> str:
+    return f"{type(error).__module__}.{type(error).__qualname__}"
 
 
 def _record(result: Any) -> dict[str, Any]:

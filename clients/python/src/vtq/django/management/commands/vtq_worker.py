@@ -5,8 +5,9 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
+from django.db import connections
 
-from vtq import EngineError, WorkerOptions
+from vtq import EngineError, WorkerOptions, _command
 from vtq._patterns import is_pattern
 from vtq.django import Backend
 from vtq.django._tasks import framework
@@ -20,17 +21,25 @@ class Command(BaseCommand):
         parser.add_argument("--queues", help='such as "orders: 20; emails" (default: all)')
         parser.add_argument("--concurrency", type=int, default=10, help="concurrent tasks in each queue (default: 10)")
         parser.add_argument("--once", action="store_true", help="exit when no task is ready or running")
+        _command.add_arguments(parser)
         parser.add_argument("flags", nargs="*", help="flags for `vtq start`, after --")
 
     def handle(self, *args: Any, **options: Any) -> None:
         backend = framework.task_backends[options["backend"]]
         if not isinstance(backend, Backend):
             raise CommandError(f"the task backend {options['backend']!r} is not vtq.django.Backend")
-        worker = WorkerOptions(concurrency=options["concurrency"], once=options["once"], flags=options["flags"])
+        flags = [*_command.process_flags(options), *options["flags"]]
+        worker = WorkerOptions(concurrency=options["concurrency"], once=options["once"], flags=flags)
         if options["queues"]:
             worker["queues"] = options["queues"]
         patterns = [name for name in re.split(r"[\s,;:]+", options["queues"] or "") if is_pattern(name)]
+        app = backend.app(patterns)
         try:
-            backend.app(patterns).run(**worker)
+            if getattr(self, "_called_from_command_line", False):
+                connections.close_all()
+                _command.start(app, worker)
+            else:
+                # `call_command` must return to its caller, whose process cannot be started again.
+                app.run(**worker)
         except EngineError as error:
             raise CommandError(str(error), returncode=error.exit_code) from error

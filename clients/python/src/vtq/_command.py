@@ -1,0 +1,62 @@
+"""The worker commands, whose handlers run in processes that the engine replaces.
+
+The command first loads the app, to learn its queues and its database, and then becomes the engine. The engine runs the
+same command line again for each handler process, with the variable `VTQ_SOCKET_FD`.
+"""
+
+import argparse
+import asyncio
+import io
+import os
+import socket
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from . import _engine, _signals, _worker
+from ._app import App
+from ._channel import Channel
+from ._dispatch import Dispatcher
+from ._worker import WorkerOptions
+
+_PROCESS_FLAGS = {
+    "--processes": "the number of handler processes, which share the concurrency (default: 1)",
+    "--max-jobs": "replace a handler process after this many jobs",
+    "--max-memory-mb": "replace a handler process whose resident memory exceeds this many mebibytes",
+}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    for flag, text in _PROCESS_FLAGS.items():
+        parser.add_argument(flag, type=int, metavar="N", help=text)
+
+
+def process_flags(parsed: Mapping[str, Any]) -> list[str]:
+    """Returns the flags of `add_arguments` that were given."""
+    values = {flag: parsed.get(flag.removeprefix("--").replace("-", "_")) for flag in _PROCESS_FLAGS}
+    return [f"{flag}={value}" for flag, value in values.items() if value is not None]
+
+
+def start(app: App, options: WorkerOptions) -> None:
+    """Becomes the engine, or runs jobs until the engine dismisses this handler process."""
+    manifest, arguments = app._manifest(), _worker.arguments(app, options)
+    descriptor = os.environ.pop("VTQ_SOCKET_FD", None)
+    if descriptor is None:
+        _engine.become_engine(app._database_url, arguments)
+    connection = socket.socket(fileno=int(descriptor))
+    connection.set_inheritable(False)
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # Buffered output would be lost when the process is killed.
+        sys.stdout.reconfigure(line_buffering=True)
+    asyncio.run(_serve(app, Channel(connection), _worker.worker_manifest(manifest)))
+
+
+async def _serve(app: App, channel: Channel, manifest: str) -> None:
+    dispatcher = Dispatcher(app, channel)
+    # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
+    with _signals.watch(lambda _: channel.send('{"type":"stop"}')):
+        channel.send(manifest)
+        try:
+            await dispatcher.read_in_thread()
+        finally:
+            channel.close()

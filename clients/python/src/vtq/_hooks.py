@@ -1,0 +1,106 @@
+"""Reports recorded outcomes to the application: to its logger, to Sentry and to its hooks."""
+
+import asyncio
+import inspect
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal
+
+from . import _outcome, _sentry
+from ._context import Context
+from ._errors import AttemptError, PayloadError
+from ._log import logger
+
+if TYPE_CHECKING:
+    from ._job import AnyJob
+
+Outcome = Literal["retry", "dead", "released", "superseded", "done", "lease_lost", "unknown"]
+
+
+@dataclass(frozen=True)
+class Failure:
+    """An attempt that has failed, and the outcome that the database has recorded for it."""
+
+    error: BaseException
+    """The handler's exception, a `TimeoutError`, or an `AttemptError` if this process has no exception."""
+    outcome: Outcome
+    """Usually `retry` or `dead`."""
+    context: Context
+    _job: "AnyJob | None" = field(default=None, repr=False)
+
+    @property
+    def arguments(self) -> dict[str, Any]:
+        """The job's arguments by name. Raises `PayloadError` if they cannot be decoded."""
+        if self._job is None:
+            raise PayloadError(f"the app has no job of the kind {self.context.kind!r}")
+        return self._job._signature().named(self._job._decode(self.context))
+
+
+FailureHook = Callable[[Failure], object]
+
+
+class Hooks:
+    def __init__(self) -> None:
+        self.on_ready: list[Callable[[], object]] = []
+        self.on_error: list[FailureHook] = []
+        self.on_dead_letter: list[FailureHook] = []
+
+    def report(self, failure: Failure, loop: asyncio.AbstractEventLoop) -> None:
+        """Call this in a thread. Coroutine functions run on `loop`."""
+        ctx, is_dead = failure.context, failure.outcome == "dead"
+        with _sentry.failure_scope(ctx, failure.error, failure.outcome) if _sentry.is_enabled() else nullcontext():
+            log(failure)
+            call_all(self.on_error, (failure,), loop)
+            if is_dead and failure._job and failure._job._on_dead_letter and _is_decodable(failure):
+                call_all(failure._job._on_dead_letter, (failure,), loop)
+            if is_dead:
+                call_all(self.on_dead_letter, (failure,), loop)
+
+
+def error_of(ctx: Context, recorded: dict[str, str] | None) -> BaseException | None:
+    """Returns the error to report for an attempt, given the error that the engine has recorded."""
+    if recorded and recorded["class"] == "timed_out":
+        timeout = TimeoutError(recorded["message"])
+        # The cancellation's traceback shows where the handler was.
+        timeout.__cause__ = ctx._error
+        return timeout
+    if ctx._error is not None and _outcome.is_failure(ctx, ctx._error):
+        return ctx._error
+    return AttemptError(recorded["message"], recorded["class"]) if recorded else None
+
+
+def log(failure: Failure) -> None:
+    ctx, is_dead = failure.context, failure.outcome == "dead"
+    fields = {name: getattr(ctx, name) for name in ("queue", "kind", "msg_id", "attempt", "max_attempts")}
+    logger.log(
+        logging.ERROR if is_dead else logging.WARNING,
+        "job %s (%s/%d) failed on attempt %d of %d" + (", and was dead-lettered" if is_dead else ""),
+        *(ctx.kind, ctx.queue, ctx.msg_id, ctx.attempt, ctx.max_attempts),
+        exc_info=failure.error,
+        extra={"event": "dead_lettered" if is_dead else "attempt_failed", "outcome": failure.outcome, **fields},
+    )
+
+
+def call_all(
+    hooks: Iterable[Callable[..., object]], arguments: tuple[object, ...], loop: asyncio.AbstractEventLoop
+) -> None:
+    """Calls each hook, even if an earlier one raises."""
+    for hook in hooks:
+        try:
+            if inspect.isawaitable(result := hook(*arguments)):
+                asyncio.run_coroutine_threadsafe(_wait(result), loop).result()
+        except BaseException:  # noqa: BLE001
+            logger.exception("the hook %s failed", getattr(hook, "__name__", hook), extra={"event": "hook_failed"})
+
+
+async def _wait(result: Awaitable[object]) -> None:
+    await result
+
+
+def _is_decodable(failure: Failure) -> bool:
+    try:
+        return failure.arguments is not None
+    except Exception:  # noqa: BLE001
+        return False

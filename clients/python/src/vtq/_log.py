@@ -1,0 +1,18 @@
+"""The logger `vtq`, which also receives the engine's log."""
+
+import logging
+from typing import Any
+
+logger = logging.getLogger("vtq")
+
+_LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING}
+_RESERVED = {*logging.makeLogRecord({}).__dict__, "message", "asctime"}
+
+
+def log_event(frame: dict[str, Any]) -> None:
+    """Logs a `log` frame. Its event and its fields become attributes of the record."""
+    # Without a handler, the engine has printed the line itself.
+    if logger.hasHandlers():
+        fields = {f"vtq_{name}" if name in _RESERVED else name: value for name, value in frame["fields"].items()}
+        level = _LEVELS.get(frame["level"], logging.ERROR)
+        logger.log(level, "%s", frame["text"], extra={**fields, "event": frame["event"]})
