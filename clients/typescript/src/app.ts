@@ -3,13 +3,15 @@ import { inspect } from 'node:util';
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import { migrate } from './engine.js';
+import { type Part, TAKE_PART, takePart } from './handler-process.js';
+import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
 import { Definition, type Handler, type Job, type JobOptions, type Middleware } from './job.js';
 import { stringify } from './json.js';
 import { checkOptions, type QueueOptions, toSql } from './options.js';
 import { PROTOCOL } from './protocol.js';
-import { runWorker, type Summary, type WorkerOptions } from './worker.js';
+import { type Application, runWorker, type Summary, type WorkerOptions } from './worker.js';
 
-export interface AppOptions {
+export interface AppOptions extends Hooks {
   /** The database for `migrate` and `run`. The default is the environment variable `DATABASE_URL`. */
   databaseUrl?: string;
   /** Options by queue name. `migrate` and `run` apply them. */
@@ -19,18 +21,20 @@ export interface AppOptions {
 /** A set of jobs. */
 export class App {
   readonly #options: AppOptions;
+  readonly #hooks: Hooks;
   readonly #jobs = new Map<string, Map<string, Definition>>();
   readonly #middleware: Middleware[] = [];
 
   constructor(options: AppOptions = {}) {
     if (typeof options !== 'object') throw new TypeError('App takes an object, such as { databaseUrl }');
-    this.#options = checkOptions('App', options, ['databaseUrl', 'queues']);
+    this.#options = checkOptions('App', options, ['databaseUrl', 'queues', ...HOOK_OPTIONS]);
+    this.#hooks = hooksOf(this.#options);
   }
 
   /** Defines a job whose payload is validated by a Standard Schema, such as one from Zod or Valibot. */
   job<Schema extends StandardSchemaV1, Result = unknown>(
     kind: string,
-    options: JobOptions<StandardSchemaV1.InferInput<Schema>> & { schema: Schema },
+    options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>> & { schema: Schema },
     handler: Handler<StandardSchemaV1.InferOutput<Schema>, Result>,
   ): Job<StandardSchemaV1.InferInput<Schema>, Awaited<Result>>;
   /** Defines a job whose payload has the type of the handler's first parameter. */
@@ -57,15 +61,24 @@ export class App {
 
   /** Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions. */
   async migrate(): Promise<void> {
-    await migrate(this.#options.databaseUrl, await this.#manifest());
+    await migrate(this.#options.databaseUrl, stringify(await this.#manifest(), 'the option', true));
   }
 
-  /** Runs a worker until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
+  /** Runs a worker in this process until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
   async run(options: WorkerOptions = {}): Promise<Summary> {
-    return runWorker(this.#options.databaseUrl, await this.#manifest(), this.#jobs, options);
+    return runWorker(await this.#application(), options);
   }
 
-  async #manifest(): Promise<string> {
+  /** @internal */
+  async [TAKE_PART](part: Part): Promise<void> {
+    await takePart(await this.#application(), part);
+  }
+
+  async #application(): Promise<Application> {
+    return { databaseUrl: this.#options.databaseUrl, manifest: await this.#manifest(), jobs: this.#jobs, hooks: this.#hooks };
+  }
+
+  async #manifest(): Promise<object> {
     const options = new Map(Object.entries(this.#options.queues ?? {}));
     const queues = Array.from(new Set([...options.keys(), ...this.#jobs.keys()]), (name) => ({
       name,
@@ -84,6 +97,6 @@ export class App {
     }
     const subscriptions = jobs.flatMap((job) => job.describeSubscriptions());
     const manifest = { protocol: PROTOCOL, queues, schedules: [...schedules.values()] };
-    return stringify(subscriptions.length > 0 ? { ...manifest, subscriptions } : manifest, 'the option', true);
+    return subscriptions.length > 0 ? { ...manifest, subscriptions } : manifest;
   }
 }

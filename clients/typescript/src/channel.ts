@@ -1,39 +1,64 @@
 import type { Duplex } from 'node:stream';
 
-import type { Frame } from './protocol.js';
+import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
 
 // Fake timers in an application's tests replace the global function.
 const nextTurn = setImmediate;
 
-/** The socket to the engine. It carries one JSON object per line. */
+/** The socket to the engine. A line has a JSON object, and can continue with a tab and a payload. */
 export class Channel {
   readonly #socket: Duplex;
   #partialLine = '';
   #unsent = '';
+  #isFlushScheduled = false;
 
-  constructor(socket: Duplex, onFrame: (frame: Frame) => void) {
+  constructor(socket: Duplex) {
     this.#socket = socket;
     // The socket fails when the engine exits, and the exit status reports why.
     socket.on('error', () => undefined);
-    socket.setEncoding('utf8').on('data', (chunk: string) => {
+  }
+
+  /** Calls `onFrames` with the frames of each read. */
+  listen(onFrames: (frames: Frame[]) => void): void {
+    this.#socket.setEncoding('utf8').on('data', (chunk: string) => {
+      const frames: Frame[] = [];
       let start = 0;
       for (let end; (end = chunk.indexOf('\n', start)) >= 0; start = end + 1) {
-        const line = this.#partialLine + chunk.slice(start, end);
+        frames.push(parseFrame(this.#partialLine + chunk.slice(start, end)));
         this.#partialLine = '';
-        onFrame(JSON.parse(line) as Frame);
       }
       this.#partialLine += chunk.slice(start);
+      onFrames(frames);
     });
   }
 
-  /** Lines are written together, once per turn of the event loop. */
-  send(line: string): void {
-    if (this.#unsent === '') nextTurn(this.flush);
+  /** Returns when the engine can read the line, even if this process then blocks or crashes. */
+  sendNow(line: string): void {
     this.#unsent += `${line}\n`;
+    this.flush();
   }
 
-  readonly flush = (): void => {
+  /** Lines are written together, once per turn of the event loop. */
+  readonly send = (line: string): void => {
+    this.#unsent += `${line}\n`;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
+    nextTurn(() => {
+      this.#isFlushScheduled = false;
+      this.flush();
+    });
+  };
+
+  flush(): void {
     if (this.#unsent !== '' && this.#socket.writable) this.#socket.write(this.#unsent);
     this.#unsent = '';
-  };
+  }
+}
+
+function parseFrame(line: string): Frame {
+  const tab = line.indexOf('\t');
+  if (tab < 0) return JSON.parse(line) as Frame;
+  const frame = JSON.parse(line.slice(0, tab)) as JobFrame | OutcomeFrame;
+  frame.payload = line.slice(tab + 1);
+  return frame;
 }

@@ -3,7 +3,7 @@ import { LeaseLost } from './errors.js';
 import { parse } from './json.js';
 import { encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
-import { BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelFrame, type JobFrame, TOPIC_HEADER } from './protocol.js';
+import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelFrame, TOPIC_HEADER } from './protocol.js';
 
 /** The counts of a batch when its follow-up was enqueued. */
 export interface BatchSummary {
@@ -64,13 +64,13 @@ export class Attempt implements Context {
   readonly maxAttempts: number;
   readonly readCt: number;
   readonly shard: number;
-  readonly #frame: JobFrame;
+  readonly #frame: AttemptFields;
   readonly #send: (line: string) => void;
   #headers: Record<string, unknown> | undefined;
   #controller: AbortController | undefined;
   #isAcked = false;
 
-  constructor(frame: JobFrame, send: (line: string) => void) {
+  constructor(frame: AttemptFields, send: (line: string) => void) {
     this.queue = frame.queue;
     this.kind = frame.kind;
     this.msgId = frame.msg_id;
@@ -126,6 +126,15 @@ export class Attempt implements Context {
   /** Returns the text to store, if the sender has requested a result and there is one. */
   resultJson(result: unknown): string | undefined {
     return result !== undefined && this.#frame.wants_result ? encodeResult(this.kind, result) : undefined;
+  }
+
+  get isCancelled(): boolean {
+    return this.#controller?.signal.aborted === true;
+  }
+
+  /** Returns whether the handler has thrown this error only because its signal was aborted. */
+  isAbortion(error: unknown): boolean {
+    return this.isCancelled && [error, error instanceof Error ? error.cause : undefined].includes(this.signal.reason);
   }
 
   cancel(cause: CancelFrame['cause']): void {

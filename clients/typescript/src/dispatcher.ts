@@ -1,71 +1,168 @@
+import { AsyncResource } from 'node:async_hooks';
+
+import type { Channel } from './channel.js';
 import { Attempt } from './context.js';
-import { PayloadError, PermanentError } from './errors.js';
-import { type OnError, reportFailure } from './failures.js';
+import { AttemptError, PayloadError, PermanentError } from './errors.js';
+import { type Hooks, Reporter } from './hooks.js';
 import type { Definition } from './job.js';
 import { outcomeOf, reportOf } from './outcome.js';
 import { matches } from './patterns.js';
-import type { CancelFrame, JobFrame, Outcome } from './protocol.js';
-import { inSendersTrace, type Tracing } from './tracing.js';
+import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame } from './protocol.js';
+import { inJobScope, loadSentry, type Sentry } from './sentry.js';
+import { inSendersTrace, loadTracing, type Tracing } from './tracing.js';
 
 /** The jobs of an app, by queue and kind. */
 export type Jobs = ReadonlyMap<string, ReadonlyMap<string, Definition>>;
 
-/** Runs handlers, and reports one result for each job. The engine limits how many run concurrently. */
-export class Dispatcher {
-  readonly #running = new Map<number, Attempt>();
-  readonly #jobs: Jobs;
-  readonly #tracing: Tracing;
-  readonly #onError: OnError;
-  readonly #send: (line: string) => void;
+/** The libraries that a worker uses if the application has them. */
+export interface Integrations {
+  tracing: Tracing;
+  sentry: Sentry | undefined;
+}
 
-  constructor(jobs: Jobs, tracing: Tracing, onError: OnError, send: (line: string) => void) {
+/** An attempt that is running, or whose outcome the engine has yet to report. */
+interface Run {
+  ctx: Attempt;
+  /** The handler's asynchronous context, in which the hooks run. */
+  scope: AsyncResource;
+  /** Set if the handler has failed for its own reasons. */
+  failure?: { error: unknown };
+}
+
+export async function loadIntegrations(): Promise<Integrations> {
+  return { tracing: await loadTracing(), sentry: await loadSentry() };
+}
+
+/** Handles the engine's frames: runs jobs and hooks, and sends one result for each. */
+export class Dispatcher {
+  /** The last frame that reports the engine's state. */
+  state: StateFrame | undefined;
+  readonly reporter: Reporter;
+  readonly #runs = new Map<number, Run>();
+  readonly #jobs: Jobs;
+  readonly #integrations: Integrations;
+  readonly #channel: Channel;
+
+  constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Channel) {
+    this.reporter = new Reporter(hooks, integrations.sentry);
     this.#jobs = jobs;
-    this.#tracing = tracing;
-    this.#onError = onError;
-    this.#send = send;
+    this.#integrations = integrations;
+    this.#channel = channel;
+    channel.listen((frames) => {
+      for (const frame of frames) this.#handle(frame);
+      // The engine must not blame the last of these calls for code that blocks the event loop later.
+      if (frames.some(({ type }) => type === 'job' || type === 'outcome')) channel.sendNow('{"type":"blocking","id":null}');
+    });
   }
 
-  async start(frame: JobFrame): Promise<void> {
+  /** Aborts the running handlers, and reports the failures that the engine has not recorded. */
+  async close(reason: Error): Promise<void> {
+    const runs = [...this.#runs.values()];
+    this.#runs.clear();
+    for (const { ctx } of runs) ctx.abort(reason);
+    for (const { ctx, scope, failure } of runs) {
+      if (failure) await scope.runInAsyncScope(() => this.reporter.failed({ ...failure, ctx, outcome: 'unknown' }));
+    }
+  }
+
+  #handle(frame: Frame): void {
+    switch (frame.type) {
+      case 'job': {
+        // On Node.js 20, `AsyncLocalStorage.enterWith` would otherwise change the context of the socket.
+        const run = { ctx: new Attempt(frame, this.#channel.send), scope: new AsyncResource('vtq.job') };
+        this.#runs.set(frame.id, run);
+        void run.scope.runInAsyncScope(() => this.#start(frame, run));
+        break;
+      }
+      case 'cancel':
+        this.#runs.get(frame.id)?.ctx.cancel(frame.cause);
+        break;
+      case 'outcome':
+        void this.#report(frame);
+        break;
+      case 'ping':
+        this.#channel.sendNow('{"type":"pong"}');
+        break;
+      case 'log':
+        this.reporter.log(frame);
+        this.#channel.send(`{"type":"logged","id":${frame.id}}`);
+        break;
+      case 'ready':
+        this.state = frame;
+        void new AsyncResource('vtq.hook').runInAsyncScope(() => this.reporter.ready());
+        break;
+      case 'stopped':
+      case 'error':
+        this.state = frame;
+    }
+  }
+
+  async #start(frame: JobFrame, run: Run): Promise<void> {
     const { id } = frame;
-    const ctx = new Attempt(frame, this.#send);
-    this.#running.set(id, ctx);
-    let failure: Outcome | undefined;
+    const { ctx } = run;
+    const { tracing, sentry } = this.#integrations;
+    let outcome: Outcome | undefined;
     let result = '';
     let isDecoded = false;
+    this.#announce(id);
     try {
       const job = this.#find(frame);
+      // A replacement process may have loaded code that differs from the worker's manifest.
+      if (!job) throw new Error(`this process has no handler for the kind ${frame.kind}`);
       const decoded = job.codec.decode(frame.payload);
       const payload: unknown = decoded instanceof Promise ? await decoded : decoded;
       isDecoded = true;
-      result = resultProperty(ctx, await inSendersTrace(this.#tracing, ctx, () => job.run(payload, ctx)));
+      const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));
+      const call = (): unknown => job.run(payload, ctx, saveContext);
+      const returned = inJobScope(sentry, () => inSendersTrace(tracing, ctx, call));
+      result = resultProperty(ctx, returned === undefined ? undefined : await Promise.resolve(returned));
     } catch (error) {
       // A schema that throws, for example in a database query, has not found the payload invalid.
       const isUndecodable = !isDecoded && error instanceof PayloadError;
-      failure = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error);
-      if (failure.outcome !== 'defer') void reportFailure(this.#onError, error, ctx);
+      outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error);
+      if (outcome.outcome !== 'defer' && !ctx.isAbortion(error)) run.failure = { error };
     }
-    this.#running.delete(id);
-    this.#send(
-      failure ? JSON.stringify({ type: 'result', id, ...failure }) : `{"type":"result","id":${id},"outcome":"done"${result}}`,
+    if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
+    this.#channel.send(
+      outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`,
     );
   }
 
-  cancel({ id, cause }: CancelFrame): void {
-    this.#running.get(id)?.cancel(cause);
+  /** Runs the hooks for an outcome. */
+  async #report(frame: OutcomeFrame): Promise<void> {
+    const run = this.#runs.get(frame.job_id ?? 0);
+    this.#runs.delete(frame.job_id ?? 0);
+    const failure = failureOf(frame, run);
+    if (failure) {
+      const ctx = run?.ctx ?? new Attempt(frame, () => undefined);
+      const callJobHook = (): unknown => this.#find(frame)?.deadLettered(frame.payload, failure.error, ctx);
+      this.#announce(frame.id);
+      const report = (): Promise<void> => this.reporter.failed({ ...failure, ctx, outcome: frame.outcome, callJobHook });
+      await (run?.scope ?? new AsyncResource('vtq.hook')).runInAsyncScope(report);
+    }
+    this.#channel.send(`{"type":"result","id":${frame.id},"outcome":"done"}`);
   }
 
-  abortAll(reason: Error): void {
-    for (const ctx of this.#running.values()) ctx.abort(reason);
+  #announce(id: number): void {
+    this.#channel.sendNow(`{"type":"started","id":${id},"on":"stack"}`);
   }
 
   /** A job of the queue itself takes precedence. Patterns are tried in order of definition. */
-  #find({ queue, kind }: JobFrame): Definition {
-    const job =
+  #find({ queue, kind }: AttemptFields): Definition | undefined {
+    return (
       this.#jobs.get(queue)?.get(kind) ??
-      [...this.#jobs].find(([pattern, kinds]) => kinds.has(kind) && matches(pattern, queue))?.[1].get(kind);
-    if (!job) throw new Error(`queue ${queue} has no job of the kind ${kind}`);
-    return job;
+      [...this.#jobs].find(([pattern, kinds]) => kinds.has(kind) && matches(pattern, queue))?.[1].get(kind)
+    );
   }
+}
+
+/** Returns the error to report, given the one that the engine has recorded. */
+function failureOf({ error: recorded }: OutcomeFrame, run: Run | undefined): { error: unknown } | undefined {
+  if (run?.failure || !recorded) return run?.failure;
+  const isTimeout = recorded.class === 'timed_out';
+  const error = isTimeout ? new DOMException(recorded.message, 'TimeoutError') : new AttemptError(recorded.message, recorded.class);
+  // The stack would show only this package.
+  return { error: Object.defineProperty(error, 'stack', { value: `${error.name}: ${error.message}` }) };
 }
 
 function resultProperty(ctx: Attempt, value: unknown): string {

@@ -1,6 +1,6 @@
 // Finds and starts the engine, which is the `vtq` program.
 
-import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process';
+import { type ChildProcess, spawn, type SpawnOptions, type StdioOptions } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { text } from 'node:stream/consumers';
 
@@ -21,7 +21,7 @@ export interface Engine {
   exit: Promise<Exit>;
 }
 
-function binary(): string {
+export function binary(): string {
   if (process.env.VTQ_BINARY) return process.env.VTQ_BINARY;
   try {
     return createRequire(import.meta.url).resolve(`${PLATFORM_PACKAGE}/bin/vtq`);
@@ -30,7 +30,7 @@ function binary(): string {
   }
 }
 
-function environmentOf(databaseUrl: string | undefined): NodeJS.ProcessEnv {
+export function environmentOf(databaseUrl: string | undefined): NodeJS.ProcessEnv {
   // The URL is not an argument, because `ps` shows arguments. VTQ_SHARD_URLS would override it.
   const database = databaseUrl === undefined ? {} : { DATABASE_URL: databaseUrl, VTQ_SHARD_URLS: undefined };
   return { ...process.env, ...database, VTQ_URL: undefined };
@@ -43,8 +43,11 @@ export function warnWithoutDatabase(databaseUrl: string | undefined, args: strin
 }
 
 export function startEngine(databaseUrl: string | undefined, args: string[], stdio: StdioOptions): Engine {
-  const path = binary();
-  const child = spawn(path, args, { stdio, env: environmentOf(databaseUrl) });
+  return startProgram(binary(), args, { stdio, env: environmentOf(databaseUrl) });
+}
+
+export function startProgram(path: string, args: string[], options: SpawnOptions): Engine {
+  const child = spawn(path, args, options);
   const exit = new Promise<Exit>((resolve, reject) => {
     child.on('close', (code, signal) => {
       resolve({ code, signal });

@@ -1,8 +1,40 @@
 import { type Duration, seconds } from './duration.js';
 
+/** The outcome that a handler requests with an error. */
+export interface Request {
+  outcome: 'permanent' | 'retry' | 'defer';
+  seconds?: number;
+}
+
+const TAG = /^vtq:(permanent|retry|defer)(?::([\d.e+-]+))?$/;
+const TAG_IN_STACK = /^[\w$]+ \[([^\]\n]+)\]/;
+
+/**
+ * `instanceof` fails for a second copy of this package, and for an error from another thread or process. So the request
+ * is a property, which JSON preserves, and is in the stack's first line, which `structuredClone` preserves.
+ */
+function tag(error: Error, { outcome, seconds }: Request): void {
+  const vtq = seconds === undefined ? `vtq:${outcome}` : `vtq:${outcome}:${seconds}`;
+  Object.assign(error, { vtq, stack: error.stack?.replace(/^[\w$]*/, () => `${error.name || 'Error'} [${vtq}]`) });
+}
+
+export function requestOf(thrown: unknown): Request | undefined {
+  if (typeof thrown !== 'object' || thrown === null) return undefined;
+  const { vtq, stack } = thrown as { vtq?: unknown; stack?: unknown };
+  const text = vtq ?? (typeof stack === 'string' ? TAG_IN_STACK.exec(stack)?.[1] : undefined);
+  const match = typeof text === 'string' ? TAG.exec(text) : null;
+  if (!match) return undefined;
+  return { outcome: match[1] as Request['outcome'], seconds: match[2] === undefined ? undefined : Number(match[2]) };
+}
+
 /** Throw this from a handler to dead-letter the job without a retry. */
 export class PermanentError extends Error {
   override name = this.constructor.name;
+
+  constructor(message?: string, options?: ErrorOptions) {
+    super(message, options);
+    tag(this, { outcome: 'permanent' });
+  }
 }
 
 /** Throw this from a handler to fail the attempt, and retry after `delay` instead of the backoff. */
@@ -13,6 +45,7 @@ export class RetryAfter extends Error {
   constructor(delay: Duration, message = 'the handler requested a retry', options?: ErrorOptions) {
     super(message, options);
     this.seconds = seconds('delay', delay);
+    tag(this, { outcome: 'retry', seconds: this.seconds });
   }
 }
 
@@ -24,6 +57,19 @@ export class Defer extends Error {
   constructor(delay: Duration, reason?: string) {
     super(reason);
     this.seconds = seconds('delay', delay);
+    tag(this, { outcome: 'defer', seconds: this.seconds });
+  }
+}
+
+/** An attempt has failed without an exception in this process. */
+export class AttemptError extends Error {
+  override name = 'AttemptError';
+  /** The recorded class, such as `crashed`, or a dead-letter reason, such as `expired`. */
+  readonly errorClass: string;
+
+  constructor(message: string, errorClass: string) {
+    super(message);
+    this.errorClass = errorClass;
   }
 }
 

@@ -3,11 +3,13 @@ export { type BatchOptions, type BatchStatus, batchStatus, cancelBatch, createBa
 export type { Connection } from './connection.js';
 export type { BatchSummary, Context } from './context.js';
 export type { Duration } from './duration.js';
-export { Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter } from './errors.js';
+export { AttemptError, Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter } from './errors.js';
+export type { Hooks, Logger } from './hooks.js';
 export type { Handler, Job, JobOptions, Message, Middleware, WaitOptions } from './job.js';
 export type { Backoff, QueueOptions, Schedule, SendOptions } from './options.js';
 export type { Json } from './payload.js';
 export type { Progress } from './progress.js';
+export type { RecordedOutcome } from './protocol.js';
 export type { Sent } from './send.js';
 export { publish, type Published, type PublishOptions } from './topics.js';
 export type { Summary, WorkerOptions } from './worker.js';

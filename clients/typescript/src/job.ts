@@ -9,6 +9,7 @@ import { checkId } from './id.js';
 import { stringify } from './json.js';
 import {
   checkOptions,
+  copyOf,
   KEY_OPTIONS,
   MESSAGE_OPTIONS,
   messageToSql,
@@ -23,7 +24,7 @@ import { Codec, decodeResult, type Json } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
 import { BATCH_HEADER, KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
-import { traceHeaders } from './tracing.js';
+import { withTraceHeaders } from './tracing.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
@@ -32,13 +33,16 @@ export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context
 export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
 /** The send options are defaults for each of the job's messages. */
-export interface JobOptions<Payload = unknown> extends Omit<SendOptions<Payload>, (typeof TIME_OPTIONS)[number] | 'batchId'> {
+export interface JobOptions<Payload = unknown, Decoded = Payload>
+  extends Omit<SendOptions<Payload>, (typeof TIME_OPTIONS)[number] | 'batchId'> {
   /** A name, or a pattern such as `tenant_*`. The default is `default`. */
   queue?: string;
   /** A cron expression, or a schedule with more settings. */
   schedule?: string | Schedule<Payload>;
   /** The patterns of the topics that the job receives. */
   subscribe?: string | readonly string[];
+  /** Called after a worker has dead-lettered the job. It runs at most once, and not if the payload cannot be decoded. */
+  onDeadLetter?: (payload: Decoded, error: unknown, ctx: Context) => unknown;
 }
 
 export interface WaitOptions {
@@ -79,13 +83,16 @@ export interface Job<Payload = unknown, Result = unknown> {
 
 const DEFAULT_OPTIONS = [...MESSAGE_OPTIONS, ...KEY_OPTIONS, ...UNIQUE_OPTIONS, 'keepResult'];
 const SEND_OPTIONS = [...DEFAULT_OPTIONS, ...TIME_OPTIONS, 'batchId'];
-const JOB_OPTIONS = ['queue', 'schema', 'schedule', 'subscribe', ...DEFAULT_OPTIONS];
+const JOB_OPTIONS = ['queue', 'schema', 'schedule', 'subscribe', 'onDeadLetter', ...DEFAULT_OPTIONS];
 /** The send options that a schedule or a subscription can store. */
 const STORED_OPTIONS: Record<'schedule' | 'subscribe', readonly string[]> = {
   schedule: [...MESSAGE_OPTIONS, ...KEY_OPTIONS],
   subscribe: ['priority', 'maxAttempts', 'backoff', 'timeout'],
 };
 const SCHEDULE_OPTIONS = ['cron', 'name', 'timezone', 'payload', 'missed', 'missedCap', 'grace', 'expiresIn'];
+
+/** The arguments of a send as they were at the call, or the error in them. `texts` are the serialized payloads. */
+type Snapshot = (Encoded | { error: unknown }) & { texts: string[] };
 
 export class Prepared implements Message {
   readonly kind: string;
@@ -97,7 +104,9 @@ export class Prepared implements Message {
     this.kind = job.kind;
     this.queue = job.queueName();
     this.payload = payload;
-    this.encode = () => job.encode([payload], options);
+    // The caller may change the payload after this call. An error is reported when the batch is created.
+    const encoding = job.snapshot([payload], options);
+    this.encode = () => job.encode(encoding);
   }
 }
 
@@ -110,6 +119,7 @@ export class Definition implements Job {
   readonly #topics: readonly string[];
   readonly #schema: StandardSchemaV1 | undefined;
   readonly #handler: Handler<unknown>;
+  readonly #onDeadLetter: JobOptions['onDeadLetter'];
   readonly #middleware: readonly Middleware[];
 
   constructor(
@@ -121,7 +131,8 @@ export class Definition implements Job {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
     if (typeof handler !== 'function') throw new TypeError(`${what} needs a handler function as its last argument`);
-    const { queue = 'default', schema, schedule, subscribe, ...defaults } = checkOptions(what, options, JOB_OPTIONS);
+    const { queue = 'default', schema, schedule, subscribe, onDeadLetter, ...defaults } = checkOptions(what, options, JOB_OPTIONS);
+    if (onDeadLetter !== undefined && typeof onDeadLetter !== 'function') throw new TypeError(`onDeadLetter of ${what} must be a function`);
     if (schema && !('~standard' in schema)) throw new TypeError(`the schema of ${what} must implement Standard Schema`);
     for (const feature of ['schedule', 'subscribe'] as const) {
       if (options[feature] === undefined) continue;
@@ -142,6 +153,7 @@ export class Definition implements Job {
     this.#topics = typeof subscribe === 'string' ? [subscribe] : (subscribe ?? []);
     this.#schema = schema;
     this.#handler = handler;
+    this.#onDeadLetter = onDeadLetter;
     this.#middleware = middleware;
   }
 
@@ -157,7 +169,7 @@ export class Definition implements Job {
     if (typeof payloads === 'string' || !(Symbol.iterator in Object(payloads))) {
       throw new TypeError('enqueueBatch takes an array or another iterable of payloads: use enqueue for one payload');
     }
-    return send(connection, await this.encode(payloads, options));
+    return send(connection, await this.encode(this.snapshot(payloads, options)));
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
@@ -189,28 +201,59 @@ export class Definition implements Job {
     throw new TypeError(`job ${inspect(this.kind)} has the queue pattern ${inspect(this.queue)}: select a queue with inQueue`);
   }
 
-  /** Validates payloads, and applies the job's defaults to `options`. */
-  async encode(payloads: Iterable<unknown>, options: SendOptions = {}): Promise<Encoded> {
-    const queue = this.queueName();
-    const { headers: given, uniqueKey, groupKey, exclusiveKey, ...merged } = { ...this.defaults, ...checkOptions('a send', options, SEND_OPTIONS) };
-    if (options.visibleAt) merged.delay = options.delay;
-    const headers: Record<string, unknown> = { ...(await traceHeaders()), ...this.defaults.headers, ...given };
-    if (KIND_HEADER in headers) throw new TypeError(`the header ${KIND_HEADER} is reserved for the job's kind`);
-    headers[KIND_HEADER] = this.kind;
-    if (merged.batchId !== undefined) headers[BATCH_HEADER] = checkId('batchId', merged.batchId);
-
-    const messages: Encoded['messages'] = [];
-    for (const payload of payloads) {
-      messages.push({ json: await this.codec.encode(payload), keys: keysOf({ uniqueKey, groupKey, exclusiveKey }, payload) });
+  /** Serializes payloads, and applies the job's defaults to `options`. It does not throw. */
+  snapshot(payloads: Iterable<unknown>, options: SendOptions = {}): Snapshot {
+    const texts: string[] = [];
+    try {
+      const { headers: given, uniqueKey, groupKey, exclusiveKey, ...merged } = { ...this.defaults, ...checkOptions('a send', options, SEND_OPTIONS) };
+      if (options.visibleAt) merged.delay = options.delay;
+      const headers: Record<string, unknown> = { ...this.defaults.headers, ...given };
+      if (KIND_HEADER in headers) throw new TypeError(`the header ${KIND_HEADER} is reserved for the job's kind`);
+      headers[KIND_HEADER] = this.kind;
+      if (merged.batchId !== undefined) headers[BATCH_HEADER] = checkId('batchId', merged.batchId);
+      const keys = { uniqueKey, groupKey, exclusiveKey };
+      const messages = Array.from(payloads, (payload) => {
+        texts.push(this.codec.serialize(payload));
+        return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload) };
+      });
+      return { queue: this.queueName(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, texts };
+    } catch (error) {
+      return { error, texts };
     }
-    return { queue, headers: stringify(headers, 'the header', true), options: merged, messages };
   }
 
-  /** Runs the middleware from `index` on, and then the handler. */
-  run(payload: unknown, ctx: Context, index = 0): unknown {
+  /** Validates the payloads of a snapshot, and adds the trace context. */
+  async encode(snapshot: Snapshot): Promise<Encoded> {
+    // This comes first, because a key function can fail for a payload that the schema rejects.
+    for (const text of this.#schema ? snapshot.texts : []) await this.codec.decode(text);
+    if ('error' in snapshot) throw snapshot.error;
+    return { ...snapshot, headers: await withTraceHeaders(snapshot.headers), messages: [...snapshot.messages] };
+  }
+
+  /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */
+  run(payload: unknown, ctx: Context, saveContext?: () => void, index = 0): unknown {
     const middleware = this.#middleware[index];
-    if (!middleware) return this.#handler.call(undefined, payload, ctx);
-    return middleware(ctx, async () => await this.run(payload, ctx, index + 1), payload);
+    if (middleware) {
+      saveContext?.();
+      return middleware(ctx, async () => await this.run(payload, ctx, saveContext, index + 1), payload);
+    }
+    try {
+      return this.#handler.call(undefined, payload, ctx);
+    } finally {
+      saveContext?.();
+    }
+  }
+
+  /** Calls the final-failure handler. */
+  async deadLettered(text: string, error: unknown, ctx: Context): Promise<void> {
+    if (!this.#onDeadLetter) return;
+    let payload: unknown;
+    try {
+      payload = await this.codec.decode(text);
+    } catch {
+      return;
+    }
+    await this.#onDeadLetter(payload, error, ctx);
   }
 
   /** Returns the job's entry in the manifest's schedules. */

@@ -1,4 +1,4 @@
-// JSON that never changes a number silently.
+// JSON that never changes a value silently.
 
 import { PayloadError } from './errors.js';
 
@@ -11,8 +11,11 @@ const MAYBE_INEXACT = /[\d.]{16}/;
 /** Like `JSON.stringify`, but rejects values that JSON or PostgreSQL would lose. A bigint is written as a number. */
 export function stringify(value: unknown, what: string, allowsBigint: boolean): string {
   let bigints = 0;
-  const text = JSON.stringify(value, (key, item: unknown) => {
-    const problem = UNSTORABLE.test(key) ? 'has a key that PostgreSQL cannot store' : problemOf(item, allowsBigint);
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
+    let problem = UNSTORABLE.test(key) ? 'has a key that PostgreSQL cannot store' : problemOf(item, allowsBigint);
+    // `item` is the result of `toJSON`, if the value has that method.
+    if (item === null && this[key] !== null) problem = `is an invalid ${classOf(this[key])}, which JSON would replace with null`;
+    if (item === undefined && (this[key] !== undefined || Array.isArray(this))) problem = 'is undefined, which JSON cannot represent there';
     if (problem) throw new PayloadError(`${what}${key && ` at ${JSON.stringify(key)}`} ${problem}`);
     if (typeof item !== 'bigint') return item;
     bigints++;
@@ -35,11 +38,30 @@ function problemOf(item: unknown, allowsBigint: boolean): string | undefined {
     case 'symbol':
       return `is a ${typeof item}, which JSON cannot represent`;
     case 'object':
-      if (item instanceof Map || item instanceof Set || item instanceof Promise || item instanceof RegExp) {
-        return `is a ${item.constructor.name}, which JSON cannot represent`;
-      }
+      return item === null || isPlainData(item) ? undefined : `is an instance of ${classOf(item)}, which JSON cannot represent: send a plain object, or define toJSON`;
   }
   return undefined;
+}
+
+/**
+ * Accepts arrays, plain objects, and instances of classes that only have public fields. Built-in types, and classes with
+ * methods or accessors, can have state that JSON does not see.
+ */
+function isPlainData(item: object): boolean {
+  if (Array.isArray(item)) return true;
+  // The last prototype is `Object.prototype`, which may belong to another realm, as in Jest.
+  for (let prototype = parentOf(item); prototype && parentOf(prototype); prototype = parentOf(prototype)) {
+    if (Reflect.ownKeys(prototype).some((key) => key !== 'constructor')) return false;
+  }
+  return true;
+}
+
+function parentOf(object: object): object | null {
+  return Object.getPrototypeOf(object) as object | null;
+}
+
+function classOf(value: unknown): string {
+  return (value as { constructor?: { name?: string } }).constructor?.name ?? 'object';
 }
 
 /**

@@ -112,6 +112,14 @@ export function checkOptions<Options extends object>(what: string, options: Opti
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as Options;
 }
 
+/** Copies the dates and the nested objects of options, so that the caller can change them. */
+export function copyOf<Value>(value: Value): Value {
+  if (typeof value !== 'object' || value === null) return value;
+  if (value instanceof Date) return new Date(value) as Value;
+  if (Array.isArray(value)) return value.map(copyOf) as Value;
+  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, copyOf(item)])) as Value;
+}
+
 /** Converts names to snake case and durations to seconds. The database validates the rest. */
 export function toSql(options: object): Record<string, unknown> {
   const entries = Object.entries(options).filter(([, value]) => value !== undefined);

@@ -2,16 +2,16 @@
 
 import { inspect, types } from 'node:util';
 
-import { Defer, PermanentError, RetryAfter } from './errors.js';
+import { requestOf } from './errors.js';
 import type { ErrorReport, Outcome } from './protocol.js';
 
 const MAX_STACKS = 10;
 
 export function outcomeOf(thrown: unknown): Outcome {
-  if (thrown instanceof Defer) return { outcome: 'defer', delay: thrown.seconds, reason: thrown.message || undefined };
+  const { outcome = 'retry', seconds } = requestOf(thrown) ?? {};
   const error = reportOf(thrown);
-  if (thrown instanceof RetryAfter) return { outcome: 'retry', retry_after: thrown.seconds, error };
-  return { outcome: thrown instanceof PermanentError ? 'permanent' : 'retry', error };
+  if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };
+  return { outcome, retry_after: seconds, error };
 }
 
 export function reportOf(thrown: unknown): ErrorReport {

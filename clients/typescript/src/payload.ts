@@ -34,16 +34,22 @@ export class Codec {
     this.#schema = schema;
   }
 
+  serialize(payload: unknown = {}): string {
+    return stringify(payload, this.#what, this.#schema !== undefined);
+  }
+
   /** Also decodes the result, so that the sender gets the error that would dead-letter the job. */
-  async encode(payload: unknown = {}): Promise<string> {
-    const text = stringify(payload, this.#what, this.#schema !== undefined);
+  async encode(payload: unknown): Promise<string> {
+    const text = this.serialize(payload);
     if (this.#schema) await this.decode(text);
     return text;
   }
 
-  /** Returns the payload, or a promise of it if the job has a schema. */
+  /** Returns the payload, or a promise of it if the job's schema is asynchronous. */
   decode(text: string): unknown {
-    return this.#schema ? this.#validate(this.#schema, parse(text)) : parse(text, this.#rejectInexact);
+    if (!this.#schema) return parse(text, this.#rejectInexact);
+    const result = this.#schema['~standard'].validate(parse(text));
+    return 'then' in result ? Promise.resolve(result).then(this.#valueOf) : this.#valueOf(result);
   }
 
   readonly #rejectInexact = (digits: string): never => {
@@ -53,11 +59,10 @@ export class Codec {
     );
   };
 
-  async #validate(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
-    const result = await schema['~standard'].validate(value);
+  readonly #valueOf = (result: StandardSchemaV1.Result<unknown>): unknown => {
     if (!result.issues) return result.value;
     throw new PayloadError(`${this.#what} does not match its schema: ${result.issues.map(describe).join('; ')}`);
-  }
+  };
 }
 
 function describe({ path = [], message }: StandardSchemaV1.Issue): string {

@@ -1,13 +1,12 @@
 // The frames that a worker exchanges with the engine, which is the `vtq` program.
 
-export const PROTOCOL = 1;
+export const PROTOCOL = 2;
 export const KIND_HEADER = 'vtq_kind';
 export const TOPIC_HEADER = 'vtq_topic';
 export const BATCH_HEADER = 'vtq_batch_id';
 export const BATCH_SUMMARY_HEADER = 'vtq_batch_summary';
 
-export interface JobFrame {
-  type: 'job';
+export interface AttemptFields {
   id: number;
   queue: string;
   kind: string;
@@ -21,6 +20,29 @@ export interface JobFrame {
   headers: string | null;
   payload: string;
   wants_result?: boolean;
+}
+
+export interface JobFrame extends AttemptFields {
+  type: 'job';
+}
+
+/** What the database has recorded for an attempt. After a failure, it is usually `retry` or `dead`. */
+export type RecordedOutcome = 'retry' | 'dead' | 'released' | 'superseded' | 'done' | 'lease_lost' | 'unknown';
+
+export interface OutcomeFrame extends AttemptFields {
+  type: 'outcome';
+  job_id: number | null;
+  outcome: RecordedOutcome;
+  error: { class: string; message: string } | null;
+}
+
+export interface LogFrame {
+  type: 'log';
+  id: number;
+  level: 'debug' | 'info' | 'warn' | 'error';
+  event: string;
+  text: string;
+  fields: Record<string, unknown>;
 }
 
 export interface CancelFrame {
@@ -38,7 +60,10 @@ export interface StoppedFrame {
   interrupted: number;
 }
 
-export type Frame = JobFrame | CancelFrame | StoppedFrame | { type: 'ready' } | { type: 'error'; message: string };
+/** The frames that report the engine's state. */
+export type StateFrame = StoppedFrame | { type: 'ready' } | { type: 'error'; message: string };
+
+export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | StateFrame | { type: 'ping' };
 
 export interface ErrorReport {
   class: string;

@@ -12,12 +12,13 @@ export function loadTracing(): Promise<Tracing> {
   return (loading ??= import('@opentelemetry/api').catch(() => undefined));
 }
 
-/** Returns the headers for the active trace. */
-export async function traceHeaders(): Promise<Record<string, string>> {
+/** Adds the active trace to the JSON text of headers. PostgreSQL keeps the last of two equal keys, which is the caller's. */
+export async function withTraceHeaders(headers: string): Promise<string> {
   const tracing = await loadTracing();
-  const headers = {};
-  tracing?.propagation.inject(tracing.context.active(), headers);
-  return headers;
+  const trace = {};
+  tracing?.propagation.inject(tracing.context.active(), trace);
+  const text = JSON.stringify(trace);
+  return `{${[text, headers].map((object) => object.slice(1, -1)).filter(Boolean).join()}}`;
 }
 
 /** Calls `run` in the trace of the job's sender. */

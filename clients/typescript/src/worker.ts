@@ -1,20 +1,30 @@
-// The life cycle of a worker: startup, signals and shutdown.
+// The life cycle of a worker whose handlers run in this process: startup, signals and shutdown.
 
 import type { Duplex } from 'node:stream';
 import { inspect } from 'node:util';
 
 import { Channel } from './channel.js';
-import { Dispatcher, type Jobs } from './dispatcher.js';
+import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
 import { type Duration, seconds } from './duration.js';
 import { describeExit, type Exit, startEngine, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
-import { type OnError, printFailure } from './failures.js';
+import { HOOK_OPTIONS, type Hooks, hooksOf, Reporter } from './hooks.js';
+import { stringify } from './json.js';
 import { checkOptions } from './options.js';
 import { matches } from './patterns.js';
-import type { Frame } from './protocol.js';
-import { loadTracing } from './tracing.js';
+import type { StateFrame } from './protocol.js';
+import { onStopRequest, SIGNALS } from './signals.js';
 
-export interface WorkerOptions {
+/** What a worker needs to know about its app. */
+export interface Application {
+  databaseUrl: string | undefined;
+  manifest: object;
+  jobs: Jobs;
+  hooks: Hooks;
+}
+
+/** A hook replaces the one in the app's options. */
+export interface WorkerOptions extends Hooks {
   /**
    * The queues or patterns to process, optionally with their concurrency. The default is every queue that has a job. A
    * string has the syntax of `vtq start --queues`.
@@ -26,12 +36,10 @@ export interface WorkerOptions {
   once?: boolean;
   /** How long a shutdown waits for running handlers. The default is 30 seconds. */
   drainTimeout?: Duration;
-  /** How long a cancelled handler may continue before its outcome is recorded. The default is 10 seconds. */
+  /** How long a handler may continue after its timeout before it counts as stuck. The default is 10 seconds. */
   grace?: Duration;
-  /** Starts a graceful shutdown. With this option, the worker installs no handlers for SIGTERM and SIGINT. */
+  /** Starts a graceful shutdown. With this option, the worker installs no signal handlers. */
   signal?: AbortSignal;
-  /** Receives the error of each failed attempt. The default prints its stack trace with `console.error`. */
-  onError?: OnError;
   /** Other flags of `vtq start`. */
   flags?: readonly string[];
 }
@@ -44,51 +52,55 @@ export interface Summary {
   released: number;
 }
 
-const OPTIONS = ['queues', 'concurrency', 'once', 'drainTimeout', 'grace', 'signal', 'onError', 'flags'];
-const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
+const OPTIONS = ['queues', 'concurrency', 'once', 'drainTimeout', 'grace', 'signal', 'flags', ...HOOK_OPTIONS];
 const SOCKET_FD = 3;
 const NO_OUTCOMES = { done: 0, retried: 0, dead: 0, released: 0 };
 
-export async function runWorker(
-  databaseUrl: string | undefined,
-  manifest: string,
-  jobs: Jobs,
-  options: WorkerOptions,
-): Promise<Summary> {
-  const args = argumentsOf(checkOptions('a worker', options, OPTIONS), jobs);
-  const { onError = printFailure } = options;
-  if (typeof onError !== 'function') throw new TypeError(`onError is ${inspect(onError)}: it must be a function`);
-  const tracing = await loadTracing();
+export async function runWorker(app: Application, options: WorkerOptions): Promise<Summary> {
+  const checked = checkOptions('a worker', options, OPTIONS);
+  const hooks = { ...app.hooks, ...hooksOf(checked) };
+  try {
+    return await work({ ...app, hooks }, checked);
+  } catch (err) {
+    // A server may not await the worker until it shuts down.
+    new Reporter(hooks, undefined).log({ level: 'error', event: 'failed', text: 'the worker has stopped', fields: { err } });
+    throw err;
+  }
+}
+
+async function work(app: Application, options: WorkerOptions): Promise<Summary> {
+  const args = ['start', `--socket-fd=${SOCKET_FD}`, ...argumentsOf(options, app.jobs)];
+  const manifest = workerManifest(app, { ownsProcess: !options.signal });
+  const integrations = await loadIntegrations();
   if (options.signal?.aborted) return { ...NO_OUTCOMES };
 
-  warnWithoutDatabase(databaseUrl, args);
-  const { child, exit } = startEngine(databaseUrl, args, ['ignore', 'ignore', 'inherit', 'pipe']);
+  warnWithoutDatabase(app.databaseUrl, args);
+  const { child, exit } = startEngine(app.databaseUrl, args, ['ignore', 'ignore', 'inherit', 'pipe']);
   // Without a process ID the start has failed, and `exit` rejects.
   if (child.pid === undefined) await exit;
-  let lastFrame: Frame | undefined;
-  const channel = new Channel(child.stdio[SOCKET_FD] as Duplex, (frame) => {
-    if (frame.type === 'job') void dispatcher.start(frame);
-    else if (frame.type === 'cancel') dispatcher.cancel(frame);
-    else if (['ready', 'stopped', 'error'].includes(frame.type)) lastFrame = frame;
-  });
-  const dispatcher: Dispatcher = new Dispatcher(jobs, tracing, onError, (line) => {
-    channel.send(line);
-  });
+  const channel = new Channel(child.stdio[SOCKET_FD] as Duplex);
+  const dispatcher = new Dispatcher(app.jobs, app.hooks, integrations, channel);
   channel.send(manifest);
 
   const stopListening = onShutdown(options.signal, channel);
   try {
     const status = await exit;
-    return summaryOf(status, lastFrame);
+    return summaryOf(status, dispatcher.state);
   } finally {
     stopListening();
-    dispatcher.abortAll(new EngineError('vtq has exited, so the lease is no longer renewed'));
+    void dispatcher.close(new EngineError('vtq has exited, so the lease is no longer renewed'));
   }
 }
 
-function argumentsOf(options: WorkerOptions, jobs: Jobs): string[] {
+export function workerManifest({ manifest, hooks }: Application, { ownsProcess = false } = {}): string {
+  const worker = { has_logger: hooks.logger !== undefined, owns_process: ownsProcess };
+  return stringify({ ...manifest, worker }, 'the option', true);
+}
+
+/** Returns the flags of `vtq start`. */
+export function argumentsOf(options: WorkerOptions, jobs: Jobs): string[] {
   const { queues = [...jobs.keys()], concurrency = 10, once, drainTimeout, grace, flags = [] } = options;
-  const args = ['start', `--socket-fd=${SOCKET_FD}`, `--queues=${poolsOf(queues, concurrency, jobs)}`];
+  const args = [`--queues=${poolsOf(queues, concurrency, jobs)}`];
   if (once) args.push('--once');
   if (drainTimeout !== undefined) args.push(`--drain-timeout=${milliseconds('drainTimeout', drainTimeout)}`);
   if (grace !== undefined) args.push(`--grace=${milliseconds('grace', grace)}`);
@@ -129,15 +141,14 @@ function onShutdown(signal: AbortSignal | undefined, channel: Channel): () => vo
     isStopping = true;
     channel.send('{"type":"stop"}');
   };
-  if (signal) signal.addEventListener('abort', stop);
-  else for (const name of SIGNALS) process.on(name, stop);
+  if (!signal) return onStopRequest(stop);
+  signal.addEventListener('abort', stop);
   return () => {
-    signal?.removeEventListener('abort', stop);
-    for (const name of SIGNALS) process.off(name, stop);
+    signal.removeEventListener('abort', stop);
   };
 }
 
-function summaryOf(exit: Exit, lastFrame: Frame | undefined): Summary {
+function summaryOf(exit: Exit, lastFrame: StateFrame | undefined): Summary {
   if (lastFrame?.type === 'error') throw new EngineError(lastFrame.message);
   if (lastFrame?.type === 'stopped') {
     const { done, retried, dead, released, interrupted } = lastFrame;

@@ -1,20 +1,20 @@
 // The TypeScript package's worker for the conformance suite in tests/conformance.
 
-import { existsSync, writeSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { App, Defer, PermanentError, RetryAfter } from 'vtq-postgres';
 
 import { parse, stringify } from '../dist/json.js';
 
-const app = new App();
+export const app = new App();
 const jobs = {};
 const quickRetry = { kind: 'fixed', base: 0.1 };
 
 class Flaky extends Error {}
 
 function record(event, { kind, msgId, attempt }, more) {
-  writeSync(1, `${JSON.stringify({ event, kind, msg_id: msgId, attempt, ...more })}\n`);
+  writeSync(1, `${JSON.stringify({ event, kind, msg_id: msgId, attempt, pid: process.pid, ...more })}\n`);
 }
 
 function define(kind, options, handler) {
@@ -85,6 +85,30 @@ define('atomic', { maxAttempts: 2, backoff: quickRetry }, (_, { attempt, complet
   }),
 );
 
+function takeKey({ key_file: file }, ctx) {
+  if (!file) return;
+  if (existsSync(file) && existsSync(`/proc/${readFileSync(file, 'utf8') || 'none'}`)) record('overlap', ctx);
+  writeFileSync(file, String(process.pid));
+}
+
+define('good', {}, async (payload, ctx) => {
+  takeKey(payload, ctx);
+  await sleep(2);
+  if (payload.key_file) rmSync(payload.key_file);
+});
+define('sleep_forever', {}, (payload, ctx) => {
+  takeKey(payload, ctx);
+  return sleep(3_600_000);
+});
+define('spin_forever', {}, (payload, ctx) => {
+  takeKey(payload, ctx);
+  for (;;);
+});
+define('crash', {}, (payload, ctx) => {
+  takeKey(payload, ctx);
+  process.exit(70);
+});
+
 const [command, kind, json, end] = process.argv.slice(2);
 if (command === 'migrate') {
   await app.migrate();
@@ -92,6 +116,6 @@ if (command === 'migrate') {
   await transaction(end, async (client) => {
     console.log((await jobs[kind].enqueue(client, withBigint(parse(json)))).msgId);
   });
-} else {
+} else if (command === 'work') {
   await app.run({ concurrency: 4, drainTimeout: 60, grace: 1 });
 }

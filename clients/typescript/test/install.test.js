@@ -44,7 +44,7 @@ test('the installed packages run the order service with only Node.js on the PATH
   const { version } = JSON.parse(await readFile(join(cwd, 'node_modules/vtq-postgres/package.json'), 'utf8'));
   assert.equal(await command(join(cwd, 'node_modules/.bin/vtq'), ['--version'], options), `vtq ${version}\n`);
   await command('node', ['place-orders.js'], options);
-  const worker = spawn('node', ['worker.js'], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
+  const worker = spawn(join(cwd, 'node_modules/.bin/vtq-postgres'), ['start', 'jobs.js'], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
   t.after(() => worker.kill('SIGKILL'));
   const [output, exit] = [text(worker.stdout), once(worker, 'exit')];
   await rows("SELECT vtq.schedule_run('nightly-report')");

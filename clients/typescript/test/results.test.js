@@ -36,7 +36,7 @@ test('a return value is encoded only on request', async () => {
   assert.deepEqual(await work(), { done: 1, retried: 0, dead: 1, released: 0 });
 
   await assert.rejects(job.result(pool, ignored.msgId, wait), { name: 'ResultError', state: 'unknown', message: /keepResult/ });
-  await assert.rejects(job.result(pool, wanted.msgId, wait), { state: 'dead', message: /the result of job "job" is a Map/ });
+  await assert.rejects(job.result(pool, wanted.msgId, wait), { state: 'dead', message: /the result of job "job" is an instance of Map/ });
 });
 
 test('complete stores a result', async () => {

@@ -63,7 +63,7 @@ test('a failed attempt is printed, unless onError replaces that', async (t) => {
   };
 
   const [text, ...others] = await outputWith({});
-  assert.match(text, /^vtq: job job \(printed\/1\) failed on attempt 1 of 1\nError: declined\n +at chargeCard/);
+  assert.match(text, /^vtq: job job \(printed\/1\) failed on attempt 1 of 1, and was dead-lettered\nError: declined\n +at chargeCard/);
   assert.doesNotMatch(text, /secret/);
   assert.deepEqual(others, []);
 
@@ -203,9 +203,9 @@ test('a second signal exits while a handler is running', async (t) => {
   worker.stdout.on('data', () => (hasStarted = true));
   await until(() => hasStarted);
 
-  // Two pending signals of one type would be merged.
-  worker.kill('SIGTERM');
-  worker.kill('SIGINT');
+  // Signals in quick succession are one request.
+  const signals = setInterval(() => worker.kill('SIGTERM'), 300);
+  t.after(() => clearInterval(signals));
 
   assert.deepEqual(await once(worker, 'exit'), [130, null]);
 });

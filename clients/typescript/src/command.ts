@@ -1,0 +1,121 @@
+#!/usr/bin/env node
+// The command `vtq-postgres`.
+//
+// `start` runs its own command line again in a short-lived process, which loads the module and describes the app. It then
+// starts the engine, which runs that command line for each handler process. So this process never loads the application.
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { pathToFileURL } from 'node:url';
+
+import { describeExit, startProgram } from './engine.js';
+import { EngineError } from './errors.js';
+import { type Description, type Part, TAKE_PART } from './handler-process.js';
+import { SIGNALS } from './signals.js';
+import type { WorkerOptions } from './worker.js';
+
+const USAGE = `Usage: vtq-postgres migrate FILE[:EXPORT]
+       vtq-postgres start FILE[:EXPORT] [OPTIONS]
+
+FILE is a module that exports an App. EXPORT defaults to app, and then to the default export.
+
+Commands:
+  migrate  Install the schema, and the app's queues, schedules and subscriptions
+  start    Run a worker, which replaces a handler process when a job is stuck or crashes it
+
+Options:
+  --queues QUEUES    Such as "orders: 20; emails" (default: all with a job)
+  --concurrency N    Concurrent jobs in each queue (default: 10)
+  --processes N      Handler processes, which share the concurrency (default: 1)
+  --max-jobs N       Replace a handler process after this many jobs
+  --max-memory-mb N  Replace a handler process whose resident memory exceeds this many mebibytes
+
+Other options are passed to \`vtq start\`.`;
+
+class UsageError extends Error {}
+
+interface LoadedApp {
+  migrate(): Promise<void>;
+  [TAKE_PART](part: Part): Promise<void>;
+}
+
+async function main([command, path, ...flags]: string[]): Promise<void> {
+  if ([command, path, ...flags].some((word) => word === '--help' || word === '-h')) {
+    console.log(USAGE);
+  } else if (path === undefined || path.startsWith('-') || !(command === 'start' || (command === 'migrate' && flags.length === 0))) {
+    throw new UsageError(`the arguments are not valid\n\n${USAGE}`);
+  } else if (command === 'migrate') {
+    await (await load(path)).migrate();
+    // The module may have opened a pool.
+    process.exit(0);
+  } else {
+    await start(path, optionsOf(flags));
+  }
+}
+
+async function start(path: string, options: WorkerOptions): Promise<void> {
+  const { VTQ_SOCKET_FD: socket, VTQ_DESCRIBE_FD: description } = process.env;
+  delete process.env.VTQ_SOCKET_FD;
+  delete process.env.VTQ_DESCRIBE_FD;
+  if (socket === undefined && description === undefined) process.exitCode = await launch();
+  else await (await load(path))[TAKE_PART]({ role: socket ? 'serve' : 'describe', fd: Number(socket ?? description), options });
+}
+
+/** Runs the engine, and returns its exit code. */
+async function launch(): Promise<number> {
+  const commandLine = [...process.execArgv, ...process.argv.slice(1)];
+  const env = { ...process.env, VTQ_DESCRIBE_FD: '3' };
+  let child = spawn(process.execPath, commandLine, { env, stdio: ['ignore', 'ignore', 'inherit', 'pipe'] });
+  // The engine counts a repeated signal only once.
+  for (const name of SIGNALS) process.on(name, () => child.kill(name));
+  const [answer, [code]] = await Promise.all([text(child.stdio[3] as Readable), once(child, 'exit') as Promise<[number | null]>]);
+  if (answer === '' && code === 0 && !child.killed) throw new UsageError('the module has exited the process while it was loaded');
+  if (answer === '' || child.killed) return child.killed ? 0 : (code ?? 2);
+
+  const { binary, args, env: environment } = JSON.parse(answer) as Description;
+  // A handler process loads the module again, so it gets the variables that the first load has seen.
+  const changed = Object.keys({ ...process.env, ...environment }).filter((name) => environment[name] !== process.env[name]);
+  environment.VTQ_HANDLER_ENV = JSON.stringify(Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null])));
+  const words = ['start', '--exit-with-parent', ...args, '--spawn', process.execPath, ...commandLine];
+  const engine = startProgram(binary, words, { env: environment, stdio: 'inherit' });
+  child = engine.child;
+  const exit = await engine.exit;
+  // A signal can reach the engine before it has installed its handlers.
+  if (exit.code === null && !SIGNALS.some((name) => name === exit.signal)) throw new EngineError(describeExit(exit));
+  return exit.code ?? 0;
+}
+
+function optionsOf(words: string[]): WorkerOptions {
+  const flags: string[] = [];
+  const values = { '--queues': [] as string[], '--concurrency': [] as string[] };
+  for (let word; (word = words.shift()) !== undefined; ) {
+    const [, name, inline] = /^(--queues|--concurrency)(?:=(.*))?$/s.exec(word) ?? [];
+    if (name === undefined) flags.push(word);
+    else values[name as keyof typeof values].push(inline ?? words.shift() ?? '');
+  }
+  const concurrency = values['--concurrency'].at(-1) ?? '10';
+  if (!/^[1-9]\d*$/.test(concurrency)) throw new UsageError(`--concurrency is "${concurrency}": it must be a positive integer`);
+  const queues = values['--queues'].length > 0 ? values['--queues'].join(';') : undefined;
+  return { queues, concurrency: Number(concurrency), flags };
+}
+
+async function load(path: string): Promise<LoadedApp> {
+  const [, file = path, name] = /^(.*):([\w$]+)$/s.exec(path) ?? [];
+  if (!existsSync(file)) throw new UsageError(`the file ${file} does not exist`);
+  const module = (await import(pathToFileURL(resolve(file)).href)) as Record<string, Record<string, unknown> | undefined>;
+  // The exports of a CommonJS module can also be properties of its default export.
+  const candidates = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
+  const app = candidates.find((candidate) => TAKE_PART in Object(candidate));
+  if (!app) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
+  return app as LoadedApp;
+}
+
+main(process.argv.slice(2)).catch((error: unknown) => {
+  const isExpected = error instanceof UsageError || (error instanceof Error && error.name === 'EngineError');
+  console.error(isExpected ? `error: ${error.message}` : error);
+  process.exit(isExpected ? 2 : 1);
+});

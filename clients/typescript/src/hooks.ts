@@ -1,0 +1,103 @@
+// Reports the worker's events to the application: to its logger, to Sentry and to its hooks.
+
+import { inspect } from 'node:util';
+
+import type { Context } from './context.js';
+import { reportOf } from './outcome.js';
+import type { LogFrame, RecordedOutcome } from './protocol.js';
+import { captureFailure, type Sentry } from './sentry.js';
+
+type LogMethod = (fields: Record<string, unknown>, message: string) => unknown;
+
+/** A logger with the methods of pino. */
+export type Logger = Record<LogFrame['level'], LogMethod>;
+
+export interface Hooks {
+  /** Receives the worker's log and each failed attempt. The default prints them on standard error. */
+  logger?: Logger;
+  /** Called once, when the worker has connected to the database. */
+  onReady?: () => unknown;
+  /** Called for each failed attempt, after its outcome is recorded. It replaces the default output of the stack trace. */
+  onError?: (error: unknown, ctx: Context, outcome: RecordedOutcome) => unknown;
+  /** Called for each job that the worker dead-letters. */
+  onDeadLetter?: (error: unknown, ctx: Context) => unknown;
+}
+
+export interface Failure {
+  error: unknown;
+  ctx: Context;
+  outcome: RecordedOutcome;
+  /** Calls the job's own final-failure handler, if it has one. */
+  callJobHook?: () => unknown;
+}
+
+const FUNCTIONS = ['onReady', 'onError', 'onDeadLetter'] as const;
+export const HOOK_OPTIONS = ['logger', ...FUNCTIONS];
+
+/** Returns the hooks among the options. */
+export function hooksOf(options: Hooks): Hooks {
+  for (const name of FUNCTIONS) {
+    const hook: unknown = options[name];
+    if (hook !== undefined && typeof hook !== 'function') throw new TypeError(`${name} is ${inspect(hook)}: it must be a function`);
+  }
+  const logger = options.logger as Partial<Logger> | null | undefined;
+  if (logger !== undefined && (['debug', 'info', 'warn', 'error'] as const).some((level) => typeof logger?.[level] !== 'function')) {
+    throw new TypeError('logger must have the methods debug, info, warn and error, as a pino logger does');
+  }
+  return Object.fromEntries(Object.entries(options).filter(([name]) => HOOK_OPTIONS.includes(name)));
+}
+
+/** None of its methods throws or rejects. */
+export class Reporter {
+  readonly #hooks: Hooks;
+  readonly #sentry: Sentry | undefined;
+
+  constructor(hooks: Hooks, sentry: Sentry | undefined) {
+    this.#hooks = hooks;
+    this.#sentry = sentry;
+  }
+
+  log({ level, event, text, fields }: Omit<LogFrame, 'type' | 'id'>): void {
+    try {
+      this.#hooks.logger?.[level]({ event, ...fields }, text);
+    } catch (thrown) {
+      console.error(`vtq: the logger failed: ${describe(thrown)}`);
+    }
+  }
+
+  async ready(): Promise<void> {
+    await this.#call('onReady', () => this.#hooks.onReady?.());
+  }
+
+  async failed({ error, ctx, outcome, callJobHook }: Failure): Promise<void> {
+    const { logger, onError, onDeadLetter } = this.#hooks;
+    const { queue, kind, msgId, attempt, maxAttempts } = ctx;
+    const isDead = outcome === 'dead';
+    const text = `job ${kind} (${queue}/${msgId}) failed on attempt ${attempt} of ${maxAttempts}${isDead ? ', and was dead-lettered' : ''}`;
+    const fields = { err: error, outcome, queue, kind, msg_id: msgId, attempt, max_attempts: maxAttempts };
+    void this.#call('Sentry', () => {
+      captureFailure(this.#sentry, error, ctx, outcome);
+    });
+    this.log({ level: isDead ? 'error' : 'warn', event: isDead ? 'dead_lettered' : 'attempt_failed', text, fields });
+    if (!logger && !onError) console.error(`vtq: ${text}\n${describe(error)}`);
+    await this.#call('onError', () => onError?.(error, ctx, outcome));
+    if (!isDead) return;
+    await this.#call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
+    await this.#call('onDeadLetter', () => onDeadLetter?.(error, ctx));
+  }
+
+  async #call(name: string, hook: () => unknown): Promise<void> {
+    try {
+      await hook();
+    } catch (err) {
+      if (this.#hooks.logger) this.log({ level: 'error', event: 'hook_failed', text: `${name} failed`, fields: { err } });
+      else console.error(`vtq: ${name} failed: ${describe(err)}`);
+    }
+  }
+}
+
+function describe(error: unknown): string {
+  const { message, detail = message } = reportOf(error);
+  // The stack lacks a message that was assigned after the error was created.
+  return detail.includes(message) ? detail : `${message}\n${detail}`;
+}

@@ -1,3 +1,0 @@
-import { app } from './jobs.js';
-
-await app.run();
