@@ -4,6 +4,7 @@
 mod faults;
 mod jobs;
 mod program;
+mod runaways;
 mod rust;
 mod stage;
 
@@ -36,6 +37,10 @@ fn main() -> ExitCode {
     }
     vtq_tests::let_children_be_interrupted();
     let mut trials = trials![
+        runaways::worker_whose_event_loop_stays_blocked_exits,
+        runaways::handler_that_sleeps_forever_harms_no_other_job,
+        runaways::handler_that_spins_forever_harms_no_other_job,
+        runaways::handler_that_crashes_its_process_harms_no_other_job,
         faults::blocking_job_outlives_its_lease,
         faults::worker_survives_a_database_restart,
         faults::jobs_run_through_pgbouncer,
@@ -57,7 +62,9 @@ fn main() -> ExitCode {
         jobs::jobs_from_every_language_keep_their_payloads,
     ];
     // A Rust worker has no separate engine process.
-    trials.retain(|trial| trial.name() != "rust::killed_engine_stops_the_worker");
+    let of_packages =
+        ["rust::killed_engine_stops_the_worker", "rust::worker_whose_event_loop_stays_blocked_exits"];
+    trials.retain(|trial| !of_packages.contains(&trial.name()));
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);
     libtest_mimic::run(&arguments, trials).exit_code()

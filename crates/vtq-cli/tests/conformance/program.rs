@@ -27,14 +27,36 @@ pub(crate) enum Language {
 impl Language {
     pub(crate) const ALL: [Self; 3] = [Self::Rust, Self::Python, Self::TypeScript];
 
-    /// Returns the command of this language's program, without the developer's database settings.
+    /// Returns the command of this language's program.
     pub(crate) fn command(self, url: &str) -> Command {
+        let mut command = self.interpreter(url);
+        command.arg(match self {
+            Self::Rust => crate::rust::FLAG,
+            Self::Python => "conformance.py",
+            Self::TypeScript => "test/conformance.js",
+        });
+        command
+    }
+
+    /// Returns the command that the manual recommends for a worker, with this language's jobs.
+    pub(crate) fn worker_command(self, url: &str) -> Command {
+        let (mut command, flags) = (self.interpreter(url), ["--concurrency", "4", "--grace", "1s"]);
+        match self {
+            Self::Rust => command.args([crate::rust::FLAG, "start"]),
+            Self::Python => command.args(["-m", "vtq", "start", "conformance"]).args(flags),
+            Self::TypeScript => command.args(["dist/command.js", "start", "test/conformance.js"]).args(flags),
+        };
+        command
+    }
+
+    /// Returns a command without arguments, and without the developer's database settings.
+    fn interpreter(self, url: &str) -> Command {
         static PYTHON: Once = Once::new();
         static TYPESCRIPT: Once = Once::new();
-        let (mut command, program) = match self {
-            Self::Rust => (Command::new(env::current_exe().unwrap()), crate::rust::FLAG),
-            Self::Python => (interpreter("python/tests/python", &PYTHON), "python/tests/conformance.py"),
-            Self::TypeScript => (interpreter("typescript/scripts/node", &TYPESCRIPT), "test/conformance.js"),
+        let mut command = match self {
+            Self::Rust => Command::new(env::current_exe().unwrap()),
+            Self::Python => script("python/tests/python", &PYTHON),
+            Self::TypeScript => script("typescript/scripts/node", &TYPESCRIPT),
         };
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
@@ -43,14 +65,14 @@ impl Language {
                 command.env_remove(&name);
             }
         }
-        command.current_dir(CLIENTS).arg(program);
+        command.current_dir(format!("{CLIENTS}/python/tests"));
         command.env("DATABASE_URL", url).env("VTQ_BINARY", env!("CARGO_BIN_EXE_vtq"));
         command
     }
 }
 
 /// Returns a package's script that runs its interpreter. The first call installs dependencies, outside any time limit.
-fn interpreter(script: &str, installed: &Once) -> Command {
+fn script(script: &str, installed: &Once) -> Command {
     let command = || Command::new(format!("{CLIENTS}/{script}"));
     installed.call_once(|| {
         let output = command().arg("--version").output().unwrap();
@@ -92,11 +114,15 @@ impl Process {
         String::from_utf8_lossy(&fs::read(&self.stderr).unwrap()).into_owned()
     }
 
-    /// Returns the lines of one event, such as `started`, that handlers have printed for a message.
+    /// Returns the lines that handlers have printed.
+    pub(crate) fn lines(&self) -> Vec<Value> {
+        self.stdout().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+    }
+
+    /// Returns the lines of one event, such as `started`, for a message.
     pub(crate) fn events(&self, event: &str, id: i64) -> Vec<Value> {
-        let (stdout, id) = (self.stdout(), id.to_string());
-        let lines = stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        lines.filter(|line| line["event"] == event && line["msg_id"] == *id).collect()
+        let id = id.to_string();
+        self.lines().into_iter().filter(|line| line["event"] == event && line["msg_id"] == *id).collect()
     }
 
     /// Returns the attempt numbers in [`events`](Self::events).
@@ -131,11 +157,12 @@ impl Drop for Process {
     }
 }
 
-/// Waits until a process has exited. An orphan may remain a zombie, which counts as exited.
+/// An orphan may remain a zombie, which counts as exited.
+pub(crate) fn is_running(pid: Pid) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
+    stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with('Z')))
+}
+
 pub(crate) async fn wait_for_exit(pid: Pid) {
-    let has_exited = async || match fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('Z')),
-        Err(_) => true,
-    };
-    wait_until(LIMIT, &format!("process {pid} to exit"), has_exited).await;
+    wait_until(LIMIT, &format!("process {pid} to exit"), async || !is_running(pid)).await;
 }

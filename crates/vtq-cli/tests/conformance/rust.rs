@@ -1,9 +1,9 @@
 //! The Rust conformance program. The test binary runs it when its first argument is [`FLAG`].
 #![allow(clippy::print_stdout)]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, thread};
+use std::{env, fs, hint, process, thread};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -65,11 +65,21 @@ jobs! {
     Wait = wait, SendOptions::new();
     Slow = slow, attempts(1).timeout(Duration::from_millis(500));
     Atomic = atomic, attempts(2);
+    Good = good, SendOptions::new();
+    SleepForever = sleep_forever, SendOptions::new();
+    SpinForever = spin_forever, SendOptions::new();
+    Crash = crash, SendOptions::new();
 }
 
-/// Runs on one thread, so that the kind `block` stops every handler, as it does in Python and Node.
+/// `work` runs on one thread, so that the kind `block` stops every handler, as it does in Python and Node.
 pub(crate) fn main(args: &[String]) -> anyhow::Result<()> {
-    Builder::new_current_thread().enable_all().build()?.block_on(run(args))
+    let mut builder =
+        if args == ["start"] { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    let runtime = builder.worker_threads(8).enable_all().build()?;
+    let result = runtime.block_on(run(args));
+    // Dropping the runtime would wait for stuck handlers.
+    runtime.shutdown_background();
+    result
 }
 
 async fn run(args: &[String]) -> anyhow::Result<()> {
@@ -86,7 +96,7 @@ async fn run(args: &[String]) -> anyhow::Result<()> {
             println!("{}", enqueue(&vtq, &tx, kind, serde_json::from_str(payload)?).await?);
             if end == "commit" { tx.commit().await? } else { tx.rollback().await? }
         }
-        ["work"] => {
+        ["work" | "start"] => {
             tracing_subscriber::fmt().with_writer(std::io::stderr).init();
             if env::var_os("CONFORMANCE_SCHEDULE").is_some() {
                 vtq.schedule_add(&Schedule::job("tick", "* * * * * *", &Tick(json!({})))?).await?;
@@ -106,7 +116,7 @@ fn attempts(max_attempts: u16) -> SendOptions {
 fn record(event: &str, context: &Context) {
     let message = context.message().unwrap();
     let (id, payload) = (message.id().to_string(), message.decode::<Value>().unwrap().to_string());
-    let line = json!({"event": event, "kind": message.kind(), "msg_id": id, "attempt": message.attempt, "payload": payload});
+    let line = json!({"event": event, "kind": message.kind(), "msg_id": id, "attempt": message.attempt, "payload": payload, "pid": process::id()});
     println!("{line}");
 }
 
@@ -186,4 +196,38 @@ async fn atomic(_: &Value, context: &Context) -> Result<(), Failure> {
         return Err(Failure::new("failed before the commit"));
     }
     Ok(tx.done().await?)
+}
+
+/// Writes the process ID to the file of the job's exclusive key, and reports an earlier job that still has it.
+fn take_key(payload: &Value, context: &Context) {
+    let Some(file) = payload["key_file"].as_str() else { return };
+    if fs::read_to_string(file).is_ok_and(|pid| !pid.is_empty() && Path::new("/proc").join(pid).exists()) {
+        record("overlap", context);
+    }
+    fs::write(file, process::id().to_string()).unwrap();
+}
+
+async fn good(payload: &Value, context: &Context) -> Result<(), Failure> {
+    take_key(payload, context);
+    sleep(Duration::from_millis(2)).await;
+    payload["key_file"].as_str().map(fs::remove_file).transpose().unwrap();
+    Ok(())
+}
+
+async fn sleep_forever(payload: &Value, context: &Context) -> Result<(), Failure> {
+    take_key(payload, context);
+    thread::sleep(HOUR);
+    Ok(())
+}
+
+async fn spin_forever(payload: &Value, context: &Context) -> Result<(), Failure> {
+    take_key(payload, context);
+    loop {
+        hint::spin_loop();
+    }
+}
+
+async fn crash(payload: &Value, context: &Context) -> Result<(), Failure> {
+    take_key(payload, context);
+    process::exit(70)
 }

@@ -1,6 +1,7 @@
 //! The database of one scenario.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::unistd::Pid;
@@ -48,6 +49,15 @@ impl Stage {
         Process::start(self.language.command(&self.url).arg("work"))
     }
 
+    /// Starts the language's worker command.
+    pub(crate) fn start(&self) -> Process {
+        Process::start(&mut self.language.worker_command(&self.url))
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
     pub(crate) async fn send(&self, kind: &str, payload: Value) -> i64 {
         self.send_from(self.language, kind, &payload.to_string(), "commit").await
     }
@@ -60,11 +70,11 @@ impl Stage {
 
     /// Sends a job that runs until [`let_finish`](Self::let_finish) is called.
     pub(crate) async fn send_unfinished(&self, kind: &str) -> i64 {
-        self.send(kind, json!({"until": self.folder.path().join("finish")})).await
+        self.send(kind, json!({"until": self.path("finish")})).await
     }
 
     pub(crate) fn let_finish(&self) {
-        fs::write(self.folder.path().join("finish"), "").unwrap();
+        fs::write(self.path("finish"), "").unwrap();
     }
 
     pub(crate) async fn execute(&self, sql: &str) {
