@@ -1,7 +1,7 @@
 // The part that the JavaScript participants share. run.js describes their commands.
 
-const [command, argument] = process.argv.slice(2);
-const total = Number(argument);
+const command = process.argv[2];
+const total = Number(process.env.JOBS);
 let count = 0;
 
 export function handle({ n }) {
@@ -13,5 +13,5 @@ export function handle({ n }) {
 export async function main({ fill, work, ping, unfinished }) {
   if (command === 'fill') await fill(Array.from({ length: total }, (_, n) => ({ n })));
   else if (command === 'work') await work();
-  else console.log(`${ping}\n${unfinished}`);
+  else if (command === 'sql') console.log(`${ping}\n${unfinished}`);
 }

@@ -18,7 +18,7 @@ async def empty(n: int) -> None:
         print("first" if count == 1 else "last", flush=True)
 
 
-command, total = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 0
+command, total = sys.argv[1], int(os.environ["JOBS"])
 if command == "fill":
     with app.open():
         app.schema_manager.apply_schema()

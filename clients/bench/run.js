@@ -1,9 +1,10 @@
 // Measures the participants in interleaved rounds, and prints the medians as a Markdown table. Start it with ./run.
 //
-// A participant is a program with three commands. It uses the empty database in DATABASE_URL.
+// A participant is a program with three commands. It uses the empty database in DATABASE_URL, and N is the variable JOBS.
 //
-//   fill N   Installs the schema, and enqueues N jobs with the payload {"n": INDEX}.
-//   work N   Runs a worker until SIGTERM. It prints `first` for job 1, `last` for job N, and `ping` if n is negative.
+//   fill     Installs the schema, and enqueues N jobs with the payload {"n": INDEX}.
+//   work     Runs a worker until SIGTERM. It prints `first` for job 1, `last` for job N, and `ping` if n is negative.
+//            vtq's participants use their package's worker command instead.
 //   sql      Prints two lines: a statement that enqueues {"n": -1}, and a query that counts the unfinished jobs.
 
 import { execFileSync, spawn } from 'node:child_process';
@@ -26,13 +27,24 @@ const { values, positionals } = parseArgs({
 });
 const jobs = Number(values.jobs);
 const python = process.env.BENCH_PYTHON;
+// As many jobs are in flight as in Graphile Worker's local queue.
+const flags = ['--concurrency', '500', '--quiet'];
+const typescript = {
+  program: [process.execPath, 'vtq_typescript.js'],
+  work: ['../typescript/dist/command.js', 'start', 'vtq_typescript.js', ...flags],
+  jobs,
+};
+const inPython = (...more) => ({ program: [python, 'vtq_python.py'], work: ['-m', 'vtq', 'start', 'vtq_python', ...more] });
+const computing = (processes) => ({ ...inPython('--quiet', '--processes', processes), jobs: Math.ceil(jobs / 100), env: { COMPUTE: '1' } });
 const participants = [
-  { name: 'vtq, TypeScript', program: [process.execPath, 'vtq_typescript.js'], jobs },
+  { name: 'vtq, TypeScript', ...typescript },
   // Graphile Worker also deletes completed jobs. The others keep them.
-  { name: 'vtq, TypeScript, delete on ack', program: [process.execPath, 'vtq_typescript.js'], jobs, env: { ON_ACK: 'delete' } },
+  { name: 'vtq, TypeScript, delete on ack', ...typescript, env: { ON_ACK: 'delete' } },
   { name: 'Graphile Worker', program: [process.execPath, 'graphile_worker.js'], jobs },
   { name: 'pg-boss', program: [process.execPath, 'pg_boss.js'], jobs },
-  { name: 'vtq, Python', program: [python, 'vtq_python.py'], jobs },
+  { name: 'vtq, Python', ...inPython(...flags), jobs },
+  { name: 'vtq, Python, CPU-bound, 1 process', ...computing(1) },
+  { name: 'vtq, Python, CPU-bound, 2 processes', ...computing(2) },
   // It is much slower than the others.
   { name: 'Procrastinate', program: [python, 'procrastinate_python.py'], jobs: Math.ceil(jobs / 30) },
 ].filter(({ program }) => positionals.length === 0 || positionals.some((word) => program[1].includes(word)));
@@ -50,14 +62,14 @@ function peakMebibytes(pid) {
   return children.reduce((sum, child) => sum + peakMebibytes(child), own);
 }
 
-async function measure({ program: [command, script], jobs }, db, env, pings) {
+async function measure({ program: [command, script], work = [script, 'work'], jobs }, db, env, pings) {
   const call = (...args) => execFileSync(command, [script, ...args], { env, encoding: 'utf8' });
-  call('fill', jobs);
+  call('fill');
   const [ping, unfinished] = call('sql').split('\n');
   await db.query('VACUUM ANALYZE');
   await db.query('CHECKPOINT');
 
-  const worker = spawn(command, [script, 'work', jobs], { env, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
+  const worker = spawn(command, work, { env, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
   const exit = once(worker, 'exit');
   const lines = createInterface(worker.stdout)[Symbol.asyncIterator]();
   const timeOf = async (expected) => {
@@ -79,7 +91,8 @@ async function measure({ program: [command, script], jobs }, db, env, pings) {
       const [started] = await Promise.all([timeOf('ping'), db.query(ping)]);
       latencies.push(started - sent);
     }
-    return { rate, latencies, memory: peakMebibytes(worker.pid) };
+    const sessions = await db.query('SELECT FROM pg_stat_activity WHERE datname = current_database() AND usename IS NOT NULL');
+    return { rate, latencies, connections: sessions.rowCount - 1, memory: peakMebibytes(worker.pid) };
   } finally {
     worker.kill('SIGTERM');
     await exit;
@@ -107,7 +120,7 @@ const results = new Map(participants.map((participant) => [participant, []]));
 for (let round = 1; round <= Number(values.rounds); round++) {
   for (const participant of participants) {
     const pings = round === 1 ? PINGS : 0;
-    const result = await inNewDatabase(server, (db, env) => measure(participant, db, { ...env, ...participant.env }, pings));
+    const result = await inNewDatabase(server, (db, env) => measure(participant, db, { ...env, JOBS: participant.jobs, ...participant.env }, pings));
     console.error(`round ${round}, ${participant.name}: ${Math.round(result.rate)} jobs/s`);
     results.get(participant).push(result);
   }
@@ -117,8 +130,8 @@ await server.end();
 
 const whole = (number) => Math.round(number).toLocaleString('en-US');
 console.log(`PostgreSQL ${rows[0].version}, fsync ${rows[0].fsync}, Node.js ${process.version}, ${values.rounds} rounds.\n`);
-console.log('| Worker | Jobs per second | Range | Pickup latency, median | 95th percentile | Peak memory |');
-console.log('|---|--:|--:|--:|--:|--:|');
+console.log('| Worker | Jobs per second | Range | Pickup latency, median | 95th percentile | Peak memory | Connections |');
+console.log('|---|--:|--:|--:|--:|--:|--:|');
 for (const [{ name }, runs] of results) {
   const rates = runs.map(({ rate }) => rate);
   const latencies = runs.flatMap((run) => run.latencies);
@@ -128,6 +141,7 @@ for (const [{ name }, runs] of results) {
     `${whole(Math.min(...rates))} to ${whole(Math.max(...rates))}`,
     ...[0.5, 0.95].map((fraction) => `${percentile(latencies, fraction).toFixed(1)} ms`),
     `${whole(percentile(runs.map(({ memory }) => memory), 0.5))} MiB`,
+    percentile(runs.map(({ connections }) => connections), 0.5),
   ];
   console.log(`| ${cells.join(' | ')} |`);
 }

@@ -8,6 +8,7 @@ import vtq
 
 app = vtq.App()
 counter = itertools.count(1)
+total = int(os.environ["JOBS"])
 
 
 @app.job(queue="bench")
@@ -18,15 +19,21 @@ async def empty(n: int) -> None:
         print("first" if count == 1 else "last", flush=True)
 
 
-command, total = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 0
+@app.job(queue="bench")
+def compute(n: int) -> None:
+    # Several processes cannot share a counter.
+    if n in (0, total - 1):
+        print("last" if n else "first", flush=True)
+    sum(number * number for number in range(200_000))
+
+
+command = sys.argv[1] if __name__ == "__main__" else None
 if command == "fill":
     import psycopg
 
     app.migrate()
     with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
-        vtq.enqueue_batch(conn, map(empty.prepare, range(total)))
-elif command == "work":
-    app.run(concurrency=500, flags=["--quiet"])
-else:
+        vtq.enqueue_batch(conn, map((compute if os.environ.get("COMPUTE") else empty).prepare, range(total)))
+elif command == "sql":
     print("""SELECT vtq.send('bench', '{"n": -1}', '{"vtq_kind": "empty"}')""")
     print("SELECT count(*) FROM vtq.bench")

@@ -2,7 +2,7 @@ import { App } from 'vtq-postgres';
 
 import { handle, main } from './participant.js';
 
-const app = new App({ queues: { bench: { onAck: process.env.ON_ACK } } });
+export const app = new App({ queues: { bench: { onAck: process.env.ON_ACK } } });
 const empty = app.job('empty', { queue: 'bench' }, handle);
 
 await main({
@@ -13,8 +13,6 @@ await main({
     await empty.enqueueBatch(pool, payloads);
     await pool.end();
   },
-  // As many jobs are in flight as in Graphile Worker's local queue.
-  work: () => app.run({ concurrency: 500, flags: ['--quiet'] }),
   ping: `SELECT vtq.send('bench', '{"n": -1}', '{"vtq_kind": "empty"}')`,
   unfinished: 'SELECT count(*) FROM vtq.bench',
 });
