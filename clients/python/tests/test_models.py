@@ -6,11 +6,12 @@ import os
 import random
 import uuid
 from collections import OrderedDict, deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Literal, NamedTuple, Union
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar, Union
 
 import psycopg
 import pytest
@@ -21,6 +22,8 @@ from pydantic import (
     BaseModel,
     ConfigDict,
     Field,
+    PlainSerializer,
+    PlainValidator,
     PrivateAttr,
     create_model,
     field_validator,
@@ -104,6 +107,35 @@ class Box:
     size: int
 
 
+T = TypeVar("T")
+
+
+@dataclass
+class Wrapper(Generic[T]):
+    item: T
+
+
+class Revalidated(BaseModel, revalidate_instances="always"):
+    id: int
+
+
+class Extended(Revalidated):
+    reason: str
+
+
+class Defaults(BaseModel):
+    out: Path = "/tmp"
+    id: uuid.UUID = Field(default_factory=uuid.uuid4)
+
+
+class Money:
+    def __init__(self, cents):
+        self.cents = cents
+
+
+IN_EUROS = PlainValidator(lambda value: value if isinstance(value, Money) else Money(value * 100))
+
+
 def with_token():
     model = Private()
     model._token = "t"
@@ -139,6 +171,8 @@ PRESERVED = [
     (Created | Tagged, Tagged(id=7)),
     (Created | Archived, Archived(id=7, reason="old")),
     (Lowered, Lowered(email="Ann@example.com")),
+    (Defaults, Defaults()),
+    (tuple[Patch, Any], (Patch(name="a"), 1)),
     (dict[int, Point], {1: Point(1, 2.5)}),
 ]
 REJECTED = [
@@ -150,6 +184,13 @@ REJECTED = [
     (str | uuid.UUID, uuid.UUID(int=1), "has the type UUID, but would arrive as str"),
     (list[int] | tuple[int, ...], (1,), "has the type tuple, but would arrive as list"),
     (dict[str | int, int], {1: 1}, "has a key of the type int"),
+    (dict[str | int, Any], {1: 1}, "has a key of the type int"),
+    (Iterable[Created | Deleted], [Deleted(id=7)], "has the type Deleted"),
+    (Wrapper[Created | Deleted], Wrapper(Deleted(id=7)), "has the type Deleted"),
+    (tuple[Created | Deleted, Any], (Deleted(id=7), 1), "has the type Deleted"),
+    (Revalidated, Extended(id=7, reason="old"), "has the type Extended"),
+    (float, 2**53 + 1, "more digits than a float preserves"),
+    (Annotated[Money, IN_EUROS, PlainSerializer(lambda money: money.cents)], Money(5), "another value"),
     (Options, {"size": 1, "color": 2}, "value.color is not in the annotation"),
     (OrderedDict[str, int], OrderedDict(b=1, a=2), "PostgreSQL sorts the keys"),
 ]

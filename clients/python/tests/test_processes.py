@@ -53,6 +53,14 @@ async def ignore_cancellation():
             pass
 
 @app.job
+async def abandon_thread():
+    await asyncio.to_thread(time.sleep, 600)
+
+@app.job
+def signal_own_group():
+    subprocess.run(["sh", "-c", "kill 0; sleep 600"], check=True)
+
+@app.job
 def hold_interpreter():
     time.sleep(0.2)
     re.match("(a+)+$", "a" * 100 + "b")
@@ -104,7 +112,9 @@ def test_a_stuck_job_ends_after_the_other_jobs_of_its_process(start, db, tmp_pat
     assert "2 done, 0 retried, 0 released, 1 dead-lettered" in finish(worker)
 
 
-@pytest.mark.parametrize("kind", ["block_loop", "ignore_cancellation", "hold_interpreter", "leave_subprocess"])
+@pytest.mark.parametrize(
+    "kind", ["block_loop", "ignore_cancellation", "abandon_thread", "hold_interpreter", "leave_subprocess"]
+)
 def test_only_the_stuck_job_uses_an_attempt(start, db, tmp_path, kind):
     stuck = send(db, kind, timeout=0.5, max_attempts=1)
     send(db, "wait_on_loop", max_attempts=1)
@@ -193,3 +203,49 @@ def test_ctrl_c_costs_a_job_with_a_subprocess_no_attempt(start, db, tmp_path, ho
     finish(worker, code=0 if how == COMMAND else 1)
     assert rows(db, "SELECT state, attempts FROM vtq.find('default')") == ([] if how == COMMAND else [("ready", 0)])
     assert dead(db) == []
+
+
+def test_a_job_that_signals_its_own_process_group_uses_its_attempts(start, db):
+    job = send(db, "signal_own_group", max_attempts=1)
+
+    finish(start("--once"))
+
+    assert dead(db) == [(job, "CalledProcessError")]
+
+
+def test_the_application_keeps_its_signals_its_exit_handlers_and_the_log(url, db, python, tmp_path):
+    (tmp_path / "jobs.py").write_text(f"""{JOBS}
+import atexit, logging.config, signal
+logging.config.dictConfig({{"version": 1, "handlers": {{"h": {{"class": "logging.StreamHandler"}}}}, "root": {{"handlers": ["h"]}}}})
+atexit.register(say, "exit")
+for number in (signal.SIGHUP, signal.SIGUSR1):
+    signal.signal(number, lambda number, _: say("signal", number))
+""")
+    send(db, "pid")
+    worker = python(url, *COMMAND, cwd=tmp_path)
+    assert worker.stdout.readline() == "exit\n"
+    worker.stdout.readline()
+
+    for number in (signal.SIGHUP, signal.SIGUSR1):
+        worker.send_signal(number)
+        assert worker.stdout.readline() == f"signal {number.value}\n"
+
+    worker.terminate()
+    assert "stopped: 1 done" in finish(worker)
+
+
+def test_a_replacement_waits_for_a_port_of_the_old_process(url, db, python, tmp_path):
+    (tmp_path / "jobs.py").write_text(f"""{JOBS}
+import fcntl
+fcntl.flock(port := open("port", "w"), fcntl.LOCK_EX | fcntl.LOCK_NB)
+""")
+    send(db, "wait")
+    worker = python(url, *COMMAND, "--max-jobs", "1", cwd=tmp_path)
+    for _ in range(7):
+        while "cannot replace" not in worker.stderr.readline():
+            assert worker.poll() is None
+
+    (tmp_path / "finish").touch()
+
+    send(db, "pid")
+    wait_until(lambda: rows(db, "SELECT count(*) FROM vtq.default_archive") == [(2,)])

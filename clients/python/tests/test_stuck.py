@@ -73,7 +73,7 @@ def test_a_key_is_kept_while_its_stuck_handler_runs(app, db, release):
     assert events == ["start 1", "other", "end 1", "start 2", "end 2"]
 
 
-def test_a_timeout_begins_when_the_handler_starts(app, db):
+def test_a_job_does_not_time_out_while_another_blocks_the_event_loop(app, db):
     @app.job
     async def block():
         time.sleep(3)  # noqa: ASYNC251
@@ -81,9 +81,13 @@ def test_a_timeout_begins_when_the_handler_starts(app, db):
     @app.job(timeout=1, max_attempts=1)
     async def quick(): ...
 
-    vtq.enqueue_batch(db, [block.prepare(), *[quick.prepare()] * 5])
+    @app.job(timeout=2, max_attempts=1)
+    async def started_earlier():
+        await asyncio.sleep(0.01)
 
-    assert app.run(once=True, **FAST) == vtq.Summary(done=6)
+    vtq.enqueue_batch(db, [started_earlier.prepare(), block.prepare(), *[quick.prepare()] * 5])
+
+    assert app.run(once=True, **FAST) == vtq.Summary(done=7)
 
 
 def test_a_worker_in_a_task_logs_why_it_has_stopped(empty_url, caplog):

@@ -1,5 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 
+import { Announcer } from './announcer.js';
 import type { Channel } from './channel.js';
 import { Attempt } from './context.js';
 import { AttemptError, PayloadError, PermanentError } from './errors.js';
@@ -42,16 +43,17 @@ export class Dispatcher {
   readonly #jobs: Jobs;
   readonly #integrations: Integrations;
   readonly #channel: Channel;
+  readonly #announcer: Announcer;
 
   constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Channel) {
     this.reporter = new Reporter(hooks, integrations.sentry);
     this.#jobs = jobs;
     this.#integrations = integrations;
     this.#channel = channel;
+    this.#announcer = new Announcer(channel);
     channel.listen((frames) => {
       for (const frame of frames) this.#handle(frame);
-      // The engine must not blame the last of these calls for code that blocks the event loop later.
-      if (frames.some(({ type }) => type === 'job' || type === 'outcome')) channel.sendNow('{"type":"blocking","id":null}');
+      if (frames.some(({ type }) => type === 'job' || type === 'outcome')) this.#announcer.leaveStack();
     });
   }
 
@@ -59,6 +61,7 @@ export class Dispatcher {
   async close(reason: Error): Promise<void> {
     const runs = [...this.#runs.values()];
     this.#runs.clear();
+    this.#announcer.close();
     for (const { ctx } of runs) ctx.abort(reason);
     for (const { ctx, scope, failure } of runs) {
       if (failure) await scope.runInAsyncScope(() => this.reporter.failed({ ...failure, ctx, outcome: 'unknown' }));
@@ -79,6 +82,9 @@ export class Dispatcher {
         break;
       case 'outcome':
         void this.#report(frame);
+        break;
+      case 'marker':
+        this.#announcer.open(frame.path);
         break;
       case 'ping':
         this.#channel.sendNow('{"type":"pong"}');
@@ -104,7 +110,7 @@ export class Dispatcher {
     let outcome: Outcome | undefined;
     let result = '';
     let isDecoded = false;
-    this.#announce(id);
+    this.#announcer.start(id);
     try {
       const job = this.#find(frame);
       // A replacement process may have loaded code that differs from the worker's manifest.
@@ -136,15 +142,11 @@ export class Dispatcher {
     if (failure) {
       const ctx = run?.ctx ?? new Attempt(frame, () => undefined);
       const callJobHook = (): unknown => this.#find(frame)?.deadLettered(frame.payload, failure.error, ctx);
-      this.#announce(frame.id);
+      this.#announcer.start(frame.id);
       const report = (): Promise<void> => this.reporter.failed({ ...failure, ctx, outcome: frame.outcome, callJobHook });
       await (run?.scope ?? new AsyncResource('vtq.hook')).runInAsyncScope(report);
     }
     this.#channel.send(`{"type":"result","id":${frame.id},"outcome":"done"}`);
-  }
-
-  #announce(id: number): void {
-    this.#channel.sendNow(`{"type":"started","id":${id},"on":"stack"}`);
   }
 
   /** A job of the queue itself takes precedence. Patterns are tried in order of definition. */
@@ -158,9 +160,10 @@ export class Dispatcher {
 
 /** Returns the error to report, given the one that the engine has recorded. */
 function failureOf({ error: recorded }: OutcomeFrame, run: Run | undefined): { error: unknown } | undefined {
-  if (run?.failure || !recorded) return run?.failure;
-  const isTimeout = recorded.class === 'timed_out';
+  const isTimeout = recorded?.class === 'timed_out';
+  if (!recorded || (run?.failure && !isTimeout)) return run?.failure;
   const error = isTimeout ? new DOMException(recorded.message, 'TimeoutError') : new AttemptError(recorded.message, recorded.class);
+  if (run?.failure) Object.defineProperty(error, 'cause', { value: run.failure.error });
   // The stack would show only this package.
   return { error: Object.defineProperty(error, 'stack', { value: `${error.name}: ${error.message}` }) };
 }

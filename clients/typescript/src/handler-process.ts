@@ -45,7 +45,7 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
   });
   socket.on('close', () => {
     void dispatcher.close(new EngineError('this handler process is stopping'));
-    setTimeout(() => process.exit(0), EXIT_MS).unref();
+    void dispatcher.reporter.flush().then(() => setTimeout(() => process.exit(0), EXIT_MS).unref());
   });
   channel.send(workerManifest(app));
 }

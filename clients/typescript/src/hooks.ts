@@ -31,6 +31,7 @@ export interface Failure {
   callJobHook?: () => unknown;
 }
 
+const FLUSH_MS = 2000;
 const FUNCTIONS = ['onReady', 'onError', 'onDeadLetter'] as const;
 export const HOOK_OPTIONS = ['logger', ...FUNCTIONS];
 
@@ -81,9 +82,17 @@ export class Reporter {
     this.log({ level: isDead ? 'error' : 'warn', event: isDead ? 'dead_lettered' : 'attempt_failed', text, fields });
     if (!logger && !onError) console.error(`vtq: ${text}\n${describe(error)}`);
     await this.#call('onError', () => onError?.(error, ctx, outcome));
-    if (!isDead) return;
-    await this.#call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
-    await this.#call('onDeadLetter', () => onDeadLetter?.(error, ctx));
+    if (isDead) {
+      await this.#call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
+      await this.#call('onDeadLetter', () => onDeadLetter?.(error, ctx));
+    }
+    // The engine may end this process next.
+    if (ctx.signal.aborted) await this.flush();
+  }
+
+  /** Waits until Sentry has sent its events. */
+  async flush(): Promise<void> {
+    await this.#call('Sentry', () => this.#sentry?.flush(FLUSH_MS));
   }
 
   async #call(name: string, hook: () => unknown): Promise<void> {

@@ -63,7 +63,7 @@ export interface StoppedFrame {
 /** The frames that report the engine's state. */
 export type StateFrame = StoppedFrame | { type: 'ready' } | { type: 'error'; message: string };
 
-export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | StateFrame | { type: 'ping' };
+export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | StateFrame | { type: 'ping' } | { type: 'marker'; path: string };
 
 export interface ErrorReport {
   class: string;

@@ -9,6 +9,7 @@ interface Scope {
 export interface Sentry {
   withIsolationScope<Result>(callback: (scope: Scope) => Result): Result;
   captureException(error: unknown, context: object): unknown;
+  flush(timeoutMs: number): Promise<unknown>;
 }
 
 // A variable keeps bundlers from requiring the package.

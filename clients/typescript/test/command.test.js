@@ -30,6 +30,7 @@ app.job('spin_later', async () => {
   for (;;);
 });
 app.job('reject_later', () => new Promise(() => setTimeout(() => Promise.reject(new Error('unhandled')), 100)));
+app.job('forget_await', () => void sleep(300).then(() => Promise.reject(new Error('unhandled'))));
 if (process.argv[2] === 'run') await app.run();`;
 
 const WITH_SENTRY = `
@@ -110,6 +111,18 @@ for (const kind of ['spin_later', 'reject_later']) {
     assert.deepEqual(await rows('SELECT * FROM vtq.default'), []);
   });
 }
+
+test('the only running job is not charged for a crash that a finished job has caused', async (t) => {
+  await send('forget_await');
+  await send('wait', { file: 'innocent' });
+  const { output, finish } = node(t, COMMAND, 'start', 'jobs.mjs', '--once');
+  await until(() => /handler process/.test(output.stderr));
+
+  await writeFile(join(directory, 'innocent'), '');
+
+  await finish();
+  assert.deepEqual(await dead(), []);
+});
 
 for (const args of [[COMMAND, 'start', 'jobs.mjs'], ['jobs.mjs', 'run']]) {
   test(`a relayed signal drains the worker of ${args[1]}`, async (t) => {

@@ -46,7 +46,7 @@ test('a timeout and an expiry reach the hooks and a pino logger', async () => {
   const [heard, lines] = [{}, []];
   const logger = pino({}, { write: (line) => lines.push(JSON.parse(line)) });
   const onDeadLetter = (error, { msgId }) => (heard[msgId] = error.errorClass ?? error.name);
-  const handler = (isAborted, { signal }) => (isAborted ? once(signal, 'abort') : sleep(500));
+  const handler = (isAborted, { signal }) => (isAborted ? once(signal, 'abort').then(() => Promise.reject(new Error('wrapped'))) : sleep(500));
   const { app, job } = await setUp('late', { logger, onDeadLetter }, { timeout: 0.1 }, handler);
   await job.enqueueBatch(pool, [true, false]);
   await rows(`SELECT vtq.send('late', '1', '{"vtq_kind": "job"}', expires_at => now() + interval '0.1 s'), pg_sleep(0.1)`);
@@ -91,12 +91,13 @@ test('errors keep their meaning from a second copy of the package, and from anot
   assert.deepEqual(await rows("SELECT 1 FROM vtq.copied WHERE vt < now() + interval '50 min'"), []);
 });
 
-test('a timeout begins when the handler starts', async () => {
+test('a job does not time out while another blocks the event loop', async () => {
   const { app, job } = await setUp('blocked', {}, {}, (ms) => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms));
+  await job.enqueue(pool, 0, { timeout: 2 });
   await job.enqueue(pool, 3000);
   for (let count = 0; count < 5; count++) await job.enqueue(pool, 0, { timeout: 1 });
 
-  assert.deepEqual(await drain(app, { grace: 0.1 }), { done: 6, retried: 0, dead: 0, released: 0 });
+  assert.deepEqual(await drain(app, { grace: 0.1 }), { done: 7, retried: 0, dead: 0, released: 0 });
 });
 
 test('run rejects when every slot is stuck, and a stuck handler keeps its key', async () => {

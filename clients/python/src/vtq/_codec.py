@@ -8,7 +8,7 @@ from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from . import _json, _unset
-from ._compare import Difference, Path, check_keys, compare
+from ._compare import Difference, Path, check_validated, compare
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
 from ._shape import Shape, has_fields
@@ -49,12 +49,12 @@ class Codec:
 
     def encode(self, value: Any) -> Encoded:
         """Returns the first JSON form from which `decode` restores the value."""
-        text, models = self._encode(value, self._validate(value))
+        text, models = self._encode(value, self._validate_passed(value))
         return Encoded(text, _unset.header(models))
 
     def encode_without_header(self, value: Any) -> str:
         """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
-        validated = self._validate(value)
+        validated = self._validate_passed(value)
         text, models = self._encode(value, validated)
         if exclude := _unset.exclusions(models):
             return self._encode(value, validated, exclude)[0]
@@ -77,14 +77,11 @@ class Codec:
     def _encode(self, value: Any, validated: Any, exclude: Any = None) -> tuple[str, list[tuple[Path, BaseModel]]]:
         problems: list[PayloadError] = []
         try:
-            check_keys(value, validated, ())
             for dump in self._dumps(value, validated, exclude):
                 try:
                     return self._check(dump, validated)
                 except PayloadError as error:
                     problems.append(error)
-        except Difference as difference:
-            problems.append(self._error(f"{self._name(difference.path)} {difference}"))
         except PayloadError as error:
             problems.append(error)
         raise problems[0] from None
@@ -100,6 +97,7 @@ class Codec:
         yield by_name
         # Pydantic does not validate defaults.
         yield self._dump(validated, by_alias=True, exclude_unset=True)
+        yield self._dump(validated, by_alias=True, exclude=_unset.constant_defaults(validated))
         yield self._dump(validated, by_alias=False, exclude_unset=True)
         # A validator of a parameter then runs once, in the worker.
         yield self._dump(value, _ANY, by_alias=True)
@@ -140,13 +138,25 @@ class Codec:
         except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
 
+    def _validate_passed(self, value: Any) -> Any:
+        try:
+            return check_validated(value, self._validate(value), ())
+        except Difference as difference:
+            raise self._error(f"{self._name(difference.path)} {difference}") from None
+        except ValidationError as error:
+            # The items of an `Iterable` are validated only when they are read.
+            raise self._invalid(error) from None
+
     def _validate(self, value: Any) -> Any:
         try:
             # Strict models would reject the JSON form of a date or a tuple.
             return self._adapter.validate_python(value, strict=False, by_name=True)
         except ValidationError as error:
-            # The message omits the values, because payloads must stay out of logs.
-            raise self._error("; ".join(f"{self._name(e['loc'])}: {e['msg']}" for e in error.errors())) from None
+            raise self._invalid(error) from None
+
+    def _invalid(self, error: ValidationError) -> PayloadError:
+        # The message omits the values, because payloads must stay out of logs.
+        return self._error("; ".join(f"{self._name(e['loc'])}: {e['msg']}" for e in error.errors()))
 
     def _name(self, path: Path) -> str:
         return ".".join(map(str, (self._root, *path)))

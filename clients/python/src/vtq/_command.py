@@ -13,7 +13,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from . import _engine, _signals, _worker
+from . import _engine, _executor, _signals, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
@@ -52,6 +52,7 @@ def start(app: App, options: WorkerOptions) -> None:
 
 
 async def _serve(app: App, channel: Channel, manifest: str) -> None:
+    _executor.install()
     dispatcher = Dispatcher(app, channel)
     # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
     with _signals.watch(lambda _: channel.send('{"type":"stop"}')):

@@ -4,6 +4,7 @@ import dataclasses
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Mapping
 from datetime import datetime
+from decimal import Decimal
 from enum import Enum
 from typing import Any
 
@@ -26,6 +27,8 @@ def compare(sent: Any, received: Any, shape: Shape, path: Path, models: list[tup
     """Raises `Difference`. Adds the sent models to `models`, because their unset fields are not compared."""
     if shape.is_untyped or isinstance(sent, Iterator):
         return
+    if isinstance(received, Iterator):
+        received = list(received)
     cls = type(sent)
     # A conversion that the annotation asks for is accepted if it keeps the value, such as from an int to a float.
     is_converted = type(received) is not cls and not (cls is float and isinstance(received, float))
@@ -38,6 +41,8 @@ def compare(sent: Any, received: Any, shape: Shape, path: Path, models: list[tup
         ):
             raise Difference(path, "would arrive with another value")
         return
+    if isinstance(sent, Mapping) and shape.has_typed_keys() and (lost := sent.keys() - (children(received) or {})):
+        raise Difference(path, f"has a key of the type {type(lost.pop()).__name__} that would change")
     if isinstance(sent, BaseModel):
         models.append((path, sent))
         _compare_private(sent, received, path)
@@ -54,15 +59,27 @@ def compare(sent: Any, received: Any, shape: Shape, path: Path, models: list[tup
         compare(item, arrived[key], child, (*path, key), models)
 
 
-def check_keys(passed: Any, validated: Any, path: Path) -> None:
-    """Raises `Difference` if the validation has removed a key, as it does for a `TypedDict` that lacks it."""
-    if passed is validated or type(passed) is not type(validated) or not isinstance(passed, dict | list):
-        return
+def check_validated(passed: Any, validated: Any, path: Path) -> Any:
+    """Raises `Difference` if the validation has removed a key, a subclass or digits.
+
+    Returns `validated`, with the iterator that Pydantic creates for an `Iterable` replaced by a list.
+    """
+    if isinstance(validated, Iterator):
+        validated = list(validated)
+    if passed is validated:
+        return validated
+    if type(validated) is float and isinstance(passed, int | Decimal) and Decimal(repr(validated)) != passed:
+        raise Difference(path, "has more digits than a float preserves")
+    if has_fields(passed) and type(passed) is not type(validated) and isinstance(passed, type(validated)):
+        raise Difference(path, f"has the type {type(passed).__name__}, but would arrive as {type(validated).__name__}")
+    if type(passed) is not type(validated) or not isinstance(passed, dict | list):
+        return validated
     before, after = children(passed) or {}, children(validated) or {}
     if isinstance(passed, dict) and after.keys() < before.keys():
         raise Difference((*path, min(before.keys() - after.keys(), key=str)), "is not in the annotation")
     for key in before.keys() & after.keys():
-        check_keys(before[key], after[key], (*path, key))
+        validated[key] = check_validated(before[key], after[key], (*path, key))
+    return validated
 
 
 def children(value: Any) -> Mapping[Any, Any] | None:
@@ -92,9 +109,11 @@ def _is_equal(sent: Any, received: Any) -> bool:
         return not sent - received
     cls: Any = type(sent)
     try:
-        # Objects that only know identity, such as locks, cannot be compared.
-        is_opaque = cls.__eq__ is object.__eq__ and not isinstance(sent, Enum)
-        return bool(sent == received) or (is_opaque and type(received) is cls)
+        if cls.__eq__ is not object.__eq__ or isinstance(sent, Enum) or sent is received:
+            return bool(sent == received)
+        # An object without `__eq__` is compared by its plain attributes. Others, such as locks, only know identity.
+        plain = [name for name, item in getattr(sent, "__dict__", {}).items() if type(item).__eq__ is not object.__eq__]
+        return type(received) is cls and all(_is_equal(vars(sent)[name], vars(received).get(name)) for name in plain)
     except (TypeError, ValueError):
         # An array, for example, has no single truth value.
         return type(received) is cls

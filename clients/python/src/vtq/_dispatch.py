@@ -3,13 +3,14 @@
 import asyncio
 import contextvars
 import json
+import mmap
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from . import _hooks, _log, _outcome, _patterns
+from . import _executor, _hooks, _log, _outcome, _patterns
 from ._channel import Channel, Frame
 from ._context import Context
 from ._errors import PermanentError
@@ -36,6 +37,7 @@ class Dispatcher:
         # The attempts that are running, or whose outcome the engine has yet to report.
         self._attempts: dict[int, Context] = {}
         self._is_ping_pending = False
+        self._marker: mmap.mmap | None = None
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
     def read(self) -> Frame | None:
@@ -50,6 +52,8 @@ class Dispatcher:
                             self._cancel(frame["id"], frame["cause"])
                         case "outcome":
                             self._report(frame)
+                        case "marker":
+                            self._open_marker(frame["path"])
                         case "ping":
                             self._ping()
                         case "log":
@@ -66,6 +70,18 @@ class Dispatcher:
     async def read_in_thread(self) -> None:
         # The loop's default executor belongs to the handlers.
         await self._await_thread(self.read)
+
+    def _open_marker(self, path: str) -> None:
+        # This fails if the application has changed its user, for example. Frames work everywhere.
+        with suppress(OSError), open(path, "r+b") as file:
+            self._marker = mmap.mmap(file.fileno(), 8)
+
+    def _announce(self, frame: Frame) -> None:
+        """Tells the engine that a job starts on the event loop, even if this process then crashes."""
+        if self._marker is None:
+            self._channel.send_now(_started(frame, "loop"))
+        else:
+            self._marker[:] = (frame["id"] << 1).to_bytes(8, "little")
 
     def _start(self, frames: list[Frame]) -> None:
         for_loop: list[tuple[AnyJob, Context]] = []
@@ -184,14 +200,18 @@ class Dispatcher:
 
     async def _run_on_loop(self, job: AnyJob, ctx: Context) -> None:
         is_decoding = True
+        calls: set[Future[Any]] = set()
+        _executor.calls.set(calls)
         try:
             ctx.raise_if_cancelled()
-            self._channel.send_now(_started(ctx._frame, "loop"))
+            self._announce(ctx._frame)
             payload = job._decode(ctx)
             is_decoding = False
             frame = _done(ctx, await self._middleware.acall(job, ctx, payload, self._await_thread))
         except BaseException as error:  # noqa: BLE001
             frame = _failed(ctx, error, is_decoding=is_decoding)
+        if calls and ctx.cancelled:
+            await _executor.wait(calls)
         self.tasks.pop(ctx._frame["id"], None)
         self._finish(ctx, frame)
 

@@ -1,8 +1,10 @@
 """Runs the engine, which is the `vtq` program."""
 
+import atexit
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -17,6 +19,7 @@ from ._log import logger
 
 PROTOCOL = 2
 
+_APPLICATION_SIGNALS = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 _URL_FLAGS = ("--database-url", "--shard-urls")
 _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
@@ -88,6 +91,12 @@ def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoRetur
     changes = {name: value for name, value in wanted.items() if value != environment.get(name)}
     environment["VTQ_HANDLER_ENV"] = json.dumps({"DATABASE_URL": wanted.get("DATABASE_URL"), **changes})
     binary = find_binary()
+    handled = [number for number in _APPLICATION_SIGNALS if callable(signal.getsignal(number))]
+    arguments = [*arguments, *(f"--forward={number.name}" for number in handled)]
+    for number in handled:
+        signal.signal(number, signal.SIG_IGN)
+    # The application ends here, and may have to stop the processes that it has started.
+    atexit._run_exitfuncs()
     sys.stdout.flush()
     sys.stderr.flush()
     try:

@@ -34,3 +34,6 @@ def failure_scope(ctx: Context, error: BaseException, outcome: str) -> Iterator[
 
         scope.add_event_processor(drop_repeat)
         yield
+    if ctx.cancelled:
+        # The engine may kill this process next.
+        sentry.flush(2)

@@ -30,7 +30,7 @@ class Shape:
         """Returns the shape of a field, an item or an element of `value`."""
         cls = type(value)
         is_named = has_fields(value) or hasattr(cls, "_fields") or (self._has_named_keys and isinstance(value, Mapping))
-        cache_key = (cls, key) if is_named else cls
+        cache_key = (cls, key) if is_named or isinstance(value, tuple) else cls
         if (shape := self._children.get(cache_key)) is None:
             shape = Shape(self._child_annotations(value, key))
             # Extra keys are unbounded.
@@ -44,14 +44,22 @@ class Shape:
             field = cls.model_fields.get(key)
             yield field.annotation if field else Any
         elif has_fields(value) or hasattr(cls, "_fields"):
-            yield _hints(cls).get(key if has_fields(value) else cls._fields[key], Any)
+            hint = _hints(cls).get(key if has_fields(value) else cls._fields[key], Any)
+            yield _substituted(hint, next((one for one in self._alternatives if get_origin(one) is cls), cls))
         else:
             for alternative in self._alternatives:
                 origin, arguments = get_origin(alternative) or alternative, get_args(alternative)
                 if is_typeddict(origin):
-                    yield _hints(origin).get(key, Any) if isinstance(value, Mapping) else None
+                    hint = _hints(origin).get(key, Any) if isinstance(value, Mapping) else None
+                    yield _substituted(hint, alternative)
+                elif origin is tuple and isinstance(value, tuple) and arguments and arguments[-1] is not Ellipsis:
+                    yield from arguments[key : key + 1]
                 elif isinstance(origin, type) and isinstance(value, origin):
                     yield from (arguments[-1:] if isinstance(value, Mapping) else arguments) or [Any]
+
+    def has_typed_keys(self) -> bool:
+        """Returns whether the keys of a mapping here are restored from their JSON form."""
+        return any(len(keys := get_args(one)) == 2 and not Shape(keys[:1]).is_untyped for one in self._alternatives)
 
 
 def has_fields(value: object) -> bool:
@@ -68,11 +76,20 @@ def _alternatives(annotation: Any) -> Iterator[Any]:
     elif hasattr(annotation, "__supertype__"):
         yield from _alternatives(annotation.__supertype__)
     elif type(origin or annotation).__name__ == "TypeAliasType":
-        yield from _alternatives((origin or annotation).__value__)
+        yield from _alternatives(_substituted((origin or annotation).__value__, annotation))
     elif isinstance(annotation, typing.TypeVar):
         yield from _alternatives(annotation.__bound__ or Any)
     else:
         yield Any if annotation is object else annotation
+
+
+def _substituted(hint: Any, generic: Any) -> Any:
+    """Replaces the type variables in `hint` with the arguments of `generic`, such as `Box[int]`."""
+    arguments = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
+    if isinstance(hint, typing.TypeVar):
+        return arguments.get(hint, hint)
+    variables = getattr(hint, "__parameters__", ()) if get_origin(hint) else ()
+    return hint[tuple(arguments.get(variable, variable) for variable in variables)] if variables else hint
 
 
 @functools.lru_cache(maxsize=1024)

@@ -41,6 +41,18 @@ def exclusions(models: Models) -> dict[Any, Any]:
     return tree
 
 
+def constant_defaults(value: Any) -> dict[Any, Any]:
+    """Returns Pydantic's argument `exclude` for the unset fields whose default is not generated."""
+    tree: dict[Any, Any] = {}
+    for key, child in (children(value) or {}).items():
+        field = type(value).model_fields.get(key) if isinstance(value, BaseModel) else None
+        if field and key not in value.model_fields_set and not field.default_factory and child == field.default:
+            tree[key] = True
+        elif branch := constant_defaults(child):
+            tree[key] = branch
+    return tree
+
+
 def _unset_fields(model: BaseModel) -> tuple[str, ...]:
     return tuple(name for name in type(model).model_fields if name not in model.model_fields_set)
 

@@ -9,11 +9,11 @@ from contextlib import nullcontext
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from . import _signals
+from . import _executor, _signals
 from ._dispatch import Dispatcher
 from ._engine import Engine, describe_exit
 from ._errors import EngineError
-from ._log import logger
+from ._log import has_output, logger
 from ._options import Duration, reject_unknown, seconds
 from ._send import to_json
 
@@ -67,6 +67,8 @@ class Worker:
             self._has_returned.set()
 
     async def arun(self, *, signals: bool, owns_process: bool = False) -> Summary:
+        if owns_process:
+            _executor.install()
         is_main_thread = threading.current_thread() is threading.main_thread()
         owns_process = owns_process and is_main_thread
         self._engine = Engine(self._app._database_url, self._arguments)
@@ -139,7 +141,7 @@ def log_failure(error: Exception) -> None:
 
 
 def worker_manifest(manifest: dict[str, Any], *, owns_process: bool = False) -> str:
-    return to_json({**manifest, "worker": {"has_logger": logger.hasHandlers(), "owns_process": owns_process}})
+    return to_json({**manifest, "worker": {"has_logger": has_output(), "owns_process": owns_process}})
 
 
 def arguments(app: "App", options: WorkerOptions) -> list[str]:

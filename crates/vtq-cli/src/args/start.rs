@@ -128,6 +128,10 @@ pub(crate) struct StartArgs {
     #[arg(long, requires = "spawn", hide = true)]
     pub(crate) exit_with_parent: bool,
 
+    /// Pass this signal, such as SIGUSR1, on to the handler processes. The caller must have set it to be ignored
+    #[arg(long, requires = "spawn", hide = true, value_name = "SIGNAL")]
+    pub(crate) forward: Vec<nix::sys::signal::Signal>,
+
     /// HTTP statuses that dead-letter a message without a retry [default: 400,410,422]
     ///
     /// Accepts numbers (404,410), ranges (400-499), classes (4xx) or `none`. List only statuses that indicate a bad

@@ -12,6 +12,7 @@
 
 pub(crate) mod children;
 mod frame;
+mod marker;
 mod memory;
 mod outbox;
 mod outcome;
@@ -206,6 +207,7 @@ impl Remote {
         };
         let mut has_stop = false;
         process.heard(now);
+        process.read_marker(now);
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             // The parser's error may quote the line, which may contain a payload.
             let frame: Inbound<'_> = serde_json::from_slice(line)

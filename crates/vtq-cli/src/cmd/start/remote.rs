@@ -5,6 +5,8 @@ use std::os::fd::RawFd;
 use std::pin::pin;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
 use vtq::admin::SchemaState;
 use vtq::signals::Signals;
@@ -99,6 +101,8 @@ pub(super) async fn run_in_children(
     let exited = parent::exited();
     let mut exited =
         pin!(async { if args.exit_with_parent { exited.await } else { std::future::pending().await } });
+    let catch = |signal: &Signal| Ok((*signal, unix::signal(SignalKind::from_raw(*signal as i32))?));
+    let forwarded = args.forward.iter().map(catch).collect::<anyhow::Result<Vec<_>>>()?;
     let (starting, manifest) = tokio::select! {
         starting = Starting::new(command, args) => starting?,
         () = &mut exited => return Ok(Exit::Interrupted),
@@ -106,6 +110,7 @@ pub(super) async fn run_in_children(
     };
     let service = Service::new(global, args, Some(&manifest))?;
     let mut children = starting.supervise(&manifest, args.grace, &service.log, &service.shutdown);
+    forwarded.into_iter().for_each(|(signal, received)| children.forward(signal, received));
     let mut abort = pin!(async {
         tokio::select! {
             aborted = service.until_second_signal(&mut signals) => aborted,

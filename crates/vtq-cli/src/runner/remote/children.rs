@@ -13,6 +13,9 @@ use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::signal::unix;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -65,7 +68,7 @@ pub(crate) struct Starting {
 pub(crate) struct Children {
     pub(crate) remote: Remote,
     launcher: Launcher,
-    /// One task per process that should be running.
+    /// One task per process that should be running, and per forwarded signal.
     seats: JoinSet<()>,
 }
 
@@ -126,6 +129,18 @@ impl Starting {
 }
 
 impl Children {
+    /// Passes a signal that the application handles on to every process.
+    pub(crate) fn forward(&mut self, signal: Signal, mut received: unix::Signal) {
+        let remote = self.remote.clone();
+        self.seats.spawn(async move {
+            while received.recv().await.is_some() {
+                for pid in remote.state().processes.iter().filter_map(|process| process.pid.try_into().ok()) {
+                    let _ = kill(Pid::from_raw(pid), signal);
+                }
+            }
+        });
+    }
+
     /// Lets every process exit, and kills those that do not.
     pub(crate) async fn stop(&mut self) {
         self.seats.shutdown().await;
@@ -199,7 +214,9 @@ impl Launcher {
                     Ok(Err(error)) => format!("{error:#}"),
                     Err(_) => "it has sent no manifest for 5 min".to_owned(),
                 };
-                failed_ct += 1;
+                // The retired process may still have something that the new one needs, such as a port.
+                let has_predecessor = remote.state().processes.iter().any(|process| !process.accepts_calls());
+                failed_ct = (failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
                 remote.0.log.emit(Line::warn(
                     "process_not_started",
                     format!("cannot replace a handler process: {why}"),

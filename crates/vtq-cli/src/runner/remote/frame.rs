@@ -15,6 +15,7 @@ pub(super) enum Outbound<'a> {
     Cancel { id: u64, cause: &'static str },
     Outcome(Recorded<'a>),
     Log { id: u64, level: &'static str, event: &'static str, text: &'a str, fields: &'a Map<String, Value> },
+    Marker { path: &'a str },
     Ping,
     Stopped { done: u64, retried: u64, dead: u64, released: u64, interrupted: u64 },
     Error { message: &'a str },

@@ -111,7 +111,7 @@ impl Remote {
             let error = outcome.and_then(|outcome| error_of(&outcome, ending));
             // Only the job's process can have anything to report without an error.
             if error.is_some() || origin.is_some() {
-                remote.report(&attempt, name(ending), error.as_ref(), origin).await;
+                remote.0.reports.run(remote.report(&attempt, name(ending), error.as_ref(), origin)).await;
             }
             drop(permit);
         });
@@ -145,9 +145,9 @@ impl Remote {
             headers: Some(letter.headers),
             payload: letter.body,
         };
-        let _pending = self.0.reports.pending.acquire().await;
         let message = format!("the job was dead-lettered with the reason {}", block.reason);
-        self.report(&attempt, "dead", Some(&Error { class: block.reason, message }), None).await;
+        let error = Error { class: block.reason, message };
+        self.0.reports.run(self.report(&attempt, "dead", Some(&error), None)).await;
     }
 
     /// Sends an `outcome` frame, and waits for the hooks. They run at most once, because they may have crashed the process.
@@ -158,11 +158,12 @@ impl Remote {
         error: Option<&Error>,
         origin: Option<Origin>,
     ) {
-        let _running = self.0.reports.running.acquire().await;
         let preferred = origin.as_ref().map(|origin| origin.process);
         for _ in 0..3 {
-            let sending =
-                self.send(Call { job: None, timeout: Some(HOOK_TIMEOUT) }, preferred, |process, id| {
+            let sending = self.send(
+                Call { job: None, timeout: Some(HOOK_TIMEOUT), is_isolated: false },
+                preferred,
+                |process, id| {
                     let job_id = origin
                         .as_ref()
                         .filter(|origin| origin.process == process.id)
@@ -171,7 +172,8 @@ impl Remote {
                         Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });
                     process.writer.send_with(&frame, Some(attempt.payload.get()));
                     job_id.into_iter().for_each(|job_id| process.set_reported(job_id));
-                });
+                },
+            );
             let Some(sent) = sending.await else { break };
             match timeout(HOOK_TIMEOUT, sent.reply).await {
                 Ok(Ok(Reply::Result(..))) => return,

@@ -69,7 +69,7 @@ impl Pool {
         let attempt = Arc::new(Attempt::new(message, kind, context));
         let mut has_seen_crash = false;
         loop {
-            let call = Call { job: Some(context.clone()), timeout };
+            let call = Call { job: Some(context.clone()), timeout, is_isolated: attempt.is_suspect };
             let Some(mut run) = self.send(call, &attempt, context).await else {
                 return context
                     .cancelled()
@@ -113,7 +113,7 @@ impl Pool {
         let sending = async {
             // A crash would otherwise lose the hooks in progress, and could be their fault.
             if attempt.is_suspect {
-                self.remote.0.reports.all_finished().await;
+                self.remote.0.reports.none_in_progress().await;
             }
             sending.await
         };
@@ -159,7 +159,7 @@ impl Pool {
         if let Outcome::Failed(failure) = &ended.outcome {
             if let Some(cause) = context.cancelled() {
                 ended = RunResult::cancelled(cause, &reply::error_text(line));
-            } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id).await {
+            } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id, context).await {
                 ended = self.remote.0.shutdown.release();
             }
         } else if matches!(ended.outcome, Outcome::Done)
@@ -176,11 +176,13 @@ impl Pool {
     }
 
     /// Returns whether a failure may be due to a stop signal that also reached the handler's subprocesses.
-    async fn was_signalled(&self, link: &Link, id: u64) -> bool {
-        if self.remote.0.shutdown.has_begun() && !link.was_signalled(id) {
+    async fn was_signalled(&self, link: &Link, id: u64, context: &Context) -> bool {
+        let shutdown = &self.remote.0.shutdown;
+        if shutdown.has_begun() && !link.was_signalled(id) {
             sleep(SIGNAL_DELAY).await;
         }
-        link.was_signalled(id)
+        // A job can also signal its own process group.
+        link.was_signalled(id) && shutdown.begins_soon(context).await
     }
 
     /// Returns the result for a message that has no handler. Only its first delivery logs a warning.

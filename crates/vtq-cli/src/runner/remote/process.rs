@@ -4,7 +4,7 @@
 //! loop. While a ping is unanswered, only the call that is known to block the loop can become stuck. If that call is
 //! unknown, all are suspects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -15,6 +15,7 @@ use vtq::Context;
 use vtq::worker::{Blame, CancelCause};
 
 use super::frame::{Outbound, RunsOn};
+use super::marker::Marker;
 use super::socket::Writer;
 
 const PING_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,16 +32,21 @@ const OUTCOME_WAIT: Duration = Duration::from_secs(2);
 pub(super) struct Call {
     pub(super) job: Option<Context>,
     pub(super) timeout: Option<Duration>,
+    /// Whether the worker runs no other job.
+    pub(super) is_isolated: bool,
 }
 
 #[derive(Debug)]
 struct InFlight {
     job: Option<Context>,
-    /// The timeout plus the grace period.
-    limit: Option<Duration>,
+    timeout: Option<Duration>,
+    grace: Duration,
+    is_isolated: bool,
     reply: oneshot::Sender<Reply>,
     /// `None` until the handler has started.
     runs_on: Option<RunsOn>,
+    /// When its timeout would elapse if no other call blocked it.
+    due_at: Option<Instant>,
     overdue_at: Option<Instant>,
     is_stuck: bool,
     /// Until when the process is kept for this call's outcome.
@@ -116,6 +122,13 @@ pub(super) struct Process {
     link: Arc<Link>,
     is_frozen: bool,
     blocker: Option<u64>,
+    marker: Option<Marker>,
+    /// The calls that the marker has not passed, with the times at which they were sent.
+    unmarked: VecDeque<(u64, Instant)>,
+    /// The call that the marker shows on the stack.
+    on_stack: Option<u64>,
+    marker_read_at: Instant,
+    checked_at: Instant,
     heard_at: Instant,
     pinged_at: Instant,
     /// When the oldest unanswered ping was sent.
@@ -127,6 +140,10 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn new(id: u64, pid: u32, writer: Writer, protocol: u32) -> Self {
         let now = Instant::now();
+        let marker = Marker::new().filter(|_| protocol >= 2);
+        if let Some(path) = marker.as_ref().and_then(Marker::path) {
+            writer.send(&Outbound::Marker { path: &path });
+        }
         Self {
             id,
             pid,
@@ -143,6 +160,11 @@ impl Process {
             link: Arc::default(),
             is_frozen: false,
             blocker: None,
+            marker,
+            unmarked: VecDeque::new(),
+            on_stack: None,
+            marker_read_at: now,
+            checked_at: now,
             heard_at: now,
             pinged_at: now,
             unanswered_since: None,
@@ -177,31 +199,47 @@ impl Process {
     }
 
     /// Registers a call that is about to be sent.
-    pub(super) fn expect(
-        &mut self,
-        id: u64,
-        Call { job, timeout }: Call,
-        grace: Duration,
-    ) -> oneshot::Receiver<Reply> {
-        let (reply, receiver) = oneshot::channel();
-        let limit = timeout.map(|timeout| timeout.saturating_add(grace));
+    pub(super) fn expect(&mut self, id: u64, call: Call, grace: Duration) -> oneshot::Receiver<Reply> {
+        let (Call { job, timeout, is_isolated }, (reply, receiver), now) =
+            (call, oneshot::channel(), Instant::now());
+        let (runs_on, due_at, overdue_at, is_stuck, kept_until) = Default::default();
         self.calls.insert(
             id,
             InFlight {
                 job,
-                limit,
+                timeout,
+                grace,
+                is_isolated,
                 reply,
-                runs_on: None,
-                overdue_at: None,
-                is_stuck: false,
-                kept_until: None,
+                runs_on,
+                due_at,
+                overdue_at,
+                is_stuck,
+                kept_until,
             },
         );
         self.last_call = id;
         if self.is_legacy {
-            self.start(id, RunsOn::Thread, Instant::now());
+            self.start(id, RunsOn::Thread, now);
+        } else if self.marker.is_some() {
+            self.unmarked.push_back((id, now));
         }
         receiver
+    }
+
+    /// Starts the calls that the marker has passed.
+    pub(super) fn read_marker(&mut self, now: Instant) {
+        let Some((last, is_on_stack)) = self.marker.as_ref().and_then(Marker::read) else { return };
+        while let Some(&(id, sent_at)) = self.unmarked.front() {
+            let is_waiting = self.calls.get(&id).is_some_and(|call| call.runs_on.is_none());
+            if is_waiting && id > last {
+                break;
+            } else if is_waiting {
+                self.start(id, RunsOn::Loop, sent_at.max(self.marker_read_at));
+            }
+            self.unmarked.pop_front();
+        }
+        (self.on_stack, self.marker_read_at) = (is_on_stack.then_some(last), now);
     }
 
     pub(super) fn job(&self, id: u64) -> Option<&Context> {
@@ -209,9 +247,11 @@ impl Process {
     }
 
     pub(super) fn start(&mut self, id: u64, runs_on: RunsOn, now: Instant) {
-        let Some(call) = self.calls.get_mut(&id).filter(|call| call.runs_on.is_none()) else { return };
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        // The marker can pass a call before its frame is read.
         call.runs_on = Some(runs_on);
-        call.overdue_at = call.limit.and_then(|limit| now.checked_add(limit));
+        call.due_at = call.timeout.and_then(|timeout| now.checked_add(timeout));
+        call.overdue_at = call.due_at.and_then(|at| at.checked_add(call.grace));
         if let Some(job) = &call.job {
             job.set_started(now);
         }
@@ -258,7 +298,10 @@ impl Process {
             self.unanswered_since.get_or_insert(now);
         }
         let is_blocked = self.blocked_for(now) >= BLOCKED_AFTER;
-        let blocker = self.blocker.filter(|_| is_blocked);
+        self.read_marker(now);
+        let blocker = self.on_stack.filter(|id| self.calls.contains_key(id)).or(self.blocker);
+        self.excuse_others(blocker, now);
+        let blocker = blocker.filter(|_| is_blocked);
         let (heard_at, free_after) = (if self.is_legacy { now } else { self.heard_at }, self.free_after);
         let mut has_unexplained = false;
         for (id, call) in self.calls.iter_mut().filter(|(_, call)| !call.is_stuck) {
@@ -282,6 +325,21 @@ impl Process {
         let verdict = self.verdict(now, blocker, has_unexplained);
         self.is_frozen = matches!(verdict, Verdict::Frozen(_));
         verdict
+    }
+
+    /// Pauses the timeouts of the calls that wait for a blocker, until the event loop has run after they were due.
+    fn excuse_others(&mut self, blocker: Option<u64>, now: Instant) {
+        let since = std::mem::replace(&mut self.checked_at, now);
+        let Some((blocker, blocked_at)) = blocker.zip(self.unanswered_since) else { return };
+        let waited = now.saturating_duration_since(since.max(blocked_at));
+        for (_, call) in
+            self.calls.iter_mut().filter(|(id, call)| **id != blocker && call.runs_on != Some(RunsOn::Thread))
+        {
+            if call.due_at.is_some_and(|due_at| self.free_after < due_at) {
+                call.overdue_at = call.overdue_at.and_then(|at| at.checked_add(waited));
+                call.job.iter().for_each(|job| job.excuse(waited));
+            }
+        }
     }
 
     /// `has_unexplained`: whether a call is overdue, but may only be waiting for a blocked event loop.
@@ -336,8 +394,13 @@ impl Process {
 
     /// Ends all calls, because the process has ended.
     pub(super) fn end_calls(&mut self, end: &End) {
-        let started_ct = self.calls.values().filter(|call| call.runs_on.is_some()).count();
-        self.calls.drain().for_each(|(_, call)| call.end(end, started_ct));
+        self.read_marker(Instant::now());
+        // A job that has finished can also crash its process, with a timer or a thread that it has left behind.
+        let is_alone = self.calls.values().filter(|call| call.runs_on.is_some()).count() == 1;
+        for (_, call) in self.calls.drain() {
+            let is_culprit = is_alone && (call.is_isolated || self.job_ct == 1);
+            call.end(end, is_culprit);
+        }
     }
 
     /// Ends the calls that wait for a frozen process that cannot be replaced. Stuck ones keep their keys.
@@ -345,7 +408,7 @@ impl Process {
         let is_waiting = |call: &InFlight| !call.is_stuck && !self.can_finish(call, now);
         let ids: Vec<u64> =
             self.calls.iter().filter(|(_, call)| is_waiting(call)).map(|(id, _)| *id).collect();
-        ids.iter().filter_map(|id| self.calls.remove(id)).for_each(|call| call.end(end, ids.len()));
+        ids.iter().filter_map(|id| self.calls.remove(id)).for_each(|call| call.end(end, false));
     }
 }
 
@@ -356,12 +419,12 @@ impl InFlight {
         self.job.iter().for_each(Context::set_stuck);
     }
 
-    fn end(self, end: &End, started_ct: usize) {
+    fn end(self, end: &End, is_culprit: bool) {
         let reply = match end {
             _ if self.runs_on.is_none() => Reply::NotStarted(end.clone()),
             _ if self.is_stuck => Reply::Stuck,
             End::Replaced => Reply::Lost(End::Replaced, None),
-            End::Crashed { .. } if started_ct == 1 => Reply::Lost(end.clone(), Some(Blame::Culprit)),
+            End::Crashed { .. } if is_culprit => Reply::Lost(end.clone(), Some(Blame::Culprit)),
             _ => Reply::Lost(end.clone(), Some(Blame::Suspect)),
         };
         let _ = self.reply.send(reply);

@@ -1,8 +1,8 @@
 //! The signal that asks a handler to stop early.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, oneshot};
 
@@ -46,6 +46,8 @@ struct Signal {
     cause: OnceLock<CancelCause>,
     given: Notify,
     started_at: OnceLock<Instant>,
+    /// The microseconds that do not count toward the timeout.
+    excused: AtomicU64,
     is_stuck: AtomicBool,
     is_settled: AtomicBool,
     output: Mutex<Output>,
@@ -76,6 +78,17 @@ impl Cancel {
 
     pub(crate) fn started_at(&self) -> Option<Instant> {
         self.signal.started_at.get().copied()
+    }
+
+    /// Postpones the timeout.
+    pub(crate) fn excuse(&self, time: Duration) {
+        self.signal.excused.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Returns how much of its timeout the handler has used.
+    pub(crate) fn time_used(&self) -> Duration {
+        let excused = Duration::from_micros(self.signal.excused.load(Ordering::Relaxed));
+        self.started_at().map_or(Duration::ZERO, |at| at.elapsed().saturating_sub(excused))
     }
 
     /// Records that the handler has outlived its timeout and grace period.

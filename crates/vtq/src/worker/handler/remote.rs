@@ -3,7 +3,7 @@
 //! Dropping the future of such a handler would not stop it. So the worker never drops it, and the handler reports when its
 //! attempt has started and when it is stuck.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -29,6 +29,11 @@ impl Context {
     /// Begins the attempt and its timeout.
     pub fn set_started(&self, at: Instant) {
         self.cancel.start(at);
+    }
+
+    /// Postpones the timeout, because another handler has kept this one from running.
+    pub fn excuse(&self, time: Duration) {
+        self.cancel.excuse(time);
     }
 
     /// Reports that the handler has outlived its timeout and grace period.

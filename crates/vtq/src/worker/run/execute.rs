@@ -133,11 +133,8 @@ async fn supervise(
 /// Completes when the handler has run for `timeout`. It may not have started yet.
 async fn time_is_up(cancel: &Cancel, timeout: Option<Duration>) {
     let Some(limit) = timeout else { return std::future::pending().await };
-    loop {
-        match cancel.started_at() {
-            Some(at) => return tokio::time::sleep(limit.saturating_sub(at.elapsed())).await,
-            None => tokio::time::sleep(limit).await,
-        }
+    while let Some(rest) = limit.checked_sub(cancel.time_used()).filter(|rest| !rest.is_zero()) {
+        tokio::time::sleep(rest).await;
     }
 }
 

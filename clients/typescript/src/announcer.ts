@@ -1,0 +1,49 @@
+// Tells the engine which call is starting, in a way that survives a crash or an endless loop.
+
+import { closeSync, openSync, writeSync } from 'node:fs';
+
+import type { Channel } from './channel.js';
+
+export class Announcer {
+  readonly #channel: Channel;
+  readonly #word = Buffer.alloc(8);
+  /** The engine's marker, which is much cheaper to write than the socket. */
+  #marker: number | undefined;
+  #lastId = 0;
+
+  constructor(channel: Channel) {
+    this.#channel = channel;
+  }
+
+  open(path: string): void {
+    try {
+      this.#marker = openSync(path, 'r+');
+    } catch {
+      // The application has changed its user, for example. Frames work everywhere.
+    }
+  }
+
+  close(): void {
+    if (this.#marker !== undefined) closeSync(this.#marker);
+    this.#marker = undefined;
+  }
+
+  start(id: number): void {
+    this.#lastId = id;
+    if (!this.#mark(1)) this.#channel.sendNow(`{"type":"started","id":${id},"on":"stack"}`);
+  }
+
+  /** The engine must not blame the last call for code that blocks the event loop later. */
+  leaveStack(): void {
+    if (!this.#mark(0)) this.#channel.sendNow('{"type":"blocking","id":null}');
+  }
+
+  #mark(onStack: 0 | 1): boolean {
+    if (this.#marker === undefined) return false;
+    const word = this.#lastId * 2 + onStack;
+    this.#word.writeUInt32LE(word >>> 0, 0);
+    this.#word.writeUInt32LE(Math.floor(word / 2 ** 32), 4);
+    writeSync(this.#marker, this.#word, 0, 8, 0);
+    return true;
+  }
+}
