@@ -31,7 +31,7 @@ export interface Failure {
   callJobHook?: () => unknown;
 }
 
-const FLUSH_MS = 2000;
+const FLUSH_MS = 10_000;
 const FUNCTIONS = ['onReady', 'onError', 'onDeadLetter'] as const;
 export const HOOK_OPTIONS = ['logger', ...FUNCTIONS];
 

@@ -36,4 +36,4 @@ def failure_scope(ctx: Context, error: BaseException, outcome: str) -> Iterator[
         yield
     if ctx.cancelled:
         # The engine may kill this process next.
-        sentry.flush(2)
+        sentry.flush(10)
