@@ -227,6 +227,7 @@ async fn spin_forever(payload: &Value, context: &Context) -> Result<(), Failure>
     }
 }
 
+#[expect(clippy::exit, reason = "the scenario needs a handler that ends its process")]
 async fn crash(payload: &Value, context: &Context) -> Result<(), Failure> {
     take_key(payload, context);
     process::exit(70)
