@@ -177,6 +177,16 @@ check_demo() {
     fi
 }
 
+stage_upgrade() {
+    packages base python
+    build_program
+    step 'build the previous release' 20m bash .ci/build-for-upgrade "$cache" previous
+    step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
+    step 'upgrade under load' 10m env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$(target_dir)/debug/vtq" tests/drills/upgrade
+    step 'upgrade under load, with the trial migration' 15m \
+        env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$cache/vtq-trial" tests/drills/upgrade
+}
+
 stage_bench() {
     packages base
     step 'vtq-bench with its peers' 30m cargo clippy --locked -p vtq-bench -- -D warnings

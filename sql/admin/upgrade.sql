@@ -1,6 +1,6 @@
--- Removal of the private functions that earlier releases installed.
+-- What an upgrade needs besides its migrations: removing old private functions, and keeping a logical subscriber running.
 
--- vtq._drop_unused_functions: drops the private functions that this release does not define and that nothing calls.
+-- vtq._drop_unused_functions: drops the private functions that the previous release no longer defined and that nothing calls.
 --   names, digests   the functions of this release: qualified name and SHA-256 of the body, as parallel arrays
 --   is_installed     whether this transaction has installed them
 --   writes   pg_proc
@@ -24,8 +24,25 @@ DECLARE
             AND (NOT is_installed OR age(p.xmin) <= 0)
     );
     unused regprocedure;
+    expired_oids oid[] := '{}';
     has_dropped boolean := true;
 BEGIN
+    FOR unused IN
+        SELECT p.oid
+        FROM pg_catalog.pg_proc AS p
+        JOIN pg_catalog.pg_description AS d ON d.objoid = p.oid AND d.classoid = 'pg_catalog.pg_proc'::regclass
+        WHERE p.pronamespace IN (to_regnamespace('vtq'), to_regnamespace('pgmq')) AND p.proname ~ '^_[a-z0-9_]+$'
+            AND d.description ~ '^Private: (it may change or go at any release|retired by vtq .*)[.]$'
+            AND p.oid <> ALL (current_oids) AND pg_has_role(p.proowner, 'USAGE')
+    LOOP
+        -- Builds before 0.1.0 gave functions new arguments with defaults. Beside the old function, a call would be ambiguous.
+        IF vtq._retire(unused) OR EXISTS (
+            SELECT FROM pg_catalog.pg_proc AS o JOIN pg_catalog.pg_proc AS n ON n.proname = o.proname AND n.pronamespace = o.pronamespace
+            WHERE o.oid = unused AND n.oid = ANY (current_oids) AND o.pronargdefaults + n.pronargdefaults > 0
+        ) THEN
+            expired_oids := expired_oids || unused::oid;
+        END IF;
+    END LOOP;
     -- Dropping a function can leave the functions that it called unused.
     WHILE has_dropped LOOP
         has_dropped := false;
@@ -33,11 +50,7 @@ BEGIN
             WITH retired AS MATERIALIZED (
                 SELECT p.oid, p.proname
                 FROM pg_catalog.pg_proc AS p
-                JOIN pg_catalog.pg_description AS d ON d.objoid = p.oid AND d.classoid = 'pg_catalog.pg_proc'::regclass
-                WHERE p.pronamespace IN (to_regnamespace('vtq'), to_regnamespace('pgmq'))
-                    AND p.proname ~ '^_[a-z0-9_]+$'
-                    AND d.description = 'Private: it may change or go at any release.'
-                    AND p.oid <> ALL (current_oids)
+                WHERE p.oid = ANY (expired_oids)
             )
             SELECT r.oid
             FROM retired AS r
@@ -57,5 +70,18 @@ BEGIN
             END;
         END LOOP;
     END LOOP;
+END;
+$$;
+
+-- vtq._replace_migration_record: the trigger that lets a replicated row of vtq._migration replace the subscriber's own.
+-- Both sides of a logical subscription run `vtq migrate`. A duplicate key would stop the subscription, for all of its tables.
+CREATE OR REPLACE FUNCTION vtq._replace_migration_record()
+RETURNS trigger
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    DELETE FROM vtq._migration AS m WHERE m.version = NEW.version;
+    RETURN NEW;
 END;
 $$;

@@ -39,7 +39,9 @@ BEGIN
                 )
             END
         LOOP
-            EXECUTE format('DROP FUNCTION %s', outdated);
+            IF outdated = to_regproc(vtq._per_queue_function(queue, 'read')) OR vtq._retire(outdated) THEN
+                EXECUTE format('DROP FUNCTION %s', outdated);
+            END IF;
         END LOOP;
         PERFORM vtq._create_front(queue);
         FOR expected IN
@@ -71,6 +73,27 @@ BEGIN
         RAISE WARNING 'the functions of queue "%" were not rebuilt: they belong to another role', queue
             USING HINT = format('Rebuild them as their owner: SELECT vtq._create_functions(%L);', queue);
     END IF;
+END;
+$$;
+
+-- vtq._retire: marks a private function that this release no longer defines.
+--   returns  whether it may be dropped, because an earlier release has marked it
+--   writes   its comment
+-- The function stays for one release, because a call that began before the upgrade may still need it.
+CREATE OR REPLACE FUNCTION vtq._retire(function regprocedure)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    mark text := format('Private: retired by vtq %s.', (SELECT m.vtq_version FROM vtq._migration AS m WHERE m.version = 0));
+    description text := obj_description(function, 'pg_proc');
+BEGIN
+    IF starts_with(description, 'Private: retired by ') THEN
+        RETURN description <> mark;
+    END IF;
+    EXECUTE format('COMMENT ON FUNCTION %s IS %L', function, mark);
+    RETURN false;
 END;
 $$;
 

@@ -193,11 +193,68 @@ AS $$
     CROSS JOIN LATERAL (SELECT format('_%s_%s', r.relation, d.name) AS index) AS i
 $$;
 
--- vtq._add_columns: adds to the tables of all queues the columns that a new queue has and they lack, with their indexes.
---   writes   the tables of every queue that an older vtq has built
+-- vtq._table_changes: the columns and indexes that a new queue has, and that existing queues lack.
+--   returns  in order: queue · relation: the table, qualified · index: its qualified name, or null for the table's columns
+--            · statement
 --   raises   42501 for a table of another role, on which the functions would fail without the column
 -- Only the CREATE TABLE statements list the columns. So this function creates the tables of a dummy queue, compares the
--- real ones with them, and drops them again.
+-- real ones with them, and drops them again. It locks no real table.
+-- `vtq migrate` calls it before it installs the other files. So it may only use this file, and functions of every release.
+CREATE OR REPLACE FUNCTION vtq._table_changes()
+RETURNS TABLE (queue text, relation text, index text, statement text)
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET client_min_messages = warning
+AS $$
+DECLARE
+    is_owned boolean;
+BEGIN
+    -- These tables are the template. No real queue has a name that begins with "_".
+    PERFORM vtq._create_live('_new', false), vtq._create_dlq('_new'), vtq._create_attempts('_new'), vtq._create_archive('_new');
+    FOR queue, relation, index, statement, is_owned IN
+        WITH existing AS (
+            SELECT q.queue, s.suffix, c.oid, format('vtq.%I', c.relname) AS relation, pg_has_role(c.relowner, 'USAGE') AS is_owned
+            FROM vtq._queue AS q
+            CROSS JOIN unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
+            CROSS JOIN LATERAL (SELECT t.* FROM pg_catalog.pg_class AS t WHERE t.oid = to_regclass(format('vtq.%I', q.queue || s.suffix)) OFFSET 0) AS c
+        ),
+        change AS (
+            SELECT e.queue, e.relation, NULL AS index, e.is_owned, string_agg(
+                format('ALTER TABLE %s ADD COLUMN IF NOT EXISTS %I %s', e.relation, a.attname, format_type(a.atttypid, a.atttypmod))
+                    || coalesce(' DEFAULT ' || pg_get_expr(d.adbin, d.adrelid), '') || CASE WHEN a.attnotnull THEN ' NOT NULL' ELSE '' END
+                    || format('; COMMENT ON COLUMN %s.%I IS %L;', e.relation, a.attname, col_description(a.attrelid, a.attnum)),
+                ' ' ORDER BY a.attnum
+            ) AS statement
+            FROM existing AS e
+            JOIN pg_catalog.pg_attribute AS a ON a.attrelid = to_regclass('vtq._new' || e.suffix) AND a.attnum > 0
+            LEFT JOIN pg_catalog.pg_attrdef AS d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+            WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_attribute AS o WHERE o.attrelid = e.oid AND o.attname = a.attname)
+            GROUP BY e.queue, e.relation, e.is_owned
+            UNION ALL
+            -- vtq.doctor reports the missing indexes of other roles.
+            SELECT e.queue, e.relation, format('vtq.%I', i.index), e.is_owned, i.statement
+            FROM existing AS e
+            JOIN vtq._indexes(e.queue) AS i ON i.relation = e.queue || e.suffix
+            WHERE e.is_owned AND NOT EXISTS (
+                SELECT FROM pg_catalog.pg_index AS x WHERE x.indexrelid = to_regclass(format('vtq.%I', i.index)) AND x.indisvalid
+            )
+        )
+        SELECT c.queue, c.relation, c.index, c.statement, c.is_owned
+        FROM change AS c
+        ORDER BY c.queue COLLATE "C", c.relation COLLATE "C", c.index COLLATE "C" NULLS FIRST
+    LOOP
+        IF NOT is_owned THEN
+            RAISE EXCEPTION 'queue "%" needs new columns, but role "%" does not own %. Migrate as a role that has the privileges of every queue''s owner',
+                queue, current_user, relation USING ERRCODE = '42501';
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+    DROP TABLE vtq._new, vtq._new_dlq, vtq._new_attempts, vtq._new_archive;
+END;
+$$;
+
+-- vtq._add_columns: applies all of vtq._table_changes in this transaction, which blocks sends to those queues.
+--   writes   the tables of every queue that an older vtq has built
 CREATE OR REPLACE FUNCTION vtq._add_columns()
 RETURNS void
 LANGUAGE plpgsql
@@ -205,38 +262,11 @@ SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
 DECLARE
-    name text;
-    addition text;
+    change record;
 BEGIN
-    -- These tables are the template. No real queue has a name that begins with "_".
-    PERFORM vtq._create_live('_new', false), vtq._create_dlq('_new'), vtq._create_attempts('_new'), vtq._create_archive('_new');
-    FOR name, addition IN
-        SELECT q.queue, format('ALTER TABLE %s ADD COLUMN %I %s', t.relation, a.attname, format_type(a.atttypid, a.atttypmod))
-            || coalesce(' DEFAULT ' || pg_get_expr(d.adbin, d.adrelid), '') || CASE WHEN a.attnotnull THEN ' NOT NULL' ELSE '' END
-            || coalesce(format('; COMMENT ON COLUMN %s.%I IS %L', t.relation, a.attname, col_description(a.attrelid, a.attnum)), '')
-            || coalesce((
-                SELECT '; ' || string_agg(i.statement, ' ') FROM vtq._indexes(q.queue) AS i
-                WHERE i.relation = q.queue || s.suffix AND i.statement ~ ('[(]' || a.attname || '[,)]')
-                    AND to_regclass(format('vtq.%I', i.index)) IS NULL
-            ), '')
-        FROM vtq._queue AS q
-        CROSS JOIN unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
-        CROSS JOIN LATERAL (SELECT to_regclass(format('vtq.%I', q.queue || s.suffix)) AS relation) AS t
-        JOIN pg_catalog.pg_attribute AS a ON a.attrelid = to_regclass('vtq._new' || s.suffix) AND a.attnum > 0
-        LEFT JOIN pg_catalog.pg_attrdef AS d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
-        WHERE t.relation IS NOT NULL
-            AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute AS o WHERE o.attrelid = t.relation AND o.attname = a.attname)
-        ORDER BY q.queue COLLATE "C", s.suffix, a.attnum
-    LOOP
-        EXECUTE addition;
+    FOR change IN SELECT c.index, c.statement FROM vtq._table_changes() AS c LOOP
+        EXECUTE coalesce('DROP INDEX IF EXISTS ' || change.index || '; ', '') || change.statement;
     END LOOP;
-    DROP TABLE vtq._new, vtq._new_dlq, vtq._new_attempts, vtq._new_archive;
-EXCEPTION WHEN insufficient_privilege THEN
-    IF name IS NULL THEN
-        RAISE;
-    END IF;
-    RAISE EXCEPTION 'queue "%" needs new columns, but role "%" cannot add them (%). Migrate as a role that has the privileges of every queue''s owner',
-        name, current_user, SQLERRM USING ERRCODE = '42501';
 END;
 $$;
 

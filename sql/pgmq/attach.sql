@@ -155,7 +155,9 @@ BEGIN
     LOOP
         BEGIN
             PERFORM pgmq._attach(name);
-        EXCEPTION WHEN OTHERS THEN
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            RAISE;
+        WHEN OTHERS THEN
             RETURN NEXT format('queue "%s" could not be repaired for PGMQ clients: %s', name, SQLERRM);
         END;
     END LOOP;

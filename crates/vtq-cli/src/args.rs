@@ -132,7 +132,8 @@ pub(crate) struct MaintainArgs {
 /// Install or upgrade vtq's schema.
 ///
 /// Creates the schema `vtq` with its tables and functions. It requires the CREATE privilege on the database and no
-/// extension. It is safe to run repeatedly and concurrently.
+/// extension. It is safe to run repeatedly and concurrently. Queues stay in use during an upgrade, and an interrupted
+/// upgrade continues where it stopped.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MigrateArgs {
     /// Report whether a migration is needed, without applying it
@@ -154,6 +155,9 @@ pub(crate) struct MigrateArgs {
     /// The Python and TypeScript packages use this option. Existing ones are updated.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["sql", "dry_run"])]
     pub(crate) manifest: Option<std::path::PathBuf>,
+    /// Fail when other sessions have blocked the migration for this long
+    #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "10m")]
+    pub(crate) timeout: std::time::Duration,
 }
 
 /// Show each queue's message counts, latency and health.

@@ -181,6 +181,10 @@ pub(crate) const MIGRATIONS: &[Migration] = &[
 /// The last migration that the baseline covers. A new database runs the later ones individually.
 pub(crate) const BASELINE_VERSION: i32 = 7;
 
+/// The last migration that must commit together with the functions. Each file of a later one runs in a separate
+/// transaction, while the previous release's functions are in use.
+pub(crate) const LAST_OFFLINE_VERSION: i32 = 9;
+
 /// The file that creates the schema.
 pub(crate) const SCHEMA_FILE: &File = &MIGRATIONS[0].files[0];
 

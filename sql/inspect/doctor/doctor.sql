@@ -52,7 +52,7 @@ BEGIN
         SELECT s.queue, s.position, s.part_position, f.*
         FROM (
             SELECT 0 AS position, p.position AS part_position, p.part, NULL AS queue
-            FROM unnest('{server,lock_table,replication,changes,isolation,locks,vacuum,workers,schedules,batches,grants}'::text[]) WITH ORDINALITY AS p (part, position)
+            FROM unnest('{server,lock_table,replication,sequences,changes,isolation,locks,vacuum,workers,schedules,batches,grants}'::text[]) WITH ORDINALITY AS p (part, position)
             UNION ALL
             SELECT q.position, p.position, p.part, q.queue
             FROM unnest(known) WITH ORDINALITY AS q (queue, position)
@@ -93,7 +93,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    argument text := CASE WHEN queue IS NOT NULL THEN '$2' WHEN part IN ('server', 'lock_table', 'replication') THEN '' ELSE '$1' END;
+    argument text := CASE WHEN queue IS NOT NULL THEN '$2' WHEN part IN ('server', 'lock_table', 'replication', 'sequences') THEN '' ELSE '$1' END;
     found jsonb;
 BEGIN
     EXECUTE format('SELECT jsonb_agg(f) FROM vtq.%I(%s) AS f', '_doctor_' || part, argument) INTO found USING queues, queue;

@@ -37,6 +37,7 @@ AS $$
         FROM ours AS o
         JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = o.oid
         WHERE NOT t.tgisinternal AND t.tgenabled <> 'D' AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._wake')
+            AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._replace_migration_record')
             -- The trigger that notifies PGMQ's clients is vtq's own, too.
             AND NOT EXISTS (
                 SELECT FROM pg_catalog.pg_proc AS p
@@ -289,7 +290,7 @@ BEGIN
         (
             ids.step > 0 AND ids.next_id <= ids.highest_id AND ids.highest_id < ids.last_id, 'sequence.behind', 'error',
             format(
-                'the next message gets ID %s, but the queue''s tables have IDs up to %s. New messages would reuse the IDs of dead letters, or fail to send. The usual cause is a cutover by logical replication, which does not copy sequences',
+                'the next message gets ID %s, but the queue''s tables have IDs up to %s. New messages would reuse the IDs of dead letters, results or unique keys, or fail to send. The usual cause is a cutover by logical replication, which does not copy sequences',
                 ids.next_id, ids.highest_id
             ),
             format('SELECT vtq.create_queue(%L);', queue)
@@ -307,6 +308,25 @@ BEGIN
     ) AS f (applies, code, severity, says, remedy)
     WHERE f.applies;
 END;
+$$;
+
+-- vtq._doctor_sequences: reports the sequences of the catalog that would reuse values.
+--   returns  as vtq._diagnose
+CREATE OR REPLACE FUNCTION vtq._doctor_sequences()
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT 'sequence.behind', 'error', 'sequence ' || s.sequence,
+        format(
+            'its next value is %s, but the tables have values up to %s. The usual cause is a cutover by logical replication, which does not copy sequences',
+            i.next_id, i.highest_id
+        ),
+        'Run: vtq migrate'
+    FROM (SELECT DISTINCT c.sequence FROM vtq._id_columns(NULL) AS c WHERE has_sequence_privilege(c.sequence, 'SELECT') ORDER BY 1) AS s
+    CROSS JOIN LATERAL vtq._sequence_state(s.sequence, NULL) AS i
+    WHERE i.next_id <= i.highest_id
 $$;
 
 -- vtq._doctor_settings: reports the errors and warnings of vtq.lint, each with a value that resolves it.

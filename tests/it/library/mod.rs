@@ -3,11 +3,14 @@
 mod calls;
 mod copy;
 mod doctor;
+mod dumps;
 mod error_fields;
 mod migrate;
+mod online;
 mod payload;
 mod platforms;
 mod released;
+mod replication;
 mod restored;
 mod schedule_change;
 mod topics;

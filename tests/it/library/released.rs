@@ -1,36 +1,10 @@
 //! What users have stored under a release opens whole under this one.
 
-use std::io::Cursor;
-
-use futures_util::SinkExt;
 use tokio_postgres::Client;
 use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
-const FORMAT_1: &str = include_str!("released/format_1.sql");
-const FORMAT_2: &str = include_str!("released/format_2.sql");
-const FORMAT_3: &str = include_str!("released/format_3.sql");
-const FORMATS: [&str; 3] = [FORMAT_1, FORMAT_2, FORMAT_3];
-
-/// Does what psql does with a dump: statements as they stand, and the rows of a COPY up to the line `\.`.
-async fn restore(client: &Client, dump: &str) {
-    let mut statements = String::new();
-    let mut lines = dump.lines();
-    while let Some(line) = lines.next() {
-        if line.starts_with("COPY ") && line.ends_with(" FROM stdin;") {
-            client.batch_execute(&std::mem::take(&mut statements)).await.unwrap();
-            let rows: String =
-                lines.by_ref().take_while(|row| *row != "\\.").flat_map(|row| [row, "\n"]).collect();
-            let mut sink = Box::pin(client.copy_in(line).await.unwrap());
-            sink.send(Cursor::new(rows.into_bytes())).await.unwrap();
-            sink.close().await.unwrap();
-        } else if !line.starts_with('\\') {
-            statements.push_str(line);
-            statements.push('\n');
-        }
-    }
-    client.batch_execute(&statements).await.unwrap();
-}
+use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMATS, restore};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
 /// row. `archive_until` is omitted, because a migration creates the partitions of the next days.
@@ -54,7 +28,7 @@ async fn opened() -> (TestDb, Client, MigrateReport) {
     opened_from(FORMAT_1).await
 }
 
-async fn opened_from(dump: &str) -> (TestDb, Client, MigrateReport) {
+async fn opened_from(dump: Dump) -> (TestDb, Client, MigrateReport) {
     let db = TestDb::empty().await;
     restore(&db.client().await, dump).await;
     let client = db.client().await;
@@ -112,14 +86,20 @@ async fn data_of_format_2_is_usable() {
 async fn data_of_format_3_is_usable() {
     let (_db, client, _) = opened_from(FORMAT_3).await;
 
-    let read = "SELECT coalesce(message::text, 'SQL NULL') FROM pgmq.read('legacy', 30, 10) ORDER BY msg_id";
-    assert_eq!(values(&client, read).await, [r#"{"n": 2}"#, "SQL NULL"]);
-    assert_eq!(values(&client, "SELECT queue FROM vtq.publish('orders.new', '1')").await, ["legacy"]);
-    assert_eq!(values(&client, "SELECT pgmq.send_topic('orders.new', '1')::text").await, ["1"]);
-    let compaction = "SELECT vtq.queue_options('tuned') ->> 'compaction'";
-    assert_eq!(values(&client, compaction).await, ["true"]);
-    let due = "SELECT cron FROM vtq._due_in(NULL, 1, 'moved')";
-    assert_eq!(values(&client, due).await, ["0 3 * * *"], "the runs that were due before the change");
+    let finish_batch = "SELECT vtq.redrive('photos', 2);
+        SELECT vtq.ack_one('photos', r.msg_id, r.read_ct) FROM vtq.read('photos', qty => 9) AS r; SELECT vtq.read('photos')";
+    client.batch_execute(finish_batch).await.unwrap();
+    let follow_ups = "SELECT message::text FROM vtq.albums ORDER BY 1";
+    assert_eq!(values(&client, follow_ups).await, [r#""ended""#, r#""succeeded""#]);
+    // The stored result expires in December 2027.
+    client
+        .batch_execute("UPDATE vtq._result SET expires_at = 'infinity' WHERE expires_at IS NOT NULL")
+        .await
+        .unwrap();
+    assert_eq!(values(&client, "SELECT result::text FROM vtq.results('squares', '{1}')").await, ["144"]);
+    assert_eq!(values(&client, "SELECT queue FROM vtq.publish('photo.new', '1')").await, ["albums"]);
+    assert_eq!(values(&client, "SELECT name FROM vtq.tokens()").await, ["hooks"]);
+    assert_eq!(values(&client, "SELECT started_by FROM vtq.redrive_status('billing')").await, ["ops"]);
 }
 
 #[tokio::test]
@@ -232,9 +212,11 @@ UNION ALL
 SELECT obj_description('vtq'::regnamespace, 'pg_namespace')
 ORDER BY 1";
 
-/// The functions of schema vtq, without the per-queue ones.
+/// The functions of schema vtq, without the per-queue ones and those that the next release drops.
 const FUNCTIONS: &str = "\
-SELECT oid::regprocedure::text FROM pg_proc WHERE pronamespace = 'vtq'::regnamespace AND proname !~ '[.]' ORDER BY 1";
+SELECT oid::regprocedure::text FROM pg_proc WHERE pronamespace = 'vtq'::regnamespace AND proname !~ '[.]'
+    AND obj_description(oid, 'pg_proc') IS DISTINCT FROM 'Private: retired by vtq ' || (SELECT vtq_version FROM vtq._migration WHERE version = 0) || '.'
+ORDER BY 1";
 
 /// The dumps are of databases that ran their migrations one by one. A new one gets the baseline in their place.
 #[tokio::test]
@@ -248,7 +230,7 @@ async fn migrated_tables_equal_those_of_a_new_database() {
         let new = TestDb::empty().await;
         Vtq::connect(new.url()).await.unwrap().migrate().await.unwrap();
         let new = new.client().await;
-        if dump.contains("\nCREATE SCHEMA pgmq;") {
+        if values(&client, "SELECT nspname::text FROM pg_namespace").await.contains(&"pgmq".to_owned()) {
             new.batch_execute(&Vtq::pgmq_sql()).await.unwrap();
             for queue in values(&client, "SELECT queue_name FROM pgmq.meta").await {
                 new.batch_execute(&format!("SELECT pgmq.create('{queue}')")).await.unwrap();
@@ -266,6 +248,28 @@ async fn migrated_tables_equal_those_of_a_new_database() {
         assert_eq!(left_over, Vec::<String>::new(), "see sql/migrations/0008_mark_private_functions.sql");
         assert_eq!(values(&client, CATALOGUE).await, values(&new, CATALOGUE).await);
     }
+}
+
+/// A call that began before the upgrade finds the functions that it needs. A driver infers the same types as before.
+#[tokio::test]
+async fn functions_of_the_previous_release_are_neither_dropped_nor_overloaded() {
+    let db = TestDb::empty().await;
+    restore(&db.client().await, FORMAT_3).await;
+    let client = db.client().await;
+    let ours = "FROM pg_proc WHERE pronamespace IN ('vtq'::regnamespace, 'pgmq'::regnamespace)";
+    client
+        .batch_execute(&format!("CREATE TABLE public.before AS SELECT oid, proname, pronamespace {ours}"))
+        .await
+        .unwrap();
+
+    Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
+
+    let dropped = format!("SELECT proname::text FROM before WHERE oid NOT IN (SELECT oid {ours})");
+    let overloads = format!(
+        "SELECT oid::regprocedure::text {ours} AND oid NOT IN (SELECT oid FROM before)
+            AND (proname, pronamespace) IN (SELECT proname, pronamespace FROM before)"
+    );
+    assert_eq!((values(&client, &dropped).await, values(&client, &overloads).await), (vec![], vec![]));
 }
 
 /// Sends to the group and the unique key that the dumps contain, and processes the queue `orders`.

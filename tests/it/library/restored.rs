@@ -213,7 +213,7 @@ async fn role_timeouts_do_not_interrupt_a_migration() {
     client
         .batch_execute(&format!(
             "CREATE FUNCTION public.look() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
-                IF EXISTS (SELECT FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout') AND setting <> '0') THEN
+                IF EXISTS (SELECT FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout') AND setting = '60000') THEN
                     RAISE 'it may be cut short';
                 END IF;
             END $$;

@@ -34,11 +34,11 @@ async fn connect(s: &Session) -> Vtq {
     Vtq::connect(s.url()).await.unwrap()
 }
 
-/// Creates a function as an earlier release would have left it.
+/// Creates a function that the previous release no longer defined.
 fn retired(signature: &str, body: &str) -> String {
     format!(
         "CREATE FUNCTION {signature} RETURNS integer LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN {body}; END';
-        COMMENT ON FUNCTION {signature} IS 'Private: it may change or go at any release.';"
+        COMMENT ON FUNCTION {signature} IS 'Private: retired by vtq 0.0.1.';"
     )
 }
 
@@ -189,6 +189,29 @@ async fn unused_private_functions_are_dropped() {
 }
 
 #[tokio::test]
+async fn private_functions_of_the_previous_release_stay_until_the_next_one() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "CREATE FUNCTION vtq._old() RETURNS integer LANGUAGE sql AS 'SELECT 1';
+        COMMENT ON FUNCTION vtq._old IS 'Private: it may change or go at any release.';
+        CREATE FUNCTION vtq.\"_q.old\"() RETURNS integer LANGUAGE sql AS 'SELECT 1'",
+    )
+    .await;
+    let vtq = connect(&s).await;
+    let left_after_a_migration = async || {
+        s.run(OUTDATED).await;
+        vtq.migrate().await.unwrap();
+        s.count("pg_proc WHERE proname IN ('_old', '_q.old')").await
+    };
+
+    assert_eq!([left_after_a_migration().await, left_after_a_migration().await], [2, 2]);
+
+    let age = "UPDATE pg_description SET description = 'Private: retired by vtq 0.0.1.' WHERE description ~ '^Private: retired'";
+    s.run(age).await;
+    assert_eq!(left_after_a_migration().await, 0);
+}
+
+#[tokio::test]
 async fn functions_of_the_application_and_those_that_it_uses_are_kept() {
     let s = Session::with_queue("{}").await;
     let kept = ["vtq._called()", "vtq._in_view()", "vtq._indirect()"];
@@ -221,7 +244,8 @@ async fn function_is_kept_until_a_queue_of_another_role_stops_calling_it() {
     s.run(&format!(
         "{} {OUTDATED} SELECT vtq.create_queue('theirs'); RESET ROLE;
         ALTER FUNCTION vtq.\"_theirs.read\" OWNER TO CURRENT_USER;
-        CREATE FUNCTION vtq.\"_theirs.old_verb\"() RETURNS integer LANGUAGE sql AS 'SELECT vtq._helper()'",
+        CREATE FUNCTION vtq.\"_theirs.old_verb\"() RETURNS integer LANGUAGE sql AS 'SELECT vtq._helper()';
+        COMMENT ON FUNCTION vtq.\"_theirs.old_verb\" IS 'Private: retired by vtq 0.0.1.'",
         retired("vtq._helper()", "1")
     ))
     .await;

@@ -6,12 +6,12 @@ use std::{fs, io};
 use anyhow::Context;
 use serde_json::{Value, json};
 use vtq::Vtq;
-use vtq::admin::SchemaState;
+use vtq::admin::{MigrateOptions, SchemaState};
 
 use crate::args::{Global, MigrateArgs};
 use crate::exit::Exit;
 use crate::manifest::Manifest;
-use crate::output::{Output, print};
+use crate::output::{Output, clean, print};
 
 pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> anyhow::Result<Exit> {
     if args.sql {
@@ -33,10 +33,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
         output.result(&text, &json!({"database": database, "up_to_date": is_current}))?;
         return Ok(Exit::Done);
     }
-    let report = match args.pgmq {
-        true => vtq.migrate_with_pgmq().await?,
-        false => vtq.migrate().await?,
-    };
+    let options = MigrateOptions::new().pgmq(args.pgmq).timeout(args.timeout);
+    let report = vtq.migrate_with(&options.on_progress(move |text| output.remark(&clean(text)))).await?;
     if let Some(manifest) = manifest {
         manifest.apply_queues(&vtq).await?;
         manifest.apply_subscriptions(&vtq).await?;

@@ -72,5 +72,5 @@ pub use self::tokens::{Scope, Token};
 pub use self::undo::{Act, KeptMessage, MovedReport, Undo};
 pub use self::workers::{StuckHandler, WorkerInfo, WorkerState};
 pub use crate::migrate::import::{ImportReport, ImportedQueue};
-pub use crate::migrate::{MigrateReport, SchemaState};
+pub use crate::migrate::{MigrateOptions, MigrateReport, SchemaState};
 pub use crate::shards::compare::{DifferenceKind, ShardDifference};

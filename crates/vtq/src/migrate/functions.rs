@@ -17,7 +17,7 @@ pub(super) async fn install_if_changed<C: GenericClient + Caller>(
     client: &C,
     history: &History,
 ) -> Result<bool> {
-    if history.has_our_functions() && changed(client).await?.is_empty() {
+    if are_current(client, history).await? {
         return Ok(false);
     }
     for file in sql::FUNCTIONS {
@@ -28,6 +28,10 @@ pub(super) async fn install_if_changed<C: GenericClient + Caller>(
     Ok(true)
 }
 
+pub(super) async fn are_current<C: Caller>(client: &C, history: &History) -> Result<bool> {
+    Ok(history.has_our_functions() && changed(client).await?.is_empty())
+}
+
 /// The only function that has no file, because its body depends on the checksum of the files.
 const REVISION_FUNCTION: &str = "_revision";
 
@@ -35,10 +39,11 @@ fn revision_body() -> String {
     format!("SELECT {}", *REVISION)
 }
 
-/// Returns the statements that follow the files of functions: they store the revision and set the privileges.
+/// Returns the statements that follow the files of functions: they store the revision, set the privileges and create a trigger.
 pub(super) fn closing_sql() -> String {
     let close = install::CLOSE.replace(install::NAMES, &names().join(","));
-    format!("{}\n{close};", install::create_revision_function(&revision_body()))
+    let revision = install::create_revision_function(&revision_body());
+    format!("{revision}\n{close};\n{}", install::CREATE_REPLICA_TRIGGER)
 }
 
 /// Returns the statement that follows the files of schema `pgmq`.

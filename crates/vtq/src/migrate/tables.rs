@@ -7,7 +7,7 @@ use super::history::{History, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
-use crate::sql::{BASELINE_VERSION, File, MIGRATIONS, Migration, SCHEMA_FILE, install};
+use crate::sql::{BASELINE_VERSION, File, LAST_OFFLINE_VERSION, MIGRATIONS, Migration, SCHEMA_FILE, install};
 
 const WHAT: &str = "look up the schema";
 
@@ -52,6 +52,35 @@ pub(super) async fn run_migrations<C: GenericClient + Caller>(
         record(client, version, name, &checksum(migration.files)).await?;
     }
     Ok(())
+}
+
+/// Returns the migrations that are missing and can run before the functions are replaced.
+///
+/// The schema decides, because a logical subscriber can receive the publisher's record of a migration.
+pub(super) async fn online_migrations<C: Caller>(
+    client: &C,
+    history: &History,
+) -> Result<Vec<&'static Migration>> {
+    let (offline, online) = MIGRATIONS.split_at(LAST_OFFLINE_VERSION as usize);
+    let mut missing = Vec::new();
+    if offline.iter().all(|migration| history.has(migration.version))
+        && !is_baseline_table_missing(client).await?
+    {
+        for migration in online {
+            if !call::value::<_, bool>(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await? {
+                missing.push(migration);
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns whether a file creates a table that exists.
+pub(super) async fn is_present<C: Caller>(client: &C, file: &File) -> Result<bool> {
+    match file.table() {
+        Some(table) => has_table(client, table).await,
+        None => Ok(false),
+    }
 }
 
 /// Creates the schema and the record of migrations, as far as they are missing.

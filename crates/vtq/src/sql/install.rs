@@ -40,8 +40,34 @@ pub(crate) fn require_revision(revision: i32) -> String {
 
 pub(crate) const DROP_UNUSED_FUNCTIONS: &str = "SELECT vtq._drop_unused_functions($1, $2, $3)";
 
-/// Repairs every queue. With `true` it also rebuilds the per-queue functions.
-pub(crate) const REPAIR: &str = "SELECT vtq._repair($1)";
+/// Rebuilds and repairs every queue in one transaction.
+pub(crate) const REBUILD_AND_REPAIR: &str = "SELECT vtq._repair(true)";
+pub(crate) const REBUILD_QUEUES: &str = "SELECT vtq._rebuild_queues()";
+pub(crate) const REPAIR_CATALOG: &str = "SELECT vtq._repair_catalog()";
+pub(crate) const REPAIR_QUEUE: &str = "SELECT vtq._repair_queue($1, $2)";
+pub(crate) const QUEUES: &str = "SELECT queue FROM vtq._queue ORDER BY queue COLLATE \"C\"";
+pub(crate) const TABLE_CHANGES: &str = "SELECT relation, index, statement FROM vtq._table_changes()";
+
+/// Returns whether the index `$2` is valid, or null if it is missing, and whether building it on table `$1` takes only
+/// milliseconds.
+pub(crate) const INDEX_STATE: &str = "\
+SELECT (SELECT x.indisvalid FROM pg_index AS x WHERE x.indexrelid = to_regclass($2)), \
+pg_relation_size(to_regclass($1)) <= 1024 * 1024";
+
+/// Describes the sessions that block the session `$1`. It omits their statements, which may contain payloads.
+pub(crate) const BLOCKERS: &str = "\
+SELECT CASE b.pid WHEN 0 THEN 'a prepared transaction' ELSE format('session %s (%s)', b.pid, concat_ws(', ',
+    coalesce('role ' || a.usename, a.backend_type), 'application ' || nullif(a.application_name, ''),
+    a.state || ' for ' || floor(extract(epoch FROM clock_timestamp() - a.xact_start)) || ' s'
+)) END
+FROM (SELECT DISTINCT unnest(pg_blocking_pids($1))) AS b (pid) LEFT JOIN pg_stat_activity AS a USING (pid)
+ORDER BY a.xact_start, b.pid LIMIT 3";
+
+/// Creates the trigger that only runs on a logical subscriber.
+pub(crate) const CREATE_REPLICA_TRIGGER: &str = "\
+CREATE OR REPLACE TRIGGER replace_record BEFORE INSERT ON vtq._migration FOR EACH ROW \
+EXECUTE FUNCTION vtq._replace_migration_record();
+ALTER TABLE vtq._migration ENABLE REPLICA TRIGGER replace_record;";
 /// A condition: whether this session may transfer ownership to a role. Since PostgreSQL 16 that needs the SET option.
 macro_rules! may_become {
     ($role:literal) => {

@@ -1,0 +1,35 @@
+//! The dumps of released formats. See `released/README.md`.
+
+use std::io::{self, Cursor};
+
+use flate2::read::GzDecoder;
+use futures_util::SinkExt;
+use tokio_postgres::Client;
+
+pub(super) type Dump = &'static [u8];
+
+pub(super) const FORMAT_1: Dump = include_bytes!("released/format_1.sql.gz");
+pub(super) const FORMAT_2: Dump = include_bytes!("released/format_2.sql.gz");
+pub(super) const FORMAT_3: Dump = include_bytes!("released/format_3.sql.gz");
+pub(super) const FORMATS: [Dump; 3] = [FORMAT_1, FORMAT_2, FORMAT_3];
+
+/// Does what psql does with a dump: statements as they stand, and the rows of a COPY up to the line `\.`.
+pub(super) async fn restore(client: &Client, dump: Dump) {
+    let dump = io::read_to_string(GzDecoder::new(dump)).unwrap();
+    let mut statements = String::new();
+    let mut lines = dump.lines();
+    while let Some(line) = lines.next() {
+        if line.starts_with("COPY ") && line.ends_with(" FROM stdin;") {
+            client.batch_execute(&std::mem::take(&mut statements)).await.unwrap();
+            let rows: String =
+                lines.by_ref().take_while(|row| *row != "\\.").flat_map(|row| [row, "\n"]).collect();
+            let mut sink = Box::pin(client.copy_in(line).await.unwrap());
+            sink.send(Cursor::new(rows.into_bytes())).await.unwrap();
+            sink.close().await.unwrap();
+        } else if !line.starts_with('\\') {
+            statements.push_str(line);
+            statements.push('\n');
+        }
+    }
+    client.batch_execute(&statements).await.unwrap();
+}
