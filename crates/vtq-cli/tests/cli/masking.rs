@@ -1,4 +1,4 @@
-//! Text output masks secrets. Output for programs is exact.
+//! Text on a terminal masks secrets. Output for programs is exact.
 
 use crate::support::Cli;
 
@@ -12,11 +12,11 @@ async fn with_secret() -> Cli {
 
 #[track_caller]
 fn assert_masked_by_default(cli: &Cli, words: &[&str]) {
-    let shown = cli.run(words).stdout();
+    let shown = cli.run_on_terminal(words);
     assert!(shown.contains("[masked]") && shown.contains("ann") && !shown.contains("hunter2"), "{shown}");
-    for flag in ["--reveal", "--json"] {
-        let exact = cli.run(&[words, &[flag]].concat()).stdout();
-        assert!(exact.contains("hunter2") && !exact.contains("[masked]"), "{flag}: {exact}");
+    let with = |flag| cli.run_on_terminal(&[words, &[flag]].concat());
+    for exact in [with("--reveal"), with("--json"), cli.run(words).stdout()] {
+        assert!(exact.contains("hunter2") && !exact.contains("[masked]"), "{exact}");
     }
 }
 
@@ -43,4 +43,14 @@ async fn dead_letters_are_masked_except_in_an_export() {
     assert_masked_by_default(&cli, &["dlq", "show", "orders/1", "--payload"]);
     assert!(cli.run(&["dlq", "show", "orders/1", "--reveal"]).done().contains("hunter2"));
     assert_eq!(cli.run(&["dlq", "export", "orders"]).stdout().matches("hunter2").count(), 2);
+}
+
+#[tokio::test]
+async fn piping_peek_into_send_copies_a_payload_unchanged() {
+    let cli = with_secret().await;
+
+    let line = cli.run(&["peek", "orders"]).done();
+    cli.run_on(&["send", "orders", "--file", "-"], line.split_once('\t').unwrap().1.as_bytes()).expect(0);
+
+    assert_eq!(cli.sql(&format!("SELECT count(*) FROM vtq.orders WHERE message = '{PAYLOAD}'")).await, "2");
 }

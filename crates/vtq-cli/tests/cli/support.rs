@@ -1,9 +1,11 @@
 //! Running the binary, and saying what it did when that is not what was expected.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{Read as _, Write as _};
 use std::process::{Command, Output, Stdio};
 
+use nix::pty::{Winsize, openpty};
 use serde_json::Value;
 use tokio_postgres::SimpleQueryMessage;
 use vtq_tests::TestDb;
@@ -52,6 +54,21 @@ impl Cli {
         let output = child.wait_with_output().unwrap();
         writer.join().unwrap();
         Ran { line: format!("vtq {}", args.join(" ")), output }
+    }
+
+    /// Runs the binary with a terminal as its standard output, and returns what the terminal shows.
+    pub(crate) fn run_on_terminal(&self, args: &[&str]) -> String {
+        let size = Winsize { ws_row: 50, ws_col: 500, ws_xpixel: 0, ws_ypixel: 0 };
+        let terminal = openpty(&size, None).unwrap();
+        // Other tests' processes must not inherit the terminal, and only a clone is closed on exec.
+        let (mut screen, output) = (File::from(terminal.master), terminal.slave.try_clone().unwrap());
+        drop(terminal.slave);
+        let mut child = self.command(args).stdout(output).spawn().unwrap();
+        let mut shown = Vec::new();
+        // Linux reports the end of a terminal's output as an error.
+        let _ = screen.read_to_end(&mut shown);
+        child.wait().unwrap();
+        String::from_utf8(shown).unwrap()
     }
 
     /// The binary with these arguments, pointed at this database.
