@@ -87,7 +87,9 @@ BEGIN
         filter, patch, message, to_queue, delay, can_undo IS NOT FALSE AND act IS NOT NULL, cause,
         CASE WHEN trial IS NOT NULL THEN least(trial, total_ct) END, rate, per, max_failures, total_ct,
         coalesce(started_by, current_user), now, now, now, clock_timestamp()
-    );
+    )
+    -- If a snapshot hides another redrive's row, this raises 40001 instead of a unique violation.
+    ON CONFLICT DO NOTHING;
     RETURN total_ct;
 END;
 $$;
@@ -284,7 +286,8 @@ COMMENT ON FUNCTION vtq.redrive_status(text) IS 'Returns the state and the progr
 -- vtq._lock_paced_redrive: serializes the changes to a queue's paced redrive until the transaction ends.
 --   returns  its row; all fields are null if there is none
 --   raises   VT001, 22023, VT004
--- The queue's table is locked first, as in vtq.rename_queue and vtq.drop_queue. The advisory lock covers a missing row.
+-- The tables of the queue and of to_queue are locked before the row, as in vtq.rename_queue and vtq.drop_queue. The advisory
+-- lock covers a missing row.
 CREATE OR REPLACE FUNCTION vtq._lock_paced_redrive(queue text)
 RETURNS vtq._paced_redrive
 LANGUAGE plpgsql
@@ -296,8 +299,46 @@ BEGIN
     PERFORM vtq._check_dlq(queue);
     EXECUTE format('LOCK TABLE vtq.%I IN ROW EXCLUSIVE MODE', queue);
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.redrive.' || queue, 0));
+    PERFORM vtq._lock_tables(ARRAY[r.to_queue]) FROM vtq._paced_redrive AS r WHERE r.queue = _lock_paced_redrive.queue AND r.to_queue IS NOT NULL;
     SELECT r.* INTO locked FROM vtq._paced_redrive AS r WHERE r.queue = _lock_paced_redrive.queue FOR UPDATE;
     RETURN locked;
+END;
+$$;
+
+-- vtq._redrive_operation: the operation under which a paced redrive saves dead letters at a given time.
+--   act      the redrive's first operation
+--   at       the time, as an operation ID
+-- An operation accepts messages for 24 hours, so a longer redrive becomes several.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._redrive_operation(act bigint, at bigint)
+RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT act + (at - act) / 82800000000 * 82800000000 $$;
+
+-- vtq._stop_undone_redrive: stops a queue's paced redrive if this operation belongs to it.
+--   queue, act   as in vtq.undo
+--   writes   vtq._paced_redrive
+-- Otherwise its next step would retry the restored dead letters again. It no longer awaits outcomes, because a restored dead
+-- letter would count as a failure.
+CREATE OR REPLACE FUNCTION vtq._stop_undone_redrive(queue text, act bigint)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+#variable_conflict use_variable
+BEGIN
+    -- A role whose privileges were granted by hand may lack this one.
+    IF NOT has_table_privilege('vtq._paced_redrive', 'UPDATE') THEN
+        RETURN;
+    ELSIF NOT EXISTS (
+        SELECT FROM vtq._paced_redrive AS r WHERE r.queue = queue AND r.state <> 'finished' AND act >= r.act AND vtq._redrive_operation(r.act, act) = act
+    ) THEN
+        RETURN;
+    -- Another redrive may have replaced it during the wait for the lock.
+    ELSIF (vtq._redrive_operation((vtq._lock_paced_redrive(queue)).act, act) = act) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    PERFORM vtq.redrive_stop(queue);
+    UPDATE vtq._paced_redrive AS r SET pending_ids = '{}' WHERE r.queue = queue;
 END;
 $$;
 
@@ -375,8 +416,7 @@ DECLARE
     qty CONSTANT bigint := least(
         left_ct, 1000, max_pending - cardinality(redrive.pending_ids), floor(extract(epoch FROM now - next_at) / spacing) + 1
     );
-    -- An operation accepts messages for 24 hours, so a longer redrive becomes several.
-    act CONSTANT bigint := redrive.act + (vtq._new_operation_id() - redrive.act) / 82800000000 * 82800000000;
+    act CONSTANT bigint := vtq._redrive_operation(redrive.act, vtq._new_operation_id());
     batch record;
     is_exhausted boolean := left_ct <= 0;
 BEGIN
@@ -385,10 +425,10 @@ BEGIN
             redrive.queue, redrive.filter, redrive.patch, redrive.message, redrive.to_queue, redrive.delay, qty::integer,
             CASE WHEN redrive.can_undo OR coalesce(redrive.patch, redrive.message) IS NOT NULL THEN act END
         );
-        is_exhausted := batch.msg_ids = '{}';
+        is_exhausted := batch.msg_ids = '{}' AND NOT vtq._has_untaken(redrive.queue, coalesce(redrive.to_queue, redrive.queue), redrive.filter);
         redrive.sent_ct := redrive.sent_ct + cardinality(batch.msg_ids);
         redrive.taken_ct := batch.taken;
-        IF NOT is_exhausted THEN
+        IF batch.msg_ids <> '{}' THEN
             redrive.next_at := next_at + make_interval(secs => cardinality(batch.msg_ids) * spacing);
         END IF;
         IF is_trial THEN

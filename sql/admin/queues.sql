@@ -42,7 +42,10 @@ BEGIN
     -- A new message must not reuse an id from the dead letters, the attempts or the archive. That could happen if the
     -- table was lost, or was copied from another server without its sequence.
     PERFORM vtq._advance_ids(queue);
-    IF NOT is_new THEN
+    IF is_new THEN
+        PERFORM vtq._continue_ids(queue);
+    ELSE
+        PERFORM vtq._repair_batches(queue);
         -- Repeating the same call is fine, but an option that differs must not be silently ignored.
         SELECT format('%s is %s, but %s was requested', o.key, vtq.queue_options(queue) -> o.key, o.value)
         INTO different
@@ -73,7 +76,7 @@ COMMENT ON FUNCTION vtq.create_queue(text, jsonb)
 -- vtq.drop_queue: drops a queue with its queued messages, dead letters, archive and attempts.
 --   queue    queue name
 --   returns  false if the queue did not exist
---   raises   22023; VT005 while another queue's option on_dead names this queue
+--   raises   22023, 40001; VT005 while another queue's option on_dead names this queue
 CREATE OR REPLACE FUNCTION vtq.drop_queue(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -98,15 +101,18 @@ BEGIN
     END IF;
     PERFORM vtq._notify_queue_change();
     PERFORM vtq._call_pgmq_hook('_detach', queue);
+    -- This locks the tables. Until then, other transactions may still add the rows that are deleted below.
+    batch_ids := vtq._detach_batches(queue);
+    PERFORM vtq._require_visible_rows(queue, '{_result,_subscription,_taken,_token_queue,_paced_redrive}');
     DELETE FROM vtq._rate AS r WHERE r.queue = drop_queue.queue;
     DELETE FROM vtq._sleeper AS s WHERE s.queue = drop_queue.queue;
     DELETE FROM vtq._taken AS t WHERE t.queue = drop_queue.queue;
     DELETE FROM vtq._token_queue AS t WHERE t.queue = drop_queue.queue;
     DELETE FROM vtq._subscription AS s WHERE s.queue = drop_queue.queue;
     PERFORM vtq._remove_stats(queue, is_gone => true);
-    batch_ids := vtq._detach_batches(queue);
-    -- The tables are locked now, so no ack is waiting for a result's row.
-    DELETE FROM vtq._writable_result AS r WHERE r.queue = drop_queue.queue;
+    IF vtq._drop_results(queue) THEN
+        PERFORM vtq._release_name(queue, true);
+    END IF;
     EXECUTE format(
         'DROP TABLE IF EXISTS vtq.%I, vtq.%I, vtq.%I, vtq.%I, vtq.%I',
         queue, queue || '_dlq', queue || '_archive', queue || '_attempts', '_' || queue || '_removed'
@@ -131,7 +137,7 @@ COMMENT ON FUNCTION vtq.drop_queue(text) IS 'Drops a queue and all of its messag
 -- vtq._create_missing: creates the missing tables of a queue, its functions, its front sequence and its trigger.
 --   queue    queue name; its row is in the catalog and the caller holds the queue's lock
 --   raises   VT004 if a table was moved to another schema, because an empty table would silently replace it
---   writes   the tables of the queue, its functions, and the sequence vtq."_<queue>_front"
+--   writes   the tables of the queue, its functions, and the sequence vtq."_<queue>_front"; as vtq._drop_lost_members
 CREATE OR REPLACE FUNCTION vtq._create_missing(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -150,6 +156,9 @@ BEGIN
         RAISE EXCEPTION 'a table of queue "%" has been moved to %', queue, moved_table
             USING ERRCODE = 'VT004', SCHEMA = 'vtq', TABLE = queue, CONSTRAINT = 'table_moved',
                 HINT = format('Move it back: ALTER TABLE %s SET SCHEMA vtq;', moved_table);
+    END IF;
+    IF vtq._missing_member_table(ARRAY[queue]) IS NOT NULL THEN
+        PERFORM vtq._drop_lost_members(queue);
     END IF;
     IF to_regclass(format('vtq.%I', queue)) IS NULL THEN
         PERFORM vtq._create_live(q.queue, q.unlogged) FROM vtq._queue AS q WHERE q.queue = _create_missing.queue;

@@ -144,25 +144,33 @@ DECLARE
     wanted record := vtq._dlq_filter(filter);
     due timestamptz;
     ids bigint[];
+    moved_ids bigint[];
+    empty_ct integer := 0;
 BEGIN
     PERFORM vtq._check_dlq(queue);
     PERFORM vtq._check_qty(qty);
     due := vtq._redrive_due(delay);
-    EXECUTE format($sql$
-        SELECT ARRAY(
-            SELECT d.msg_id FROM vtq.%1$I AS d
-            WHERE %2$s AND NOT %3$s
-            ORDER BY d.dead_lettered_at, d.msg_id
-            LIMIT $4
-            FOR UPDATE SKIP LOCKED
-        )
-    $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)) INTO ids
-    USING wanted.dead_before, wanted.dead_after, wanted.rest, qty;
+    -- A sender may take a unique key at any moment. The next pass then selects another dead letter, because callers
+    -- stop when nothing has moved.
     LOOP
+        EXECUTE format($sql$
+            SELECT ARRAY(
+                SELECT d.msg_id FROM vtq.%1$I AS d
+                WHERE %2$s AND NOT %3$s
+                ORDER BY d.dead_lettered_at, d.msg_id
+                LIMIT $4
+                FOR UPDATE SKIP LOCKED
+            )
+        $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)) INTO ids
+        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty;
         BEGIN
-            RETURN vtq._redrive(queue, to_queue, vtq._untaken(queue, to_queue, ids), due, change, act, filter);
+            moved_ids := vtq._redrive(queue, to_queue, vtq._untaken(queue, to_queue, ids), due, change, act, filter);
+            -- A user's trigger can discard every row, so the passes are limited.
+            empty_ct := empty_ct + 1;
+            IF moved_ids <> '{}' OR ids = '{}' OR empty_ct = 10 THEN
+                RETURN moved_ids;
+            END IF;
         EXCEPTION WHEN unique_violation THEN
-            -- A sender took a unique key meanwhile, and has committed. The next pass skips the dead letter with that key.
             PERFORM vtq._require_new_snapshot(to_queue);
         END;
     END LOOP;
@@ -222,6 +230,29 @@ BEGIN
         vtq._taken_condition(queue, to_queue)
     ) INTO taken_ct USING wanted.dead_before, wanted.dead_after, wanted.rest;
     RETURN taken_ct;
+END;
+$$;
+
+-- vtq._has_untaken: whether a dead letter matches a filter and could be moved, even if another transaction has locked it.
+--   queue, to_queue, filter   as in vtq._redrive_some
+--   index    _<queue>_dlq_age, _<to_queue>_unique
+CREATE OR REPLACE FUNCTION vtq._has_untaken(queue text, to_queue text, filter jsonb)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+DECLARE
+    wanted record := vtq._dlq_filter(filter);
+    has_one boolean;
+BEGIN
+    EXECUTE format(
+        'SELECT EXISTS (SELECT FROM vtq.%I AS d WHERE %s AND NOT %s)', queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)
+    ) INTO has_one USING wanted.dead_before, wanted.dead_after, wanted.rest;
+    RETURN has_one;
 END;
 $$;
 

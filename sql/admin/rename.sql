@@ -1,4 +1,4 @@
--- Renaming queues.
+-- Renaming queues, and reusing their names.
 
 -- vtq.rename_queue: renames a queue. It keeps its messages, options, schedules and grants. The on_dead options of other
 -- queues follow the rename.
@@ -6,7 +6,7 @@
 --   new_name   see vtq._check_queue
 --   returns  nothing. The error for the old name reports the new one, until a queue with the old name is created
 --   writes   the catalog, and the names of the queue's tables, indexes, sequences and functions
---   raises   VT001, 22023, VT004; VT005 if new_name exists, if PGMQ clients use the queue, and as vtq._take_name; 55P03 if
+--   raises   VT001, 22023, VT004, 40001; VT005 if new_name exists, if PGMQ clients use the queue, and as vtq._take_name; 55P03 if
 --            its tables cannot be locked within 3 s
 -- Messages in flight can still be completed under the old name: see vtq._current_name.
 -- The old name stays in the headers of messages, in the blocks of dead letters and in attempts.
@@ -19,6 +19,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     tables CONSTANT text[] := ARRAY[queue, queue || '_dlq', queue || '_attempts', queue || '_archive', '_' || queue || '_removed'];
+    is_own_name boolean;
     missing text;
     statement text;
 BEGIN
@@ -31,6 +32,7 @@ BEGIN
     ELSIF vtq._is_known_to_pgmq(queue) THEN
         RAISE EXCEPTION 'queue "%" cannot be renamed: PGMQ clients use this name', queue USING ERRCODE = 'VT005';
     END IF;
+    is_own_name := vtq._current_name(new_name) = queue;
     PERFORM vtq._take_name(new_name, queue);
     SELECT t INTO missing FROM unnest(tables) AS t WHERE to_regclass(format('vtq.%I', t)) IS NULL LIMIT 1;
     IF FOUND THEN
@@ -44,9 +46,17 @@ BEGIN
         RAISE EXCEPTION 'queue "%" cannot be renamed now: another transaction has locked one of its tables for over 3 s', queue
             USING ERRCODE = '55P03', HINT = 'Try again. To find the transaction, run: SELECT * FROM vtq.doctor();';
     END;
+    PERFORM vtq._require_visible_rows(queue, '{_batch_count,_result,_subscription,_taken,_token_queue,_paced_redrive,_follow_up,_schedule}');
+    -- Batches may still count on a lost queue that had the new name.
+    PERFORM vtq._drop_lost_members(new_name);
+    PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));
     FOR statement IN SELECT s FROM vtq._renamings(queue, new_name, tables) AS s LOOP
         EXECUTE statement;
     END LOOP;
+    PERFORM vtq._continue_ids(new_name);
+    IF is_own_name THEN
+        UPDATE vtq._taken AS t SET is_final = false WHERE t.queue = '' AND t.unique_key = new_name;
+    END IF;
     PERFORM vtq._rename_in_catalogue(queue, new_name);
     -- The per-queue functions contain the names of the tables, so they are rebuilt.
     PERFORM vtq._create_functions(new_name);
@@ -168,7 +178,7 @@ $$;
 --   taker    the queue that is being renamed to it; null for a new queue
 --   writes   vtq._former
 --   raises   VT005 while messages that were read under this name are in flight in a renamed queue
--- Their acknowledgements would reach the wrong queue, whose message ids overlap with theirs.
+-- Their acknowledgements would reach the wrong queue.
 CREATE OR REPLACE FUNCTION vtq._take_name(name text, taker text)
 RETURNS void
 LANGUAGE plpgsql
@@ -195,4 +205,72 @@ BEGIN
         UPDATE vtq._former AS f SET forwarded_since = NULL WHERE _take_name.name IN (f.name, f.queue);
     END IF;
 END;
+$$;
+
+-- vtq._release_name: records the last ID that a queue has issued under its name, before it is renamed or dropped.
+--   queue        queue name; the caller has locked its tables
+--   has_results  whether senders may be waiting for its messages. It is stored as is_final: see vtq._last_foreign_id
+--   writes   vtq._taken. The row has an empty queue, and the name as its key. It is kept for 365 days, the longest keep of a result
+-- A waiter knows only a name and an ID. If the next queue of this name issued that ID again, it would get a stranger's result.
+CREATE OR REPLACE FUNCTION vtq._release_name(queue text, has_results boolean)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    at CONSTANT timestamptz := clock_timestamp();
+    last_id CONSTANT bigint := vtq._last_issued_id(queue);
+BEGIN
+    IF last_id IS NULL OR NOT has_table_privilege('vtq._taken', 'INSERT') OR NOT has_table_privilege('vtq._taken', 'UPDATE') THEN
+        RETURN;
+    END IF;
+    DELETE FROM vtq._taken AS t
+    WHERE t.ctid = ANY (ARRAY(
+        SELECT o.ctid FROM vtq._taken AS o WHERE o.queue = '' AND greatest(o.until, o.saved_until) < at LIMIT 1000 FOR UPDATE SKIP LOCKED
+    ));
+    DELETE FROM vtq._taken AS t
+    WHERE t.queue = '' AND t.unique_key = _release_name.queue AND t.msg_id < last_id AND (has_results OR NOT t.is_final);
+    INSERT INTO vtq._taken AS t (queue, unique_key, msg_id, until, is_final, saved_until)
+    VALUES ('', _release_name.queue, last_id, 'epoch', has_results, at + interval '365 days')
+    ON CONFLICT ON CONSTRAINT _taken_pk DO UPDATE SET is_final = t.is_final OR excluded.is_final, saved_until = excluded.saved_until;
+END;
+$$;
+
+-- vtq._continue_ids: advances the sequence of a queue that has just taken its name past the IDs of that name's earlier queues.
+--   queue    queue name; the caller has locked its tables
+--   writes   the sequence vtq."_<queue>_seq". A rollback does not undo this
+--   raises   40001
+CREATE OR REPLACE FUNCTION vtq._continue_ids(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    last_id bigint;
+BEGIN
+    IF has_table_privilege('vtq._taken', 'SELECT') THEN
+        IF vtq._may_hide_rows('vtq._taken', $sql$vtq._taken WHERE queue = '' AND unique_key = $1$sql$, queue) THEN
+            RAISE EXCEPTION 'queue name "%" may have been in use since this transaction began', queue
+                USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
+        END IF;
+        SELECT max(t.msg_id) INTO last_id FROM vtq._taken AS t WHERE t.queue = '' AND t.unique_key = _continue_ids.queue;
+    END IF;
+    IF last_id IS NULL AND has_table_privilege('vtq._former', 'SELECT') THEN
+        -- Release 0.1.0 recorded no ID at a rename.
+        SELECT vtq._last_issued_id(f.queue) INTO last_id FROM vtq._former AS f WHERE f.name = _continue_ids.queue;
+    END IF;
+    IF last_id > greatest(vtq._last_issued_id(queue), vtq._id_base()) THEN
+        PERFORM setval(format('vtq.%I', '_' || queue || '_seq'), last_id);
+    END IF;
+END;
+$$;
+
+-- vtq._last_issued_id: the last value of a queue's sequence; null if there is none, or the role may not read it.
+CREATE OR REPLACE FUNCTION vtq._last_issued_id(queue text)
+RETURNS bigint
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE WHEN has_sequence_privilege(s.ids, 'SELECT') THEN pg_sequence_last_value(s.ids) END
+    FROM to_regclass(format('vtq.%I', '_' || $1 || '_seq')) AS s (ids)
 $$;

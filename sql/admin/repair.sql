@@ -25,7 +25,7 @@ BEGIN
 END;
 $$;
 
--- vtq._repair_catalog: restores the queues that the catalog has lost, and advances its sequences.
+-- vtq._repair_catalog: restores the queues that the catalog has lost, advances its sequences, and repairs batches.
 --   writes   as vtq.create_queue
 CREATE OR REPLACE FUNCTION vtq._repair_catalog()
 RETURNS SETOF text
@@ -53,6 +53,7 @@ BEGIN
         END;
     END LOOP;
     RETURN QUERY SELECT r FROM vtq._advance_sequences(NULL) AS r;
+    PERFORM vtq._repair_batches(NULL);
 END;
 $$;
 
@@ -116,6 +117,7 @@ BEGIN
         ) AS t
         WHERE to_regclass(t.name) IS NULL;
         PERFORM vtq._create_missing(name);
+        PERFORM vtq._repair_batches(name);
         IF missing IS NOT NULL OR NOT is_rebuilt THEN
             RETURN NEXT format('queue "%s" was missing %s and was repaired', name, coalesce(missing, 'some of its functions'));
         END IF;

@@ -56,7 +56,7 @@ COMMENT ON FUNCTION vtq.acts(text)
 --            does not count as an attempt · taken: messages that were not restored because another message has their
 --            unique_key or id, or because a newer copy exists or has succeeded. After a retry or a move, also those that are
 --            running, completed or changed. Only the last call, which restores fewer than qty, counts these
---   writes   vtq._<queue>_removed and vtq.<queue> or vtq.<queue>_dlq
+--   writes   vtq._<queue>_removed and vtq.<queue> or vtq.<queue>_dlq; vtq._paced_redrive, to stop a redrive that is undone
 --   index    primary keys
 --   raises   VT001, 22023, VT004
 CREATE OR REPLACE FUNCTION vtq.undo(queue text, act bigint, qty integer DEFAULT 1000, OUT restored bigint, OUT taken bigint)
@@ -78,6 +78,7 @@ BEGIN
     PERFORM vtq._check_qty(qty);
     restored := 0;
     taken := 0;
+    PERFORM vtq._stop_undone_redrive(queue, act);
     EXECUTE format('SELECT r.verb FROM vtq.%I AS r WHERE r.act = $1 LIMIT 1', store) INTO verb USING act;
     IF verb IS NULL THEN
         RETURN;

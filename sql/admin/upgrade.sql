@@ -25,6 +25,7 @@ DECLARE
     );
     unused regprocedure;
     expired_oids oid[] := '{}';
+    shadowed_oids oid[] := '{}';
     has_dropped boolean := true;
 BEGIN
     FOR unused IN
@@ -35,11 +36,9 @@ BEGIN
             AND d.description ~ '^Private: (it may change or go at any release|retired by vtq .*)[.]$'
             AND p.oid <> ALL (current_oids) AND pg_has_role(p.proowner, 'USAGE')
     LOOP
-        -- Builds before 0.1.0 gave functions new arguments with defaults. Beside the old function, a call would be ambiguous.
-        IF vtq._retire(unused) OR EXISTS (
-            SELECT FROM pg_catalog.pg_proc AS o JOIN pg_catalog.pg_proc AS n ON n.proname = o.proname AND n.pronamespace = o.pronamespace
-            WHERE o.oid = unused AND n.oid = ANY (current_oids) AND o.pronargdefaults + n.pronargdefaults > 0
-        ) THEN
+        IF vtq._is_shadowed(unused, current_oids) THEN
+            shadowed_oids := shadowed_oids || unused::oid;
+        ELSIF vtq._retire(unused) THEN
             expired_oids := expired_oids || unused::oid;
         END IF;
     END LOOP;
@@ -50,11 +49,11 @@ BEGIN
             WITH retired AS MATERIALIZED (
                 SELECT p.oid, p.proname
                 FROM pg_catalog.pg_proc AS p
-                WHERE p.oid = ANY (expired_oids)
+                WHERE p.oid = ANY (expired_oids || shadowed_oids)
             )
             SELECT r.oid
             FROM retired AS r
-            WHERE NOT EXISTS (
+            WHERE r.oid = ANY (shadowed_oids) OR NOT EXISTS (
                 SELECT FROM pg_catalog.pg_proc AS caller
                 WHERE caller.oid <> ALL (current_oids || r.oid)
                     -- Per-queue functions that this transaction has rebuilt call only current functions.
@@ -71,6 +70,21 @@ BEGIN
         END LOOP;
     END LOOP;
 END;
+$$;
+
+-- vtq._is_shadowed: whether one of the current functions accepts every call of an old one, so that those calls are ambiguous.
+-- Builds before 0.1.0 gave functions further arguments with defaults.
+CREATE OR REPLACE FUNCTION vtq._is_shadowed(old regprocedure, current_oids oid[])
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT EXISTS (
+        SELECT FROM pg_catalog.pg_proc AS o JOIN pg_catalog.pg_proc AS n ON n.proname = o.proname AND n.pronamespace = o.pronamespace
+        WHERE o.oid = $1 AND n.oid = ANY ($2) AND n.pronargs - n.pronargdefaults <= o.pronargs
+            AND ARRAY(SELECT unnest(n.proargtypes) LIMIT o.pronargs) = ARRAY(SELECT unnest(o.proargtypes))
+    )
 $$;
 
 -- vtq._replace_migration_record: the trigger that lets a replicated row of vtq._migration replace the subscriber's own.

@@ -108,33 +108,37 @@ COMMENT ON FUNCTION vtq.batch_seal(bigint)
 --   batch_id  the batch. Nothing changes if it has succeeded
 --   qty       the maximum number of members in this call, 1 to 10000; call again until it returns 0. Null: all
 --   act       as in vtq.cancel_all. The operation can be undone in each queue, but the batch stays cancelled
---   returns  how many members were removed. Those that another transaction has locked are skipped
+--   returns  how many members were removed. It waits half a second for members that another transaction has locked, and
+--            then skips them with a WARNING
 --   writes   as vtq.cancel_all and vtq.batch_finish
 --   index    _<queue>_members
---   raises   VT009, 22023, VT004
+--   raises   VT009, 22023, VT004, 40001
+-- Waiting for a row lock could deadlock with a handler that has locked its member, and then adds another.
 CREATE OR REPLACE FUNCTION vtq.batch_cancel(batch_id bigint, qty integer DEFAULT NULL, act bigint DEFAULT 0)
 RETURNS bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
-SET enable_seqscan = off
-SET enable_bitmapscan = off
-SET jit = off
 AS $$
 DECLARE
     batch vtq._batch;
-    name text;
-    ids bigint[];
     removed_ct bigint := 0;
+    step record;
 BEGIN
     IF qty IS NOT NULL THEN
         PERFORM vtq._check_qty(qty);
     END IF;
     -- This waits for the transactions that are adding members, so that the next statements see those members.
+    IF vtq._reserve_batch_lock(batch_id) THEN
+        PERFORM pg_advisory_xact_lock(vtq._batch_lock(batch_id));
+    END IF;
     SELECT * INTO batch FROM vtq._batch AS b WHERE b.batch_id = batch_cancel.batch_id FOR UPDATE;
     IF NOT FOUND THEN
         PERFORM vtq._no_batch(batch_id);
     ELSIF batch.state = 'succeeded' THEN
         RETURN 0;
+    ELSIF vtq._may_hide_rows('vtq._batch_count', 'vtq._batch_count WHERE batch_id = $1', batch_id) THEN
+        RAISE EXCEPTION 'batch % may have gained members since this transaction began', batch_id
+            USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
     ELSIF batch.cancelled_at IS NULL THEN
         UPDATE vtq._batch AS b SET cancelled_at = clock_timestamp() WHERE b.batch_id = batch.batch_id;
     END IF;
@@ -146,17 +150,17 @@ BEGIN
     IF act = 0 THEN
         act := vtq._new_operation_id();
     END IF;
-    FOREACH name IN ARRAY vtq._batch_queues(batch_id) LOOP
-        WHILE (removed_ct < qty) IS NOT FALSE LOOP
-            EXECUTE format($sql$
-                SELECT ARRAY(
-                    SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id BETWEEN $1 AND $1 ORDER BY m.batch_id, m.msg_id LIMIT $2 FOR UPDATE SKIP LOCKED
-                )
-            $sql$, name) INTO ids USING batch_id, coalesce(qty - removed_ct, 10000);
-            EXIT WHEN ids = '{}';
-            PERFORM vtq._save_for_undo(name, 'cancel', ids, act, jsonb_build_object('batch_id', batch_id));
-            removed_ct := removed_ct + vtq._cancel(name, ids);
-        END LOOP;
+    FOR try IN REVERSE 20..0 LOOP
+        step := vtq._cancel_members(batch_id, qty, act);
+        removed_ct := removed_ct + step.removed_ct;
+        -- A caller that passes qty calls again.
+        EXIT WHEN NOT step.has_more OR qty IS NOT NULL AND removed_ct > 0;
+        IF try > 0 THEN
+            PERFORM pg_sleep(0.025);
+        ELSE
+            RAISE WARNING 'batch % still has queued members, because another transaction has locked them', batch_id
+                USING ERRCODE = '55P03', HINT = 'Cancel the batch again when that transaction has ended.';
+        END IF;
     END LOOP;
     IF NOT vtq.batch_seal(batch_id) THEN
         PERFORM vtq.batch_finish(ARRAY[batch_id]);
@@ -167,6 +171,44 @@ $$;
 
 COMMENT ON FUNCTION vtq.batch_cancel(bigint, integer, bigint)
     IS 'Cancels a batch and removes its queued members. Returns how many were removed. The batch sends on_end, but never on_success.';
+
+-- vtq._cancel_members: removes the queued members of a batch that no other transaction has locked.
+--   batch_id, qty, act   as in vtq.batch_cancel
+--   returns  removed_ct · has_more: whether members are still queued
+--   index    _<queue>_members
+CREATE OR REPLACE FUNCTION vtq._cancel_members(batch_id bigint, qty integer, act bigint, OUT removed_ct bigint, OUT has_more boolean)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+DECLARE
+    queues CONSTANT text[] := vtq._lock_batch_queues(batch_id);
+    members CONSTANT text := 'SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id BETWEEN $1 AND $1 ORDER BY m.batch_id, m.msg_id LIMIT $2';
+    name text;
+    ids bigint[];
+BEGIN
+    removed_ct := 0;
+    has_more := false;
+    FOREACH name IN ARRAY queues LOOP
+        CONTINUE WHEN to_regclass(format('vtq.%I', name)) IS NULL;
+        WHILE (removed_ct < qty) IS NOT FALSE LOOP
+            EXECUTE format('SELECT ARRAY(' || members || ' FOR UPDATE SKIP LOCKED)', name) INTO ids USING batch_id, coalesce(qty - removed_ct, 10000);
+            EXIT WHEN ids = '{}';
+            PERFORM vtq._save_for_undo(name, 'cancel', ids, act, jsonb_build_object('batch_id', batch_id));
+            removed_ct := removed_ct + vtq._cancel(name, ids);
+        END LOOP;
+    END LOOP;
+    FOREACH name IN ARRAY queues LOOP
+        CONTINUE WHEN has_more OR to_regclass(format('vtq.%I', name)) IS NULL;
+        EXECUTE format('SELECT EXISTS (' || members || ')', name) INTO has_more USING batch_id, 1;
+    END LOOP;
+    -- A locked member may have been moved to a further queue.
+    has_more := has_more OR vtq._batch_queues(batch_id) <> queues;
+END;
+$$;
 
 -- vtq._add_follow_up: validates and stores a follow-up.
 --   event      on_end or on_success
@@ -208,6 +250,7 @@ BEGIN
     END IF;
     -- A concurrent rename would miss the new row.
     EXECUTE format('LOCK TABLE vtq.%I IN ROW EXCLUSIVE MODE', name);
+    PERFORM vtq._require_same_queue(name);
     INSERT INTO vtq._follow_up (batch_id, event, queue, priority, max_attempts, policy, headers, message)
     VALUES (
         _add_follow_up.batch_id, _add_follow_up.event, name, due.level, (follow_up ->> 'max_attempts')::numeric,

@@ -1,4 +1,4 @@
--- Maintenance of batches, and the members of a queue that is dropped.
+-- Maintenance and repair of batches, and the members of a queue that is dropped.
 
 -- vtq._maintain_batches: finishes the batches of a queue, merges their counts, and deletes expired batches.
 --   queue    queue name
@@ -74,12 +74,14 @@ BEGIN
         LIMIT 10000
         FOR UPDATE SKIP LOCKED
     LOOP
-        PERFORM vtq._lock_batch_queues(expired_id);
-        SELECT n.queued + n.dead > 0 OR EXISTS (
-            SELECT FROM vtq._batch_count AS c WHERE c.batch_id = expired_id AND (c.is_pending OR c.counted_at > at - vtq._batch_retention())
-        )
-        INTO is_needed
-        FROM vtq._count_members(expired_id) AS n;
+        is_needed := vtq._missing_member_table(vtq._lock_batch_queues(expired_id)) IS NOT NULL;
+        IF NOT is_needed THEN
+            SELECT n.queued + n.dead > 0 OR EXISTS (
+                SELECT FROM vtq._batch_count AS c WHERE c.batch_id = expired_id AND (c.is_pending OR c.counted_at > at - vtq._batch_retention())
+            )
+            INTO is_needed
+            FROM vtq._count_members(expired_id) AS n;
+        END IF;
         IF is_needed THEN
             UPDATE vtq._batch AS b SET kept_until = at + interval '24 hours' WHERE b.batch_id = expired_id;
         ELSE
@@ -91,10 +93,41 @@ BEGIN
 END;
 $$;
 
+-- vtq._repair_batches: counts the members that queues have lost as dropped.
+--   queue    queue name; null: every queue that a batch has used
+--   writes   vtq._batch_count
+-- It changes nothing for a queue whose batches the role may not check. The finisher reports those.
+CREATE OR REPLACE FUNCTION vtq._repair_batches(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET lock_timeout = '200ms'
+AS $$
+DECLARE
+    names text[] := ARRAY[queue];
+    name text;
+BEGIN
+    IF has_table_privilege(to_regclass('vtq._batch_count'), 'DELETE') IS NOT TRUE OR current_setting('transaction_read_only')::boolean THEN
+        RETURN;
+    ELSIF queue IS NULL THEN
+        names := ARRAY(SELECT DISTINCT c.queue FROM vtq._batch_count AS c WHERE c.queue <> '' ORDER BY c.queue);
+    END IF;
+    FOREACH name IN ARRAY names LOOP
+        BEGIN
+            IF vtq._missing_member_table(ARRAY[name]) IS NULL OR vtq._may_have_lost_members(name) THEN
+                PERFORM vtq._drop_lost_members(name);
+            END IF;
+        EXCEPTION WHEN insufficient_privilege OR lock_not_available THEN
+        END;
+    END LOOP;
+END;
+$$;
+
 -- vtq._detach_batches: counts the members of a queue that is about to be dropped as dropped.
 --   queue    queue name
 --   returns  the batches that have used the queue and may now be able to end
 --   writes   vtq._batch_count
+--   raises   40001
 CREATE OR REPLACE FUNCTION vtq._detach_batches(queue text)
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -104,17 +137,24 @@ DECLARE
     relation regclass;
     batch_ids bigint[];
     member_cts bigint[];
+    damaged_ids bigint[];
 BEGIN
     FOREACH relation IN ARRAY ARRAY[to_regclass(format('vtq.%I', queue)), to_regclass(format('vtq.%I', queue || '_dlq'))] LOOP
         IF relation IS NOT NULL THEN
             EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', relation);
         END IF;
     END LOOP;
+    PERFORM vtq._require_visible_rows(queue, '{_batch_count}');
     IF NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.queue = _detach_batches.queue) THEN
         RETURN '{}';
     END IF;
+    damaged_ids := vtq._drop_lost_members(queue);
     FOREACH relation IN ARRAY ARRAY[to_regclass(format('vtq.%I', queue)), to_regclass(format('vtq.%I', queue || '_dlq'))] LOOP
         CONTINUE WHEN relation IS NULL;
+        IF NOT vtq._sees_all() THEN
+            -- This fails with 40001 for a member that has been acknowledged since the snapshot.
+            EXECUTE format('SELECT count(*) FROM (SELECT FROM %s AS m WHERE m.batch_id IS NOT NULL FOR UPDATE) AS l', relation);
+        END IF;
         EXECUTE format($sql$
             SELECT array_agg(g.batch_id), array_agg(g.member_ct)
             FROM (SELECT m.batch_id, count(*) AS member_ct FROM %s AS m WHERE m.batch_id IS NOT NULL GROUP BY m.batch_id) AS g
@@ -126,6 +166,6 @@ BEGIN
         UPDATE vtq._batch_count AS c SET queue = '' WHERE c.queue = _detach_batches.queue RETURNING c.batch_id, c.is_pending
     )
     SELECT ARRAY(SELECT DISTINCT d.batch_id FROM detached AS d WHERE d.is_pending) INTO batch_ids;
-    RETURN batch_ids;
+    RETURN batch_ids || damaged_ids;
 END;
 $$;

@@ -4,10 +4,11 @@
 --   id       the batch
 --   returns  one row. state: open · sealed · ended: no member was queued, but some had not succeeded · succeeded.
 --            total = queued + succeeded + dead + dropped, where queued includes running members, and dropped means
---            cancelled, purged or superseded · queues: those that members have entered · on_end_msg_id, on_success_msg_id:
+--            cancelled, purged, superseded or lost · queues: those that members have entered · on_end_msg_id, on_success_msg_id:
 --            the follow-ups, once they are sent · error: why a follow-up could not be sent · why: the state as a sentence
 --   index    _<queue>_members, _<queue>_dlq_members
---   raises   VT009, 22023
+--   raises   VT009, 22023, 40001
+-- While one of its queues lacks a table, error says so, and the members that cannot be found are shown as dropped.
 CREATE OR REPLACE FUNCTION vtq.batch_status(id bigint)
 RETURNS TABLE (
     batch_id bigint,
@@ -36,14 +37,19 @@ ROWS 1
 SET search_path = pg_catalog
 SET lock_timeout = '1s'
 AS $$
+DECLARE
+    damage CONSTANT text := 'table ' || vtq._missing_member_table(vtq._lock_batch_queues(id)) || ' is missing';
 BEGIN
-    PERFORM vtq._lock_batch_queues(id);
     RETURN QUERY
     SELECT b.batch_id, b.name, b.state, c.total, c.queued, c.succeeded, c.dead, c.dropped, c.queues, b.created_at, b.sealed_at,
-        b.cancelled_at, b.ended_at, b.succeeded_at, e.queue, e.msg_id, s.queue, s.msg_id, b.error,
-        vtq._explain_batch(b, c.queued, c.dead, c.dropped)
+        b.cancelled_at, b.ended_at, b.succeeded_at, e.queue, e.msg_id, s.queue, s.msg_id, coalesce(damage, b.error),
+        coalesce(damage || ', so its members cannot be counted. To repair it, run vtq migrate', vtq._explain_batch(b, c.queued, c.dead, c.dropped))
     FROM vtq._batch AS b
-    CROSS JOIN vtq._count_members(id) AS c
+    CROSS JOIN (
+        SELECT * FROM vtq._count_members(id) WHERE damage IS NULL
+        UNION ALL
+        SELECT * FROM vtq._count_surviving_members(id) WHERE damage IS NOT NULL
+    ) AS c
     LEFT JOIN vtq._follow_up AS e ON e.batch_id = b.batch_id AND e.event = 'on_end'
     LEFT JOIN vtq._follow_up AS s ON s.batch_id = b.batch_id AND s.event = 'on_success'
     WHERE b.batch_id = id;
@@ -129,6 +135,44 @@ $$;
 
 COMMENT ON FUNCTION vtq.batches(text, text, integer, bigint)
     IS 'Lists batches with their status, newest first: SELECT * FROM vtq.batches(''open'').';
+
+-- vtq._count_surviving_members: as vtq._count_members, for a batch that uses a missing table.
+-- Unless the batch has succeeded, every member that is not in one of the other tables counts as dropped.
+CREATE OR REPLACE FUNCTION vtq._count_surviving_members(
+    batch_id bigint,
+    OUT total bigint,
+    OUT queued bigint,
+    OUT succeeded bigint,
+    OUT dead bigint,
+    OUT dropped bigint,
+    OUT queues text[]
+)
+RETURNS record
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    stored record;
+    member_ct bigint;
+BEGIN
+    SELECT coalesce(sum(c.added_ct), 0) INTO total FROM vtq._batch_count AS c WHERE c.batch_id = _count_surviving_members.batch_id;
+    queues := vtq._batch_queues(batch_id);
+    queued := 0;
+    dead := 0;
+    FOR stored IN
+        SELECT s.suffix, to_regclass(format('vtq.%I', q.name || s.suffix)) AS relation
+        FROM unnest(queues) AS q (name) CROSS JOIN unnest('{"",_dlq}'::text[]) AS s (suffix)
+    LOOP
+        CONTINUE WHEN stored.relation IS NULL;
+        EXECUTE format('SELECT count(*) FROM %s AS m WHERE m.batch_id = $1', stored.relation) INTO member_ct USING batch_id;
+        queued := queued + CASE stored.suffix WHEN '' THEN member_ct ELSE 0 END;
+        dead := dead + CASE stored.suffix WHEN '' THEN 0 ELSE member_ct END;
+    END LOOP;
+    SELECT CASE b.state WHEN 'succeeded' THEN total ELSE 0 END INTO succeeded FROM vtq._batch AS b WHERE b.batch_id = _count_surviving_members.batch_id;
+    dropped := total - queued - succeeded - dead;
+END;
+$$;
 
 -- vtq._explain_batch: a sentence that explains what a batch is waiting for.
 --   queued, dead, dropped   as in vtq.batch_status

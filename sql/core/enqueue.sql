@@ -7,7 +7,8 @@
 --   from_queue  the queue that they come from, for redirected and moved
 --   due         when dead letters are due; null: now
 --   returns  the msg_id of each message, in order; null if another message has its unique key
---   writes   vtq.<queue>; vtq._taken for redriven; vtq._batch_count for members. The insert wakes sleeping workers
+--   writes   vtq.<queue>; vtq._taken for redriven; vtq._batch_count for members; vtq._result for awaited messages of another
+--            queue. The insert wakes sleeping workers
 --   raises   unique_violation if a message that is not new conflicts with one that the caller did not see. The caller then
 --            selects its messages again
 --
@@ -43,6 +44,7 @@ DECLARE
     entering vtq._message[] := '{}';
     keys text[] := '{}';
     has_members boolean := false;
+    has_awaited boolean := false;
     ids bigint[];
 BEGIN
     IF NOT is_new THEN
@@ -70,6 +72,7 @@ BEGIN
         entering := entering || m;
         keys := keys || m.unique_key;
         has_members := has_members OR m.batch_id IS NOT NULL;
+        has_awaited := has_awaited OR m.is_awaited IS TRUE;
     END LOOP;
 
     IF origin = 'scheduled' THEN
@@ -98,6 +101,9 @@ BEGIN
 
     IF num_nonnulls(VARIADIC keys) > 0 THEN
         PERFORM vtq._check_reentered_keys(queue, keys, ids, origin);
+    END IF;
+    IF has_awaited AND origin IN ('moved', 'redirected') THEN
+        PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN e.is_awaited THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
     END IF;
     IF keeps_ids THEN
         PERFORM vtq._yield_heads(queue, entering);

@@ -139,7 +139,7 @@ BEGIN
 END;
 $$;
 
--- vtq._batches_with_members: the batches in a list that have a member in a queue; all of them if the queue cannot be read.
+-- vtq._batches_with_members: the batches in a list that have a member in a queue; all of them if the queue exists but cannot be read.
 --   index    _<queue>_members
 -- The member with the highest ID is usually still queued, so a search from the end stops at its first index entry. One
 -- search in ten begins at the start, which marks the entries of acknowledged members as dead. Otherwise the last search
@@ -166,8 +166,11 @@ BEGIN
         )
     $sql$, queue, CASE WHEN random() < 0.1 THEN 'ASC' ELSE 'DESC' END) INTO ids USING batch_ids;
     RETURN ids;
-EXCEPTION WHEN insufficient_privilege OR undefined_table OR lock_not_available THEN
-    RETURN batch_ids;
+EXCEPTION
+    WHEN insufficient_privilege OR lock_not_available THEN
+        RETURN batch_ids;
+    WHEN undefined_table THEN
+        RETURN CASE WHEN vtq._may_have_lost_members(queue) THEN '{}' ELSE batch_ids END;
 END;
 $$;
 
@@ -217,18 +220,29 @@ DECLARE
     at timestamptz := clock_timestamp();
     batch vtq._batch;
     locked_queues text[];
+    name text;
     counts record;
     has_succeeded boolean;
     summary jsonb;
 BEGIN
     SELECT * INTO batch FROM vtq._batch AS b WHERE b.batch_id = _finish.batch_id AND b.state <> 'open' FOR UPDATE SKIP LOCKED;
-    IF NOT FOUND THEN
+    IF NOT FOUND OR vtq._is_gaining_members(batch_id) THEN
         RETURN false;
     END IF;
     locked_queues := vtq._lock_batch_queues(batch_id);
     IF NOT vtq._sees_all() THEN
         RETURN false;
     END IF;
+    FOREACH name IN ARRAY locked_queues LOOP
+        CONTINUE WHEN NOT vtq._may_have_lost_members(name);
+        BEGIN
+            PERFORM vtq._drop_lost_members(name, batch_id);
+        EXCEPTION WHEN insufficient_privilege THEN
+            RAISE EXCEPTION 'queue "%" may have lost members in a restore, and role "%" may not check that. Run vtq migrate', name, current_user
+                USING ERRCODE = '42501';
+        END;
+        locked_queues := vtq._lock_batch_queues(batch_id);
+    END LOOP;
     -- One statement counts the members and clears the pending rows, so a concurrent redrive keeps its row.
     WITH counted AS MATERIALIZED (
         SELECT c.*, c.queued = 0 AND c.queues = locked_queues AS is_drained FROM vtq._count_members(batch.batch_id) AS c
@@ -240,13 +254,14 @@ BEGIN
         INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at)
         SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), false, max(r.counted_at) FROM removed AS r GROUP BY r.batch_id, r.queue
     )
-    SELECT * INTO counts FROM counted;
+    SELECT n.*, EXISTS (SELECT FROM removed AS r WHERE r.is_pending) AS was_pending INTO counts FROM counted AS n;
     IF NOT counts.is_drained OR batch.state = 'succeeded' THEN
         RETURN false;
     END IF;
 
-    has_succeeded := counts.dead = 0 AND counts.dropped = 0 AND batch.cancelled_at IS NULL;
-    summary := to_jsonb(counts) - '{queued,queues,is_drained}'::text[]
+    -- An ended batch can succeed only after a member has returned. Otherwise its dead letters were lost.
+    has_succeeded := counts.dead = 0 AND counts.dropped = 0 AND batch.cancelled_at IS NULL AND (batch.state = 'sealed' OR counts.was_pending);
+    summary := to_jsonb(counts) - '{queued,queues,is_drained,was_pending}'::text[]
         || jsonb_build_object('batch_id', batch_id, 'name', batch.name, 'is_cancelled', batch.cancelled_at IS NOT NULL);
     PERFORM vtq._send_follow_up(batch_id, 'on_end', summary);
     IF has_succeeded THEN
@@ -274,8 +289,10 @@ DECLARE
     follow_up vtq._follow_up;
     m vtq._message;
 BEGIN
+    -- The lock waits for a concurrent rename of the follow-up's queue, and then returns the new name.
     SELECT * INTO follow_up FROM vtq._follow_up AS f
-    WHERE f.batch_id = _send_follow_up.batch_id AND f.event = _send_follow_up.event AND f.msg_id IS NULL;
+    WHERE f.batch_id = _send_follow_up.batch_id AND f.event = _send_follow_up.event AND f.msg_id IS NULL
+    FOR UPDATE;
     IF NOT FOUND THEN
         RETURN;
     END IF;

@@ -23,6 +23,8 @@ AS $$
             ('_' || $1 || '_removed', 'msg_id', '%s'),
             ($1 || '_archive', 'superseded_by', '(SELECT a.superseded_by FROM %s AS a ORDER BY a.msg_id DESC LIMIT 1000) AS a'),
             ('_taken', 'msg_id', '%s WHERE queue = %L'),
+            -- The IDs of earlier queues of this name: see vtq._release_name.
+            ('_taken', 'msg_id', '%s WHERE queue = '''' AND unique_key = %L'),
             ('_result', 'msg_id', '%s WHERE queue = %L'),
             ('_follow_up', 'msg_id', '%s WHERE queue = %L'),
             ('_tick', 'msg_id', '%s WHERE queue = %L'),

@@ -253,6 +253,30 @@ BEGIN
 END;
 $$;
 
+-- vtq._key_token_at: when a lane's rate allows a message that has not taken its token yet. It predicts vtq._key_slot.
+--   setting  the queue's catalogue row, with a key_rate set
+--   nth      1 for the next such message of the lane, 2 for the one after it, and so on
+--   at       now
+--   returns  a timestamp, now at the earliest
+CREATE OR REPLACE FUNCTION vtq._key_token_at(setting vtq._queue, lane text, nth bigint, at timestamptz)
+RETURNS timestamptz
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    spacing CONSTANT interval := setting.key_rate_interval / setting.key_rate_limit;
+    used timestamptz;
+BEGIN
+    -- A role whose privileges were granted by hand may lack this one.
+    IF has_table_privilege('vtq._rate', 'SELECT') THEN
+        SELECT least(r.used_until, at + setting.key_rate_interval + spacing * setting.exclusive_limit) INTO used
+        FROM vtq._rate AS r WHERE r.queue = setting.queue AND r.lane = _key_token_at.lane;
+    END IF;
+    RETURN greatest(at, greatest(used, at) + spacing * nth - setting.key_rate_interval);
+END;
+$$;
+
 -- vtq._shorten_key_waits: brings forward messages that were delayed by the queue's previous key_rate.
 --   queue    queue name
 --   writes   vtq.<queue>: heads that have never been delivered become due within the interval of the current key_rate,

@@ -86,7 +86,9 @@ $$;
 
 -- vtq._lock_for_members: checks that a batch accepts members, and keeps it from ending until the transaction ends.
 --   raises   VT009, VT005
--- Senders share this lock, and it does not conflict with a seal. Only the finisher and a cancel exclude it.
+-- Senders share these locks, and they do not conflict with a seal. Only the finisher and a cancel exclude them.
+-- The row lock alone is not enough. If it waits for an update that is rolled back, and another session changes the row before
+-- it continues, PostgreSQL can grant it on the old version of the row. The advisory lock shows such a sender.
 CREATE OR REPLACE FUNCTION vtq._lock_for_members(batch_id bigint)
 RETURNS void
 LANGUAGE plpgsql
@@ -95,6 +97,9 @@ AS $$
 DECLARE
     batch vtq._batch;
 BEGIN
+    IF vtq._reserve_batch_lock(batch_id) THEN
+        PERFORM pg_advisory_xact_lock_shared(vtq._batch_lock(batch_id));
+    END IF;
     SELECT * INTO batch FROM vtq._batch AS b WHERE b.batch_id = _lock_for_members.batch_id FOR KEY SHARE;
     IF NOT FOUND THEN
         PERFORM vtq._no_batch(batch_id);
@@ -107,6 +112,47 @@ BEGIN
         RAISE EXCEPTION 'batch % accepts no more members: it has %', batch_id, batch.state
             USING ERRCODE = 'VT005', HINT = 'Add members before the batch is sealed, or from the handler of a member.';
     END IF;
+END;
+$$;
+
+-- vtq._batch_lock: the key of a batch's advisory lock.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._batch_lock(batch_id bigint)
+RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT hashtextextended('vtq.batch.' || batch_id::text, 0) $$;
+
+-- vtq._reserve_batch_lock: whether this transaction may take the advisory lock of a batch.
+-- The server's lock table holds only a few thousand locks. So beyond 200 batches, a transaction relies on the row locks.
+CREATE OR REPLACE FUNCTION vtq._reserve_batch_lock(batch_id bigint)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    reserved bigint[] := coalesce(nullif(current_setting('vtq.locked_batches', true), ''), '{}');
+BEGIN
+    IF batch_id <> ALL (reserved) AND cardinality(reserved) < 200 THEN
+        reserved := set_config('vtq.locked_batches', (reserved || batch_id)::text, true);
+    END IF;
+    RETURN coalesce(batch_id = ANY (reserved), false);
+END;
+$$;
+
+-- vtq._is_gaining_members: whether another open transaction is adding members to a batch.
+--   batch_id  the caller has locked its row, so any later sender waits
+CREATE OR REPLACE FUNCTION vtq._is_gaining_members(batch_id bigint)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF pg_try_advisory_xact_lock(vtq._batch_lock(batch_id)) THEN
+        -- Rolling back the block releases the lock.
+        RAISE EXCEPTION USING ERRCODE = 'VT999';
+    END IF;
+    RETURN true;
+EXCEPTION WHEN SQLSTATE 'VT999' THEN
+    RETURN false;
 END;
 $$;
 
@@ -186,7 +232,8 @@ END;
 $$;
 
 -- vtq._lock_batch_queues: keeps the queues of a batch from being compacted, renamed or dropped until the transaction ends.
---   returns  as vtq._batch_queues
+--   returns  as vtq._batch_queues. A table of theirs may be missing
+--   raises   40001
 -- Call it before vtq._count_members takes its snapshot. A table that is compacted after a snapshot looks empty to it.
 CREATE OR REPLACE FUNCTION vtq._lock_batch_queues(batch_id bigint)
 RETURNS text[]
@@ -194,19 +241,43 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    queues text[] := vtq._batch_queues(batch_id);
+    queues text[];
+    locked text[] := '{}';
     name text;
 BEGIN
+    LOOP
+        queues := vtq._batch_queues(batch_id);
+        EXIT WHEN queues <@ locked;
+        PERFORM vtq._lock_tables(ARRAY(SELECT q.name || s.suffix FROM unnest(queues) AS q (name), unnest('{"",_dlq}'::text[]) AS s (suffix)));
+        locked := queues;
+    END LOOP;
     FOREACH name IN ARRAY queues LOOP
-        EXECUTE format('LOCK TABLE vtq.%I, vtq.%I IN ACCESS SHARE MODE', name, name || '_dlq');
+        PERFORM vtq._require_same_queue(name);
     END LOOP;
     RETURN queues;
+END;
+$$;
+
+-- vtq._missing_member_table: the first table for members that one of these queues lacks; null if there is none.
+CREATE OR REPLACE FUNCTION vtq._missing_member_table(queues text[])
+RETURNS text
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (
+        SELECT min(t.name) FROM unnest(queues) AS q (name) CROSS JOIN unnest('{"",_dlq}'::text[]) AS s (suffix)
+        CROSS JOIN LATERAL format('vtq.%I', q.name || s.suffix) AS t (name)
+        WHERE to_regclass(t.name) IS NULL
+    );
 END;
 $$;
 
 -- vtq._count_members: the exact counts of a batch.
 --   returns  total, queued, succeeded, dead, dropped, queues: as in vtq.batch_status
 --   index    _<queue>_members, _<queue>_dlq_members, _batch_count_pk
+--   raises   42P01 if a table is missing
 -- It is STABLE, so all its statements share the caller's snapshot. A member that moves between tables is counted once.
 CREATE OR REPLACE FUNCTION vtq._count_members(
     batch_id bigint,

@@ -40,7 +40,7 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 DECLARE
-    to_queue text := vtq._notice_queue(on_dead);
+    to_queue text := vtq._lock_current_name(vtq._notice_queue(on_dead));
     every interval := vtq._seconds('every', on_dead -> 'every', '1 s', '365 days');
     notices jsonb[];
     notice jsonb;

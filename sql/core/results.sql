@@ -83,7 +83,8 @@ COMMENT ON FUNCTION vtq.ack_with_result(text, bigint, integer, jsonb, integer)
 --   msg_ids  the messages
 --   returns  one row per distinct ID, in order. state: pending, the message is queued · done · dead · cancelled · purged ·
 --            superseded · moved, to another queue · invalid_result, it is done but its result could not be stored ·
---            unknown, no result was requested, or it has expired · error: a sentence for every state but pending and done
+--            unknown, no result was requested, it has expired, or an earlier queue of this name issued the ID ·
+--            error: a sentence for every state but pending and done
 --   index    primary keys
 --   raises   VT001, 22023
 -- It is not STABLE, because a table that is compacted after the caller's snapshot would look empty.
@@ -94,8 +95,9 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 SET jit = off
 AS $$
+DECLARE
+    name CONSTANT text := vtq._lock_current_name(queue);
 BEGIN
-    queue := (vtq._setting(vtq._current_name(queue))).queue;
     IF msg_ids IS NULL THEN
         RAISE EXCEPTION 'msg_ids is null, but must be an array' USING ERRCODE = '22023';
     END IF;
@@ -103,18 +105,19 @@ BEGIN
         SELECT i.msg_id, CASE WHEN m.is_awaited THEN 'pending' ELSE coalesce(r.state, 'unknown') END, r.result,
             CASE
                 WHEN m.is_awaited THEN NULL
+                WHEN i.is_foreign THEN 'this ID was issued by an earlier queue of this name, which has been renamed or dropped'
                 WHEN r.state IS NOT NULL THEN r.error
                 WHEN m.msg_id IS NOT NULL THEN 'no result was requested for this message'
                 ELSE 'the message does not exist, no result was requested for it, or its result has expired'
             END,
             r.ended_at
-        FROM (SELECT DISTINCT u.msg_id FROM unnest($2) AS u (msg_id) WHERE u.msg_id IS NOT NULL) AS i
-        LEFT JOIN LATERAL (SELECT q.msg_id, q.is_awaited FROM vtq.%I AS q WHERE q.msg_id = i.msg_id OFFSET 0) AS m ON true
+        FROM (SELECT DISTINCT u.msg_id, (u.msg_id <= $3) IS TRUE AS is_foreign FROM unnest($2) AS u (msg_id) WHERE u.msg_id IS NOT NULL) AS i
+        LEFT JOIN LATERAL (SELECT q.msg_id, q.is_awaited FROM vtq.%I AS q WHERE q.msg_id = i.msg_id AND NOT i.is_foreign OFFSET 0) AS m ON true
         LEFT JOIN LATERAL (
-            SELECT s.* FROM vtq._readable_result AS s WHERE s.queue = $1 AND s.msg_id = i.msg_id AND m.msg_id IS NULL OFFSET 0
+            SELECT s.* FROM vtq._readable_result AS s WHERE s.queue = $1 AND s.msg_id = i.msg_id AND m.msg_id IS NULL AND NOT i.is_foreign OFFSET 0
         ) AS r ON true
         ORDER BY i.msg_id
-    $sql$, queue) USING queue, msg_ids;
+    $sql$, name) USING name, msg_ids, CASE WHEN name = queue THEN vtq._last_foreign_id(name) END;
 END;
 $$;
 
@@ -140,12 +143,13 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
+    given CONSTANT text := queue;
     span interval;
     until timestamptz;
     pending_ids bigint[];
     id bigint;
 BEGIN
-    queue := (vtq._setting(vtq._current_name(queue))).queue;
+    queue := vtq._lock_current_name(queue);
     IF timeout IS NULL THEN
         RAISE EXCEPTION 'timeout is null, but must be from 1 ms to 1 hour' USING ERRCODE = '22023';
     END IF;
@@ -171,12 +175,31 @@ BEGIN
     SELECT r.*, r.state = 'pending' AND coalesce((
         SELECT w.watched_until >= until FROM vtq._readable_result AS w WHERE w.queue = queue AND w.msg_id = r.msg_id
     ), false)
-    FROM vtq.results(queue, msg_ids) AS r;
+    FROM vtq.results(given, msg_ids) AS r;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.watch_results(text, bigint[], interval)
     IS 'Like vtq.results, but for the given time the end of a pending message also notifies the channel `vtq_result`.';
+
+-- vtq._last_foreign_id: the last ID that earlier queues with results have issued under this name; null if there is none.
+--   index    _taken_pk
+-- A new queue continues after that ID: see vtq._release_name. A queue that is renamed to this name may already have lower
+-- ones. Their senders still use its former name.
+CREATE OR REPLACE FUNCTION vtq._last_foreign_id(queue text)
+RETURNS bigint
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    -- A role whose privileges were granted by hand may lack this one.
+    IF NOT has_table_privilege('vtq._taken', 'SELECT') THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT max(t.msg_id) FROM vtq._taken AS t WHERE t.queue = '' AND t.unique_key = _last_foreign_id.queue AND t.is_final);
+END;
+$$;
 
 -- vtq._ack_results: acknowledges a worker's messages with their results.
 --   queue, msg_ids, read_cts, holder, returns   as in vtq.ack
@@ -300,7 +323,73 @@ BEGIN
         RETURNING r.msg_id, r.watched_until
     )
     SELECT array_agg(e.msg_id) INTO watched_ids FROM ended AS e WHERE e.watched_until > at;
-    PERFORM pg_notify('vtq_result', _end_results.queue || '/' || w.msg_id) FROM unnest(watched_ids) AS w (msg_id);
+    IF watched_ids IS NOT NULL THEN
+        PERFORM vtq._notify_waiters(queue, watched_ids);
+    END IF;
+END;
+$$;
+
+-- vtq._notify_waiters: notifies the waiters of messages, also under the former names that they may still use.
+--   writes   nothing; NOTIFY vtq_result, unless the transaction has set vtq.notify to off
+CREATE OR REPLACE FUNCTION vtq._notify_waiters(queue text, msg_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    names text[] := ARRAY[queue];
+BEGIN
+    IF current_setting('vtq.notify', true) = 'off' THEN
+        RETURN;
+    ELSIF has_table_privilege('vtq._former', 'SELECT') THEN
+        names := names || ARRAY(SELECT f.name FROM vtq._former AS f WHERE f.queue = _notify_waiters.queue AND f.forwarded_since IS NOT NULL);
+    END IF;
+    PERFORM pg_notify('vtq_result', n.name || '/' || w.msg_id) FROM unnest(names) AS n (name) CROSS JOIN unnest(msg_ids) AS w (msg_id);
+END;
+$$;
+
+-- vtq._move_requests: repeats the requests for the results of messages that have entered another queue.
+--   old_ids, new_ids   their IDs in from_queue and in queue, paired by position; nulls are ignored
+--   writes   vtq._result
+--   index    primary key
+CREATE OR REPLACE FUNCTION vtq._move_requests(from_queue text, old_ids bigint[], queue text, new_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    INSERT INTO vtq._writable_result (queue, msg_id, keep, expires_at)
+    SELECT _move_requests.queue, i.new_id, k.keep, clock_timestamp() + k.keep
+    FROM unnest(old_ids, new_ids) AS i (old_id, new_id)
+    CROSS JOIN LATERAL coalesce(
+        (SELECT r.keep FROM vtq._writable_result AS r WHERE r.queue = from_queue AND r.msg_id = i.old_id), vtq._default_keep()
+    ) AS k (keep)
+    WHERE i.old_id IS NOT NULL AND i.new_id IS NOT NULL
+    ON CONFLICT DO NOTHING;
+END;
+$$;
+
+-- vtq._drop_results: deletes the results of a queue that is being dropped, and notifies their waiters.
+--   queue    queue name. The caller has locked its tables, so no ack is waiting for a result's row
+--   returns  whether there were any
+--   writes   vtq._result
+CREATE OR REPLACE FUNCTION vtq._drop_results(queue text)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    at timestamptz := clock_timestamp();
+    dropped record;
+BEGIN
+    WITH removed AS (
+        DELETE FROM vtq._writable_result AS r WHERE r.queue = _drop_results.queue RETURNING r.msg_id, r.watched_until
+    )
+    SELECT count(*) AS ct, array_agg(r.msg_id) FILTER (WHERE r.watched_until > at) AS watched_ids INTO dropped FROM removed AS r;
+    PERFORM vtq._notify_waiters(queue, dropped.watched_ids);
+    RETURN dropped.ct > 0;
 END;
 $$;
 

@@ -49,6 +49,13 @@ BEGIN
     IF m.state = 'ready' AND (setting.paused_until > at) IS NOT TRUE THEN
         SELECT l.says, l.next_at INTO limited_by, next_token FROM vtq._limited_by(queue, setting, at) AS l;
         limited_by := coalesce(limited_by, breaker.sentence);
+    ELSIF m.state IN ('waiting', 'delayed') AND m.lane IS NOT NULL AND setting.key_rate_limit IS NOT NULL THEN
+        next_token := vtq._held_by_key_rate(setting, m.lane, m.awaits_turn, m.due_at, at);
+        limited_by := format(
+            '%s "%s" is limited to %s per %s (key_rate); its next delivery is allowed at ',
+            CASE WHEN vtq._is_group(m.lane) THEN 'group' ELSE 'exclusive_key' END, substr(m.lane, 3), setting.key_rate_limit,
+            vtq._span(setting.key_rate_interval)
+        ) || vtq._iso(next_token) || ', in ' || vtq._span(next_token - at);
     END IF;
     result := result || vtq._explain_membership(m.batch_id) || jsonb_build_object(
         'where', 'live',
@@ -56,10 +63,10 @@ BEGIN
         'circuit_breaker', breaker.state,
         'state', m.state,
         'why', CASE
+            WHEN limited_by IS NOT NULL THEN limited_by
             WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.due_at, at)
             WHEN m.state = 'superseded'
                 THEN format('superseded by message %s; the next sweep will archive it', vtq._superseder(queue, msg_id, m.unique_key))
-            WHEN limited_by IS NOT NULL THEN limited_by
             WHEN waits_for_dlq THEN format(
                 'cannot be dead-lettered because table %s is missing; recreate it with SELECT vtq.create_queue(%L)',
                 format('vtq.%I', queue || '_dlq'), queue
@@ -75,7 +82,7 @@ BEGIN
             WHEN 'in_flight' THEN m.vt
             WHEN 'delayed' THEN m.ready_at
             WHEN 'retrying' THEN m.ready_at
-            WHEN 'waiting' THEN CASE WHEN m.due_at > at THEN m.due_at END
+            WHEN 'waiting' THEN CASE WHEN m.due_at > at THEN m.due_at ELSE next_token END
             WHEN 'ready' THEN next_token
         END),
         'attempt', m.attempt,
@@ -251,6 +258,37 @@ BEGIN
     ELSE
         next_at := NULL;
     END IF;
+END;
+$$;
+
+-- vtq._held_by_key_rate: until when key_rate holds back a message that is waiting or delayed; null if something else does.
+--   setting  the queue's catalogue row, with a key_rate set
+--   lane, awaits_turn, due_at   the message's values
+--   at       the current time
+--   index    _<queue>_lanes
+CREATE OR REPLACE FUNCTION vtq._held_by_key_rate(setting vtq._queue, lane text, awaits_turn boolean, due_at timestamptz, at timestamptz)
+RETURNS timestamptz
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    slot_ct CONSTANT integer := vtq._slot_ct(lane, setting.exclusive_limit);
+    next_ct integer;
+    head_ct integer;
+BEGIN
+    IF NOT awaits_turn THEN
+        -- A head has taken its token in advance, and is due when that becomes valid.
+        RETURN CASE WHEN vtq._key_token_at(setting, lane, 0, at) >= due_at THEN due_at END;
+    ELSIF due_at > at OR EXISTS (SELECT FROM vtq._paused_groups(setting.queue, ARRAY[lane])) THEN
+        RETURN NULL;
+    END IF;
+    next_ct := cardinality(vtq._next_ids(setting.queue, ARRAY[lane], at));
+    EXECUTE format('SELECT count(*) FROM (SELECT FROM vtq.%I AS m WHERE m.lane = $1 AND vtq._is_head(m) LIMIT $2) AS h', setting.queue)
+    INTO head_ct USING lane, slot_ct;
+    RETURN CASE WHEN head_ct + next_ct < slot_ct THEN nullif(vtq._key_token_at(setting, lane, next_ct + 1, at), at) END;
 END;
 $$;
 

@@ -115,6 +115,8 @@ COMMENT ON FUNCTION vtq.errors(text, timestamptz, timestamptz)
 -- last 100 pages are read, however large the archive is. For a queue that does not archive, the values are the workers'
 -- statistics for the last full minute (see vtq.figures). They are null if no worker has reported any. SQL workers never
 -- report statistics.
+-- The messages that PGMQ's clients archive are added. Those that they delete leave no trace, so done_ct is null instead of 0
+-- if such clients have the queue and no completed message is known.
 CREATE OR REPLACE FUNCTION vtq.throughput(queues text[] DEFAULT NULL)
 RETURNS TABLE (
     queue_name text,
@@ -136,20 +138,24 @@ AS $$
 DECLARE
     pages_read CONSTANT bigint := 100;
     at timestamptz := clock_timestamp();
+    midnight timestamptz := date_trunc('day', at, 'GMT');
     name text;
     tails text;
     is_cut boolean;
+    by_pgmq record;
 BEGIN
     FOREACH name IN ARRAY vtq._select_queues(queues) LOOP
         queue_name := name;
-        -- The last pages of today, and of yesterday for the minute after midnight.
+        -- The last pages of today, and of yesterday for the minute after midnight. They are read through the parent table,
+        -- because roles have no privileges on the partitions. The parameters $3 to $5 are the bounds of the two days.
         SELECT string_agg(format(
-            'SELECT a.*, %L::boolean AS is_today FROM %s AS a WHERE a.ctid >= %L AND a.superseded_by IS NULL',
-            d.back = 0, d.partition, format('(%s,0)', greatest(d.pages - pages_read, 0))
+            'SELECT a.*, %L::boolean AS is_today FROM vtq.%I AS a'
+                ' WHERE a.archived_at >= $%s AND a.archived_at < $%s AND a.ctid >= %L AND a.superseded_by IS NULL',
+            d.back = 0, name || '_archive', 4 - d.oldest, 5 - d.back, format('(%s,0)', greatest(d.pages - pages_read, 0))
         ), ' UNION ALL '), bool_or(d.back = 0 AND d.pages > pages_read)
         INTO tails, is_cut
         FROM (
-            SELECT min(b.back) AS back, t.partition, pg_relation_size(t.partition) / current_setting('block_size')::bigint AS pages
+            SELECT min(b.back) AS back, max(b.back) AS oldest, pg_relation_size(t.partition) / current_setting('block_size')::bigint AS pages
             FROM generate_series(0, 1) AS b (back)
             CROSS JOIN LATERAL vtq._partition_for(name, (at AT TIME ZONE 'UTC')::date - b.back) AS t (partition)
             WHERE t.partition IS NOT NULL
@@ -181,11 +187,27 @@ BEGIN
                     ) AS c
                 $sql$, tails)
                 INTO done_ct, last_done_at, run_p50, run_p95, wait_p50, wait_p95, estimated
-                USING at, is_cut;
+                USING at, is_cut, midnight - interval '24 hours', midnight, midnight + interval '24 hours';
             ELSE
                 SELECT m.done_ct, m.last_done_at, m.run[1], m.run[2], m.wait[1], m.wait[2], false
                 INTO done_ct, last_done_at, run_p50, run_p95, wait_p50, wait_p95, estimated
                 FROM vtq._last_minute(name) AS m;
+            END IF;
+            IF vtq._pgmq_archive(name) IS NOT NULL THEN
+                SELECT p.* INTO by_pgmq FROM vtq._pgmq_archived(name, at - interval '1 min') AS p;
+                IF by_pgmq.is_cut THEN
+                    by_pgmq.done_ct := round(by_pgmq.done_ct * 60 / greatest(extract(epoch FROM at - by_pgmq.first_at), 0.001));
+                    estimated := true;
+                END IF;
+                -- Percentiles cannot be combined, so they come from the archive with more messages.
+                IF by_pgmq.done_ct > coalesce(done_ct, 0) THEN
+                    SELECT by_pgmq.run[1], by_pgmq.run[2], by_pgmq.wait[1], by_pgmq.wait[2], coalesce(estimated, false)
+                    INTO run_p50, run_p95, wait_p50, wait_p95, estimated;
+                END IF;
+                IF by_pgmq.last_done_at >= midnight - interval '24 hours' THEN
+                    last_done_at := greatest(last_done_at, by_pgmq.last_done_at);
+                END IF;
+                done_ct := CASE WHEN last_done_at IS NOT NULL THEN coalesce(done_ct, 0) + coalesce(by_pgmq.done_ct, 0) END;
             END IF;
             RETURN NEXT;
             -- Rolling back the block releases this queue's locks, which would otherwise add up.

@@ -162,8 +162,8 @@ $$;
 --   at               the current time
 --   index    _<queue>_line
 -- Such a client is not listed in vtq._worker. It shows by a lease without a holder, by a read that has not committed yet,
--- or by a message archived in the last minute. The archive does not count while it may be the work of a worker that has
--- since stopped.
+-- by a message archived in the last minute, or by a recent read through schema pgmq. The archives do not count while they
+-- may be the work of a worker that has since stopped.
 CREATE OR REPLACE FUNCTION vtq._has_unnamed_consumer(queue text, setting vtq._queue, at timestamptz)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -177,6 +177,9 @@ DECLARE
     has_lease boolean;
     has_row_lock boolean;
 BEGIN
+    IF vtq._has_pgmq_reader(queue) THEN
+        RETURN true;
+    END IF;
     -- Leased and locked messages are at the front of the queue.
     EXECUTE format($sql$
         SELECT bool_or(f.vt > $2 AND f.holder IS NULL), bool_or(f.is_locked)
@@ -298,7 +301,7 @@ BEGIN
 END;
 $$;
 
--- vtq._recently_archived: counts the messages of a queue that succeeded recently.
+-- vtq._recently_archived: counts the messages of a queue that succeeded recently, including the ones that PGMQ's clients archived.
 --   queue, setting   the queue name and its catalogue row
 --   from_at          the start of the period, at most a day ago
 --   returns  done_ct: a lower bound · last_done_at. Both are null if the queue has no archive that the caller may read
@@ -326,10 +329,11 @@ DECLARE
     day timestamptz;
     pages bigint;
 BEGIN
+    SELECT p.done_ct, p.last_done_at INTO done_ct, last_done_at FROM vtq._pgmq_archived(queue, from_at) AS p WHERE p.done_ct > 0;
     IF setting.on_ack <> 'archive' OR has_table_privilege(archive, 'SELECT') IS NOT TRUE THEN
         RETURN;
     END IF;
-    done_ct := 0;
+    done_ct := coalesce(done_ct, 0);
     FOR day IN SELECT generate_series(date_trunc('day', from_at), clock_timestamp(), '1 day') LOOP
         pages := pg_relation_size(vtq._partition_for(queue, day::date)) / current_setting('block_size')::integer;
         CONTINUE WHEN coalesce(pages, 0) = 0;

@@ -144,15 +144,17 @@ $$;
 --   setting  the queue's catalogue row
 --   lane     SQL for the lane, which is not paused
 --   returns  SQL with $2 for the current time. Its columns are msg_id, and arrives_at of the lane's first arrival. It returns
---            no row for a lane without due arrivals
+--            no row for a lane without due arrivals, and omits the messages that key_rate holds back
 CREATE OR REPLACE FUNCTION vtq._slot_holders(setting vtq._queue, lane text)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT format($sql$
-        SELECT c.msg_id, first.arrives_at
+    SELECT format(CASE WHEN setting.key_rate_limit IS NULL THEN '%s' ELSE $sql$
+        SELECT h.* FROM (%s) AS h WHERE h.nth = 0 OR vtq._key_token_at((SELECT vtq._setting(%L)), %s, h.nth, $2) <= $2
+    $sql$ END, format($sql$
+        SELECT c.msg_id, first.arrives_at%4$s
         FROM (
             -- With "=" on the lane, the planner could choose _<queue>_arrivals and scan it once per lane.
             SELECT a.arrives_at FROM vtq.%1$I AS a WHERE a.lane BETWEEN %2$s AND %2$s AND vtq._is_arriving(a)
@@ -174,7 +176,9 @@ AS $$
             ORDER BY is_head DESC, is_last, lane_place, msg_id
             LIMIT vtq._slot_ct(%2$s, %3$s)
         ) AS c
-    $sql$, setting.queue, lane, setting.exclusive_limit)
+    $sql$, setting.queue, lane, setting.exclusive_limit, CASE WHEN setting.key_rate_limit IS NOT NULL THEN
+        ', count(*) FILTER (WHERE NOT c.is_head) OVER (ORDER BY c.is_head DESC, c.is_last, c.lane_place, c.msg_id) AS nth'
+    END), setting.queue, lane)
 $$;
 
 -- vtq._next_ids_sql: the argument next_ids of vtq._state, for a statement that tests many rows m.

@@ -105,7 +105,7 @@ COMMENT ON FUNCTION vtq.figures(text, timestamptz, interval)
 --   returns  as vtq.figures
 --   index    _<queue>_attempts_age
 -- For a large archive, it reads a random sample of 2000 pages and scales the counts up. It also samples the attempts if
--- over 100,000 ended in the period.
+-- over 100,000 ended in the period. The archive of PGMQ's clients is sampled separately.
 CREATE OR REPLACE FUNCTION vtq._archived_stats(queue text, from_at timestamptz, duration interval, until timestamptz)
 RETURNS TABLE (
     began_at timestamptz,
@@ -137,6 +137,11 @@ DECLARE
     );
     share double precision := least(1, pages_read / greatest(pages, 1));
     attempts_share double precision;
+    pgmq_archive regclass := vtq._readable_pgmq_archive(queue);
+    pgmq_share double precision := (
+        SELECT least(1, pages_read * current_setting('block_size')::integer / greatest(sum(pg_relation_size(t.relid)), 1))
+        FROM (SELECT pgmq_archive AS relid UNION SELECT p.relid FROM pg_partition_tree(pgmq_archive) AS p) AS t
+    );
 BEGIN
     EXECUTE format($sql$
         SELECT least(1, $2 * current_setting('block_size')::integer / pg_relation_size(%2$L))
@@ -144,24 +149,31 @@ BEGIN
     $sql$, queue || '_attempts', format('vtq.%I', queue || '_attempts')) INTO attempts_share USING from_at, pages_read;
     RETURN QUERY EXECUTE format($sql$
         WITH done AS (
-            SELECT d.step_at, round(count(*) / $5)::bigint AS ct,
+            SELECT d.step_at, round(sum(1 / d.share))::bigint AS ct,
                 percentile_disc('{0.5,0.95,0.99}'::float8[]) WITHIN GROUP (ORDER BY d.waited) AS wait,
                 percentile_disc('{0.5,0.95,0.99}'::float8[]) WITHIN GROUP (ORDER BY d.ran) AS run
             FROM (
                 SELECT date_bin($3, a.archived_at, $2) AS step_at, a.archived_at - a.last_read_at AS ran,
-                    CASE WHEN a.read_ct = 1 THEN a.last_read_at - a.enqueued_at END AS waited
-                FROM vtq.%I AS a TABLESAMPLE SYSTEM (100 * $5)
-                WHERE a.archived_at >= $2 AND a.superseded_by IS NULL
+                    CASE WHEN a.read_ct = 1 THEN a.last_read_at - a.enqueued_at END AS waited, a.share
+                FROM (
+                    SELECT v.enqueued_at, v.last_read_at, v.archived_at, v.read_ct, $5 AS share
+                    FROM vtq.%I AS v TABLESAMPLE SYSTEM (100 * $5)
+                    WHERE v.superseded_by IS NULL
+                    %s
+                ) AS a
+                WHERE a.archived_at >= $2
             ) AS d
             GROUP BY d.step_at
         )
         SELECT s.step_at, coalesce(d.ct, 0), coalesce(f.retried, 0), coalesce(f.died, 0),
-            d.wait[1], d.wait[2], d.wait[3], d.run[1], d.run[2], d.run[3], least($5, $6) < 1
+            d.wait[1], d.wait[2], d.wait[3], d.run[1], d.run[2], d.run[3], least($5, $6, $7) < 1
         FROM generate_series($2, $4, $3) AS s (step_at)
         LEFT JOIN done AS d ON d.step_at = s.step_at
         LEFT JOIN vtq._failures($1, $2, $3, $2, $6) AS f ON f.step_at = s.step_at
         ORDER BY s.step_at
-    $sql$, archive) USING queue, from_at, duration, until, share, coalesce(attempts_share, 1);
+    $sql$, archive, 'UNION ALL SELECT p.enqueued_at, p.last_read_at, p.archived_at, p.read_ct, $7 FROM ' || pgmq_archive::text
+        || ' AS p TABLESAMPLE SYSTEM (100 * $7)')
+    USING queue, from_at, duration, until, share, coalesce(attempts_share, 1), pgmq_share;
 END;
 $$;
 

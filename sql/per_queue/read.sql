@@ -59,6 +59,8 @@ BEGIN
     END IF;
     duration := vtq._lease_duration(visibility_timeout, setting.visibility_timeout);
     IF setting.paused_until > started THEN
+        -- A pause or a limit does not hold back the follow-ups of batches. See step 3.
+        PERFORM vtq._sweep_batches('QUEUE') WHERE is_from_start AND pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0;
         RETURN;
     END IF;
     IF setting.has_arrivals THEN
@@ -81,6 +83,7 @@ BEGIN
         quota := vtq._take_quota('QUEUE', qty, started);
         allowed := quota.allowed;
         IF allowed = 0 THEN
+            PERFORM vtq._sweep_batches('QUEUE') WHERE is_from_start AND pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0;
             RETURN;
         END IF;
     END IF;

@@ -101,7 +101,7 @@ $$;
 
 -- pgmq._detach: drops a queue's objects in schema pgmq.
 --   queue    the queue's name in vtq; no error if it is not a PGMQ queue
---   writes   pgmq.meta, vtq._subscription, pgmq.notify_insert_throttle; the objects of pgmq._attach
+--   writes   pgmq.meta, vtq._subscription, vtq._sleeper, pgmq.notify_insert_throttle; the objects of pgmq._attach
 -- vtq.drop_queue calls it, because PostgreSQL does not drop a table that a rule refers to.
 CREATE OR REPLACE FUNCTION pgmq._detach(queue text)
 RETURNS void
@@ -133,6 +133,8 @@ BEGIN
         SELECT string_agg(format('DROP FUNCTION IF EXISTS %s;', pgmq._per_queue_function(queue, v.operation)), ' ')
         FROM unnest(pgmq._per_queue_operations()) AS v (operation)
     );
+    -- This comes last, because a reader locks the row after the tables.
+    DELETE FROM vtq._sleeper AS s WHERE s.queue = '_pgmq' AND s.worker_id = _detach.queue;
 END;
 $$;
 

@@ -20,6 +20,7 @@ DECLARE
     started timestamptz := clock_timestamp();
     heads bigint[];
     ids bigint[];
+    found_ct integer;
 BEGIN
     EXECUTE format(
         $sql$
@@ -56,10 +57,17 @@ BEGIN
                     ORDER BY position
                     LIMIT $2
                 ) AS p
-            $sql$, relation
+            $sql$, pgmq._table(queue_name)
         ) INTO ids USING started, qty, heads, strategy;
     END IF;
     RETURN QUERY SELECT l.* FROM pgmq._lease(relation, queue_name, ids, vt) AS l ORDER BY array_position(ids, l.msg_id);
+    GET DIAGNOSTICS found_ct = ROW_COUNT;
+    IF found_ct = 0 THEN
+        PERFORM pgmq._after_empty_read(relation, queue_name);
+    END IF;
+    IF NOT pgmq._is_recorded(queue_name) THEN
+        PERFORM pgmq._record_read(queue_name, found_ct);
+    END IF;
 END;
 $$;
 

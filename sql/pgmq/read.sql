@@ -5,7 +5,7 @@
 --   qty          the maximum number of messages; null: all
 --   conditional  only messages that contain this JSON
 --   returns  the messages, the one that has been ready longest first
---   writes   as vtq.read
+--   writes   as vtq.read and pgmq._record_read
 --   raises   42P01
 -- A call within the limits of vtq.read goes to the queue's own read, which a session plans once and which costs no more
 -- for a batch. Any other call picks the messages and then leases them.
@@ -16,6 +16,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     relation regclass := pgmq._table(queue_name);
+    found_ct integer;
 BEGIN
     IF vt BETWEEN 1 AND 43200 AND qty BETWEEN 1 AND 10000 AND conditional = '{}' AND NOT pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE 'SELECT * FROM ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'read') || '($1, $2)'
@@ -24,6 +25,10 @@ BEGIN
         RETURN QUERY SELECT * FROM pgmq._lease(
             relation, queue_name, pgmq._pick(relation, queue_name, qty, nullif(conditional, '{}')), vt
         );
+    END IF;
+    IF NOT pgmq._is_recorded(queue_name) THEN
+        GET DIAGNOSTICS found_ct = ROW_COUNT;
+        PERFORM pgmq._record_read(queue_name, found_ct);
     END IF;
 END;
 $$;
@@ -70,11 +75,16 @@ DECLARE
     relation regclass := pgmq._table(queue_name);
     ids bigint[] := pgmq._pick(relation, queue_name, qty, NULL);
 BEGIN
+    -- The queue may have been recreated during a wait.
+    relation := pgmq._table(queue_name);
     RETURN QUERY EXECUTE format(
         'SELECT m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers'
         ' FROM %s AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id', relation
     ) USING ids;
     PERFORM pgmq._remove(relation, queue_name, ids, 'remove');
+    IF NOT pgmq._is_recorded(queue_name) THEN
+        PERFORM pgmq._record_read(queue_name, 0);
+    END IF;
 END;
 $$;
 
@@ -104,7 +114,26 @@ BEGIN
     ELSE
         EXECUTE 'SELECT ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'pick') || '($1, $2)' INTO ids USING qty, filter;
     END IF;
+    IF ids = '{}' THEN
+        PERFORM pgmq._after_empty_read(relation, queue_name);
+    END IF;
     RETURN ids;
+END;
+$$;
+
+-- pgmq._after_empty_read: finishes the batches of a queue, as an empty vtq.read does.
+--   relation, queue_name   as in pgmq._pick
+CREATE OR REPLACE FUNCTION pgmq._after_empty_read(relation regclass, queue_name text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF pgmq._is_bound(relation) THEN
+        RETURN;
+    ELSIF pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0 THEN
+        PERFORM vtq._sweep_batches(pgmq._queue(queue_name));
+    END IF;
 END;
 $$;
 
@@ -123,7 +152,7 @@ BEGIN
     IF pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE format(
             'UPDATE %s AS m SET vt = $2 + $3, read_ct = m.read_ct + 1, last_read_at = $2 WHERE m.msg_id = ANY ($1) AND m.vt <= $2'
-            ' RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers', relation
+            ' RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers', pgmq._table(queue_name)
         ) USING msg_ids, started, make_interval(secs => vt);
     ELSE
         RETURN QUERY EXECUTE 'SELECT * FROM ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'lease') || '($1, $2)'

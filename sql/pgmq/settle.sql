@@ -118,7 +118,9 @@ COMMENT ON FUNCTION pgmq.set_vt(text, bigint[], timestamptz) IS 'Makes messages 
 -- pgmq.purge_queue: deletes all messages of a queue.
 --   returns  how many there were
 --   writes   vtq.<queue>. It is truncated if the role may do that, which waits for transactions that use it
---   raises   42P01
+--   raises   42P01, 42501, 40001
+-- A deleted member of a batch would count as succeeded, and the waiter of a deleted message would not be notified. So these
+-- messages are removed as vtq.cancel_all does. Those that are sent during a purge without TRUNCATE stay in the queue.
 CREATE OR REPLACE FUNCTION pgmq.purge_queue(queue_name text)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -126,43 +128,51 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     relation regclass := pgmq._table(queue_name);
+    -- The OID is no longer valid if the queue is recreated while a statement waits.
+    table_name text := relation;
+    vtq_name text := pgmq._queue(queue_name);
     is_truncated boolean := has_table_privilege(relation, 'TRUNCATE') AND NOT pgmq._is_bound(relation);
-    member_ids bigint[];
-    member_ct bigint := 0;
+    may_cancel boolean := false;
+    tracked_ids bigint[];
+    tracked_ct bigint := 0;
     purged_ct bigint;
 BEGIN
     IF is_truncated THEN
-        EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', relation);
+        EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', table_name);
+        -- TRUNCATE also removes the rows that a snapshot hides.
+        PERFORM vtq._require_visible_rows(vtq_name, '{_batch_count,_result}');
     END IF;
-    -- Members of batches are cancelled, because a deleted member would count as succeeded.
     IF NOT pgmq._is_bound(relation) THEN
-        IF has_table_privilege(to_regclass(format('vtq.%I', pgmq._queue(queue_name))), 'DELETE') THEN
-            EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL ORDER BY 1)', pgmq._queue(queue_name))
-            INTO member_ids;
-        END IF;
+        may_cancel := has_table_privilege(to_regclass(format('vtq.%I', vtq_name)), 'DELETE');
     END IF;
-    IF member_ids IS NULL THEN
-        EXECUTE format($sql$SELECT count(*) FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NOT NULL$sql$, relation) INTO member_ct;
-        IF member_ct > 0 THEN
+    IF may_cancel THEN
+        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL OR m.is_awaited)', vtq_name) INTO tracked_ids;
+        IF tracked_ids <> '{}' THEN
+            EXECUTE format('SELECT FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE', vtq_name) USING tracked_ids;
+            tracked_ct := vtq._cancel(vtq_name, tracked_ids, 'purged');
+        END IF;
+    ELSE
+        EXECUTE format($sql$SELECT count(*) FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NOT NULL$sql$, table_name) INTO tracked_ct;
+        IF tracked_ct > 0 THEN
             RAISE EXCEPTION 'role "%" may not purge queue "%": it contains members of batches, which would count as succeeded',
                 current_user, queue_name USING ERRCODE = '42501', HINT = 'Cancel the batches first, or grant the purpose operate.';
         END IF;
-    ELSIF member_ids <> '{}' THEN
-        EXECUTE format('SELECT FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE', pgmq._queue(queue_name)) USING member_ids;
-        member_ct := vtq._cancel(pgmq._queue(queue_name), member_ids);
     END IF;
     IF is_truncated THEN
-        EXECUTE format('SELECT count(*) FROM %s', relation) INTO purged_ct;
-        EXECUTE format('TRUNCATE %s', relation);
+        EXECUTE format('SELECT count(*) FROM %s', table_name) INTO purged_ct;
+        EXECUTE format('TRUNCATE %s', table_name);
     ELSE
-        EXECUTE format('DELETE FROM %s', relation);
+        EXECUTE CASE
+            WHEN may_cancel THEN format('DELETE FROM vtq.%I AS m WHERE m.batch_id IS NULL AND m.is_awaited IS NULL', vtq_name)
+            ELSE format($sql$DELETE FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NULL$sql$, table_name)
+        END;
         GET DIAGNOSTICS purged_ct = ROW_COUNT;
     END IF;
     -- This comes last, because a follow-up may go to this queue.
-    IF member_ct > 0 THEN
-        PERFORM vtq._sweep_batches(pgmq._queue(queue_name));
+    IF tracked_ct > 0 THEN
+        PERFORM vtq._sweep_batches(vtq_name);
     END IF;
-    RETURN member_ct + purged_ct;
+    RETURN tracked_ct + purged_ct;
 END;
 $$;
 
@@ -211,6 +221,9 @@ BEGIN
     ELSE
         RETURN QUERY EXECUTE 'SELECT * FROM ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'hide') || '($1, $2)'
         USING msg_ids, until;
+    END IF;
+    IF current_setting('vtq.worker', true) <> '' THEN
+        PERFORM pgmq._heartbeat(queue_name, coalesce(cardinality(msg_ids), 0), false);
     END IF;
 END;
 $$;

@@ -12,7 +12,12 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    PERFORM pgmq.validate_topic_pattern(pattern), pgmq._check_known(queue_name);
+    PERFORM pgmq.validate_topic_pattern(pattern), pgmq._check_given('queue_name', queue_name);
+    -- Keeps the queue from being dropped before this transaction ends.
+    PERFORM pg_advisory_xact_lock_shared(hashtextextended('vtq.queue.' || pgmq._queue(queue_name), 0));
+    PERFORM pgmq._check_known(queue_name);
+    -- A snapshot may still list a queue that has been dropped.
+    PERFORM pgmq._table(queue_name);
     INSERT INTO pgmq.topic_bindings (pattern, queue_name) VALUES (bind_topic.pattern, bind_topic.queue_name);
 END;
 $$;
@@ -198,15 +203,27 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     subscribed text[] := '{}';
+    queues text[];
+    locked text[] := '{}';
+    dropped text[] := '{}';
 BEGIN
     IF has_schema_privilege('vtq', 'USAGE') THEN
         IF has_table_privilege('vtq._subscription', 'SELECT') THEN
+            -- As in vtq._publish, a recipient may be renamed or dropped until its table is locked.
+            LOOP
+                queues := ARRAY(SELECT DISTINCT s.queue FROM vtq._subscription AS s WHERE routing_key ~ s.regex);
+                EXIT WHEN queues <@ locked;
+                PERFORM vtq._lock_tables(queues);
+                locked := queues;
+            END LOOP;
+            dropped := ARRAY(SELECT q.name FROM unnest(queues) AS q (name) WHERE NOT vtq._outlives_snapshot(q.name));
             subscribed := ARRAY(SELECT s.queue FROM vtq._subscription AS s WHERE s.pgmq_name IS NULL AND routing_key ~ s.regex);
         END IF;
     END IF;
     RETURN QUERY
     SELECT q.name, q.queue <> ALL (subscribed) AND to_regclass('pgmq.' || quote_ident('q_' || lower(q.name))) IS NOT NULL
     FROM (SELECT pgmq._queue(r.queue_name) AS queue, min(r.queue_name) AS name FROM pgmq.test_routing(routing_key) AS r GROUP BY 1) AS q
+    WHERE q.queue <> ALL (dropped)
     ORDER BY q.name;
 END;
 $$;

@@ -5,7 +5,7 @@
 --   message .. group_key   as in vtq.send
 --   returns  one row per copy, in order of queue; none if the topic has no subscriber
 --   writes   vtq.<queue> of each subscriber
---   raises   VT004, VT008, 22023; no copy is sent then
+--   raises   VT004, VT008, 22023, 40001; no copy is sent then
 CREATE OR REPLACE FUNCTION vtq.publish(
     topic text,
     message jsonb,
@@ -80,7 +80,10 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    subscriber record;
+    subscribers vtq._subscription[];
+    subscriber vtq._subscription;
+    queues text[];
+    locked text[] := '{}';
     added jsonb;
 BEGIN
     -- Invalid arguments are rejected even if the topic has no subscriber yet.
@@ -90,15 +93,26 @@ BEGIN
     END IF;
     -- A send without keys needs fewer privileges, and is faster.
     group_keys := CASE WHEN num_nonnulls(VARIADIC group_keys) > 0 THEN group_keys END;
-    FOR subscriber IN
-        SELECT DISTINCT ON (s.queue COLLATE "C", s.kind COLLATE "C") s.queue, s.kind, s.max_attempts, s.policy,
-            -- The queue may have dropped the priority since.
-            CASE WHEN s.priority IS NOT NULL THEN vtq._fit_priority(s.priority::smallint, q.priorities) END AS priority
-        FROM vtq._subscription AS s
-        JOIN vtq._queue AS q ON q.queue = s.queue
-        WHERE vtq._matches_topic(s, topic) AND (only_queue IS NULL OR s.queue = only_queue)
-        ORDER BY s.queue COLLATE "C", s.kind COLLATE "C", s.subscribed_at, s.pattern
+    -- A subscriber may be renamed or dropped until its table is locked.
     LOOP
+        SELECT coalesce(array_agg(f.subscriber), '{}'), coalesce(array_agg(DISTINCT f.queue), '{}') INTO subscribers, queues
+        FROM (
+            SELECT DISTINCT ON (s.queue COLLATE "C", s.kind COLLATE "C") s AS subscriber, s.queue
+            FROM vtq._subscription AS s
+            JOIN vtq._queue AS q ON q.queue = s.queue
+            WHERE vtq._matches_topic(s, topic) AND (only_queue IS NULL OR s.queue = only_queue)
+            ORDER BY s.queue COLLATE "C", s.kind COLLATE "C", s.subscribed_at, s.pattern
+        ) AS f;
+        EXIT WHEN queues <@ locked;
+        PERFORM vtq._lock_tables(queues);
+        locked := queues;
+    END LOOP;
+    FOR subscriber IN SELECT s.* FROM unnest(subscribers) AS s ORDER BY s.queue COLLATE "C", s.kind COLLATE "C" LOOP
+        CONTINUE WHEN NOT vtq._outlives_snapshot(subscriber.queue);
+        IF subscriber.priority IS NOT NULL THEN
+            -- The queue may have dropped the priority since.
+            subscriber.priority := vtq._fit_priority(subscriber.priority::smallint, (vtq._setting(subscriber.queue)).priorities);
+        END IF;
         added := jsonb_strip_nulls(jsonb_build_object('vtq_topic', topic, 'vtq_kind', nullif(subscriber.kind, '')));
         RETURN QUERY
         SELECT subscriber.queue, s.id

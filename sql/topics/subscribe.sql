@@ -7,7 +7,7 @@
 --   priority, max_attempts, policy   as in vtq.send, for the queue's copies
 --   returns  true if it is new. Otherwise the subscription with this queue, pattern and kind gets the other arguments
 --   writes   vtq._subscription
---   raises   VT001, 22023
+--   raises   VT001, 22023, 40001
 CREATE OR REPLACE FUNCTION vtq.subscribe(
     queue text,
     pattern text,
@@ -29,6 +29,7 @@ BEGIN
     END IF;
     -- Keeps the queue from being dropped or renamed before this transaction ends.
     PERFORM pg_advisory_xact_lock_shared(hashtextextended('vtq.queue.' || queue, 0));
+    PERFORM vtq._require_same_queue(queue);
     PERFORM vtq._check_send(queue, NULL, NULL, priority, max_attempts, policy, NULL);
     -- The loop repeats if another session removes the subscription between the two statements.
     LOOP

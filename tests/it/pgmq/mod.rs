@@ -5,6 +5,7 @@ mod both_sides;
 mod errors;
 mod import;
 mod install;
+mod monitoring;
 mod null_message;
 mod privileges;
 mod publication;

@@ -29,7 +29,8 @@ pub(crate) enum BatchCommand {
     /// Cancel a batch and remove its queued members
     ///
     /// Running members are removed too. The batch rejects new members and sends --on-end, but never --on-success. `vtq undo`
-    /// restores the members. Exits with 1 if the batch has already succeeded.
+    /// restores the members. Exits with 1 if the batch has already succeeded, or if members stay queued because another
+    /// transaction has locked them.
     Cancel(IdArgs),
 }
 

@@ -64,7 +64,7 @@ async fn cancel(global: &Global, output: Output, id: BatchId) -> anyhow::Result<
             "{locked} skipped, because another transaction has a lock: run the command again"
         ));
     }
-    Ok(if is_cancelled { Exit::Done } else { Exit::Nothing })
+    Ok(if is_cancelled && status.queued == 0 { Exit::Done } else { Exit::Nothing })
 }
 
 fn definition(args: &DefinitionArgs) -> anyhow::Result<Batch> {

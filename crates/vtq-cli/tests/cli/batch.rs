@@ -89,3 +89,18 @@ async fn batch_size_for_one_message_suggests_the_batch_id() {
     ran.expect(0);
     assert!(ran.stderr().contains("use --batch-id"), "{}", ran.stderr());
 }
+
+#[tokio::test]
+async fn cancel_exits_with_1_while_a_locked_member_stays_queued() {
+    let cli = Cli::with_queues(&["pages"]).await;
+    cli.sql("SELECT vtq.fan_out('pages', '{1,2}')").await;
+    let reader = cli.db.client().await;
+    reader.batch_execute("BEGIN; SELECT vtq.read('pages')").await.unwrap();
+
+    let ran = cli.run(&["batch", "cancel", "1"]);
+
+    ran.expect(1);
+    assert!(ran.stderr().contains("1 message skipped"), "{}", ran.stderr());
+    reader.batch_execute("COMMIT").await.unwrap();
+    assert!(cli.run(&["batch", "cancel", "1"]).done().contains("1 message removed"));
+}

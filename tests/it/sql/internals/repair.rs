@@ -1,4 +1,4 @@
-//! Queues that an upgrade or a bulk change has left unfinished.
+//! Queues that an upgrade, a cutover or a bulk change has left unfinished.
 
 use crate::sql::findings::{found, is_reported, only, remedy};
 use crate::sql::session::Session;
@@ -35,4 +35,46 @@ async fn doctor_reports_a_suspended_queue_that_still_needs_ddl() {
     assert!(findings[0].starts_with("warning queue q: automatic DDL is suspended, but "), "{findings:?}");
     s.run(remedy(&findings[0])).await;
     assert!(only(&found(&s).await).starts_with("note "));
+}
+
+/// The columns whose names suggest an ID, and the sequences, that `vtq._id_columns` omits on purpose.
+const UNLISTED: [&str; 7] = [
+    // Its rows name a queue as it was called at the time.
+    "vtq._audit.msg_ids",
+    // These are positions to search from.
+    "vtq._low_water.first_msg_ids",
+    // This is the schema revision.
+    "vtq._migration.revision",
+    // A position, and not an ID.
+    "vtq._q_front",
+    // It stays when a schedule gets another queue.
+    "vtq._schedule.last_msg_id",
+    // `vtq._worker` has the same numbers.
+    "vtq.q.holder",
+    // It has no rows.
+    "pgmq.q_q.msg_id",
+];
+
+#[tokio::test]
+async fn every_sequence_and_every_column_with_ids_is_listed_for_the_repair() {
+    let s = Session::new().await;
+    s.run(&format!("{}; SELECT pgmq.create('q')", vtq::Vtq::pgmq_sql())).await;
+
+    let mut unlisted: Vec<String> = s
+        .values(
+            "WITH ours AS (
+                SELECT * FROM pg_class WHERE relnamespace::regnamespace::text IN ('vtq', 'pgmq') AND NOT relispartition
+            ), listed AS (SELECT * FROM vtq._id_columns('q') UNION ALL SELECT * FROM vtq._id_columns(NULL))
+            SELECT c.oid::regclass || '.' || a.attname FROM ours AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
+            WHERE c.relkind IN ('r', 'p') AND a.attnum > 0 AND a.atttypid = ANY ('{int4,int8,int8[]}'::regtype[])
+                AND (a.attname ~ '(^|_)(ids?|no|by)$|^(holder|revision)$' OR a.attidentity <> '')
+            UNION SELECT c.oid::regclass::text FROM ours AS c WHERE c.relkind = 'S'
+            EXCEPT SELECT unnest(ARRAY[sequence, relation || '.' || column_name]) FROM listed",
+        )
+        .await;
+
+    let mut expected = UNLISTED;
+    unlisted.sort();
+    expected.sort_unstable();
+    assert_eq!(unlisted, expected);
 }

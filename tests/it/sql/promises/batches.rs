@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::races::spawn_blocked_in;
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -9,43 +10,43 @@ const FOLLOW_UPS: &str = r#"on_end => '{"queue": "next", "message": "end"}', on_
 const NONE: [&str; 0] = [];
 
 /// A session with the queues `q` for members and `next` for follow-ups. It fails instead of waiting for a lock.
-async fn session(options: &str) -> Session {
+pub(super) async fn session(options: &str) -> Session {
     let s = Session::with_queue(options).await;
     s.run("SELECT vtq.create_queue('next'); SET lock_timeout = '10s'").await;
     s
 }
 
-async fn fan_out(s: &Session, member_ct: i32) -> i64 {
+pub(super) async fn fan_out(s: &Session, member_ct: i32) -> i64 {
     let members = format!("ARRAY(SELECT to_jsonb(generate_series(1, {member_ct})))");
     s.value(&format!("SELECT vtq.fan_out('q', {members}, {FOLLOW_UPS})")).await
 }
 
-async fn create(s: &Session) -> i64 {
+pub(super) async fn create(s: &Session) -> i64 {
     s.value(&format!("SELECT vtq.batch_create({FOLLOW_UPS})")).await
 }
 
-fn add(batch: i64, options: &str) -> String {
+pub(super) fn add(batch: i64, options: &str) -> String {
     format!(r#"SELECT vtq.send('q', '0', '{{"vtq_batch_id": {batch}}}'{options})"#)
 }
 
 /// The state, then the counts of queued, succeeded, dead and dropped members.
-async fn status(s: &Session, batch: i64) -> String {
+pub(super) async fn status(s: &Session, batch: i64) -> String {
     let columns = "concat_ws(' ', state, queued, succeeded, dead, dropped)";
     s.value(&format!("SELECT {columns} FROM vtq.batch_status({batch})")).await
 }
 
-async fn follow_ups(s: &Session) -> Vec<String> {
+pub(super) async fn follow_ups(s: &Session) -> Vec<String> {
     s.values("SELECT message #>> '{}' FROM vtq.next ORDER BY msg_id").await
 }
 
 /// Acknowledges the ready messages of a queue. Like any SQL worker, it then reads again.
-async fn work(s: &Session, queue: &str) {
+pub(super) async fn work(s: &Session, queue: &str) {
     s.run(&format!("SELECT vtq.ack_one('{queue}', msg_id, read_ct) FROM vtq.read('{queue}', '1 min', 100)"))
         .await;
     s.run(&format!("SELECT vtq.read('{queue}')")).await;
 }
 
-async fn finish(s: &Session) -> Vec<i64> {
+pub(super) async fn finish(s: &Session) -> Vec<i64> {
     s.values("SELECT vtq.batch_finish()").await
 }
 
@@ -408,4 +409,116 @@ async fn rename_waits_for_an_uncommitted_follow_up() {
 
     renamer.run("SET lock_timeout = '50ms'").await;
     assert_eq!(renamer.code("SELECT vtq.rename_queue('next', 'later')").await, "55P03");
+}
+
+/// The order in which the two waiting sessions continue decides whether the row lock alone would do, so it is repeated.
+#[tokio::test]
+async fn a_send_that_waited_for_a_rolled_back_seal_is_rejected_or_awaited() {
+    let s = session("{}").await;
+    for closing in ["batch_seal", "batch_cancel"].repeat(6) {
+        let batch = create(&s).await;
+        s.run(&format!("BEGIN; SELECT vtq.batch_seal({batch})")).await;
+        let close = format!("SELECT vtq.{closing}({batch})");
+        let closer = spawn_blocked_in(s.another().await, async move |s| s.run(&close).await).await;
+        let send = async move |s: Session| s.client.batch_execute(&add(batch, "")).await;
+        let sender = spawn_blocked_in(s.another().await, send).await;
+
+        s.run("ROLLBACK").await;
+
+        closer.await.unwrap();
+        let sent = sender.await.unwrap().map_err(|error| error.code().unwrap().code().to_owned());
+        finish(&s).await;
+        let expected = match (closing, &sent) {
+            ("batch_seal", Ok(())) => "sealed 1 0 0 0",
+            ("batch_seal", Err(_)) => "succeeded 0 0 0 0",
+            (_, Ok(())) => "ended 0 0 0 1",
+            (_, Err(_)) => "ended 0 0 0 0",
+        };
+        assert_eq!(status(&s, batch).await, expected, "{closing}");
+        assert!(sent.err().is_none_or(|code| code == "VT005"));
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_with_many_batches_takes_a_limited_number_of_locks() {
+    let s = session("{}").await;
+
+    s.run("BEGIN; SELECT vtq.fan_out('q', '{1}') FROM generate_series(1, 260)").await;
+
+    assert_eq!(s.count("pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()").await, 200);
+}
+
+#[tokio::test]
+async fn every_kind_of_empty_read_sends_the_follow_up() {
+    let s = session("{}").await;
+    s.run(&vtq::Vtq::pgmq_sql()).await;
+    s.run("SELECT pgmq.create('q')").await;
+    for (obstacle, read) in [
+        ("vtq.pause('q')", "vtq.read('q')"),
+        ("vtq.pause('q')", "pgmq.read('q', 30, 1)"),
+        ("vtq.resume('q')", "pgmq.pop('q')"),
+        ("vtq.resume('q')", r#"pgmq.read('q', 30, 1, '{"a": 1}')"#),
+        ("vtq.resume('q')", "pgmq.read_grouped('q', 30, 1)"),
+        (
+            r#"vtq.set_queue('q', '{"max_in_flight": 1}'), vtq.send('q', '1'); SELECT vtq.read('q')"#,
+            "vtq.read('q')",
+        ),
+        (
+            r#"vtq.set_queue('q', '{"rate": {"limit": 1, "interval": "1 day"}}'), vtq.send('q', '1'); SELECT vtq.read('q')"#,
+            "vtq.read('q')",
+        ),
+    ] {
+        s.run(r#"SELECT vtq.resume('q'), vtq.set_queue('q', '{"max_in_flight": null}')"#).await;
+        let batch = fan_out(&s, 1).await;
+        let member = s.read(1).await[0];
+        // The read that uses up a limit must not be the one that finishes the batch.
+        let locker = s.another().await;
+        locker.run(&format!("BEGIN; SELECT FROM vtq._batch WHERE batch_id = {batch} FOR UPDATE")).await;
+        s.run(&format!("SELECT vtq.ack_one('q', {member}, 1); SELECT {obstacle}")).await;
+        locker.run("COMMIT").await;
+
+        assert_eq!(s.count(read).await, 0);
+
+        assert_eq!(status(&s, batch).await, "succeeded 0 1 0 0", "{obstacle}, then {read}");
+    }
+}
+
+#[tokio::test]
+async fn cancel_waits_briefly_for_a_locked_member_and_then_warns() {
+    let s = session("{}").await;
+    let batch = fan_out(&s, 2).await;
+    let (canceller, mut heard) = s.overheard().await;
+    let cancel = format!("SELECT vtq.batch_cancel({batch})");
+    s.run("BEGIN; SELECT vtq.read('q')").await;
+
+    assert_eq!(canceller.value::<i64>(&cancel).await, 1);
+
+    let Some(tokio_postgres::AsyncMessage::Notice(warning)) = heard.recv().await else {
+        panic!("no warning")
+    };
+    assert_eq!((warning.severity(), warning.code().code()), ("WARNING", "55P03"));
+    // The lock ends during the next call, which has more time for that.
+    canceller.rewrite("batch_cancel", "REVERSE 20..0", "REVERSE 2000..0").await;
+    let watcher = s.another().await;
+    let (removed, ()) = tokio::join!(canceller.value::<i64>(&cancel), async {
+        let sleeping = "pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
+        vtq_tests::wait_until(crate::sql::findings::LIMIT, "the wait", async || {
+            watcher.count(sleeping).await == 1
+        })
+        .await;
+        s.run("COMMIT").await;
+    });
+    assert_eq!((removed, status(&s, batch).await.as_str()), (1, "ended 0 0 0 2"));
+}
+
+#[tokio::test]
+async fn cancel_fails_if_its_snapshot_hides_a_member() {
+    let s = session("{}").await;
+    let (batch, unchanged) = (create(&s).await, fan_out(&s, 1).await);
+    let old = s.another().await;
+    old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await;
+    s.run(&add(batch, "")).await;
+
+    assert_eq!(old.value::<i64>(&format!("SELECT vtq.batch_cancel({unchanged})")).await, 1);
+    assert_eq!(old.code(&format!("SELECT vtq.batch_cancel({batch})")).await, "40001");
 }

@@ -253,3 +253,34 @@ async fn read_under_max_in_flight_does_not_scan_the_backlog() {
     let scanned = s.value::<i64>(count).await - before;
     assert!((10..100).contains(&scanned), "{scanned} index entries");
 }
+
+#[tokio::test]
+async fn inspection_shows_the_messages_that_key_rate_holds_back() {
+    let s =
+        Session::with_queue(r#"{"key_rate": {"limit": 2, "interval": "1 h"}, "exclusive_limit": 3}"#).await;
+    s.run(
+        "SELECT vtq.send_batch('q', '{1,2}', group_keys => '{g,g}');
+        SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q');
+        SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q');
+        SELECT vtq.send('q', '3', group_key => 'g');
+        SELECT vtq.send_batch('q', '{4,5,6}', exclusive_keys => '{x,x,x}')",
+    )
+    .await;
+    let held = "SELECT m.msg_id FROM vtq.q AS m, vtq.explain('q', m.msg_id) AS e
+        WHERE e ->> 'why' LIKE '% is limited to 2 per 1 h (key_rate); %' AND e ->> 'state' <> 'ready'
+            AND (e ->> 'next_at')::timestamptz - now() BETWEEN '25 min' AND '31 min'
+        ORDER BY 1";
+
+    assert_eq!(s.values::<i64>(held).await, [3, 6]);
+    for ready in ["vtq.peek('q', 9)", r#"vtq.find('q', '{"state": "ready"}')"#] {
+        assert_eq!(
+            s.values::<i64>(&format!("SELECT msg_id FROM {ready} ORDER BY 1")).await,
+            [4, 5],
+            "{ready}"
+        );
+    }
+    assert_eq!(s.value::<i64>("SELECT ready FROM vtq.metrics('q')").await, 2);
+
+    assert_eq!(s.read(9).await, [4, 5]);
+    assert_eq!(s.values::<i64>(held).await, [3, 6], "the read has admitted them");
+}

@@ -37,6 +37,7 @@ mod late;
 mod limits;
 mod lint;
 mod locks;
+mod lost_members;
 pub(super) mod maintain;
 mod metrics;
 mod moving;
@@ -66,6 +67,7 @@ mod undo;
 mod unique;
 mod unique_races;
 mod unique_retry;
+mod whole_queue;
 mod worker;
 
 #[test]

@@ -98,3 +98,17 @@ async fn queue_that_receives_notices_cannot_send_them() {
     assert_eq!(s.value::<String>("SELECT vtq.try_on_dead('q')").await, "alerts");
     assert!(s.refusal("SELECT vtq.try_on_dead('other')").await.contains("has no on_dead option"));
 }
+
+#[tokio::test]
+async fn notice_that_waits_for_a_rename_of_its_queue_is_sent() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"SELECT vtq.create_queue('alerts'), vtq.set_queue('q', '{"on_dead": "alerts"}'), vtq.send('q', '1')"#).await;
+    s.read(1).await;
+    s.run("BEGIN; SELECT vtq.rename_queue('alerts', 'pages')").await;
+    let dead = super::races::spawn_blocked(&s, "SELECT vtq.dead_letter('q', 1, 1)").await;
+
+    s.run("COMMIT").await;
+
+    dead.await.unwrap();
+    assert_eq!(s.count("vtq.pages").await, 1);
+}

@@ -138,24 +138,33 @@ async fn throughput_covers_the_last_minute() {
 }
 
 #[tokio::test]
+async fn read_grant_is_enough_to_see_the_throughput() {
+    let s = Session::with_queue("{}").await;
+    let viewer = Role::create(&s, "viewer").await;
+    s.send().await;
+    s.run("SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q')").await;
+
+    s.run(&format!("SELECT vtq.grant('q', '{0}', 'read'); SET ROLE {0}", viewer.name())).await;
+
+    assert_eq!(s.values::<i64>("SELECT done_ct FROM vtq.throughput()").await, [1]);
+    s.run("RESET ROLE").await;
+    viewer.drop(&s).await;
+}
+
+#[tokio::test]
 async fn throughput_after_midnight_includes_the_previous_day() {
     let s = Session::with_queue("{}").await;
+    add_day(&s, 1).await;
     s.run(
-        "SELECT vtq.send_batch('q', ARRAY(SELECT to_jsonb(i) FROM generate_series(1, 30) AS i));
+        "DELETE FROM vtq.q_archive;
+        SELECT vtq.send_batch('q', ARRAY(SELECT to_jsonb(i) FROM generate_series(1, 30) AS i));
         SELECT vtq.ack('q', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('q', qty => 30) AS r;
-        -- As if two thirds had been archived in the partition of the day before.
-        DO $$
-        DECLARE
-            today text := to_char(now() AT TIME ZONE 'UTC', 'YYYYMMDD');
-            yesterday text := to_char(now() AT TIME ZONE 'UTC' - interval '1 day', 'YYYYMMDD');
-        BEGIN
-            EXECUTE format('CREATE TABLE IF NOT EXISTS vtq.%I (LIKE vtq.q_archive)', '_q.' || yesterday);
-            EXECUTE format('INSERT INTO vtq.%I SELECT * FROM vtq.%I WHERE msg_id <= 20', '_q.' || yesterday, '_q.' || today);
-            EXECUTE format('DELETE FROM vtq.%I WHERE msg_id <= 20', '_q.' || today);
-        END;
-        $$",
+        UPDATE vtq.q_archive
+        SET archived_at = date_trunc('day', now(), 'GMT') + CASE WHEN msg_id <= 20 THEN interval '-5 s' ELSE '5 s' END",
     )
     .await;
+    let after_midnight = "at timestamptz := date_trunc('day', now(), 'GMT') + interval '10 s'";
+    s.rewrite("throughput", "at timestamptz := clock_timestamp()", after_midnight).await;
 
     assert_eq!(s.rows("SELECT t.done_ct FROM vtq.throughput('{q}') AS t").await, json!([{"done_ct": 30}]));
 }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::races::{spawn_blocked, spawn_blocked_in};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -192,4 +193,88 @@ async fn operator_runs_a_redrive_and_reader_sees_only_its_progress() {
     }
     operator.drop(&s).await;
     reader.drop(&s).await;
+}
+
+#[tokio::test]
+async fn key_that_is_taken_during_a_call_skips_only_its_dead_letter() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.create_queue('other'), vtq.send('q', '1', unique_key => 'k' || n) FROM generate_series(1, 6) AS n").await;
+    s.run(&format!("{FAIL}; SELECT vtq.redrive_start('q', rate => 1, per => '1 h')")).await;
+    for (queue, key, call, expected) in [
+        ("q", "k1", "SELECT vtq.redrive_step('q') AS v", json!("running")),
+        ("q", "k3", "SELECT vtq.redrive_all('q', 1) AS v", json!(1)),
+        ("other", "k1", "SELECT moved AS v FROM vtq.redrive_to('q', 'other', 1)", json!(1)),
+    ] {
+        s.run(&format!("BEGIN; SELECT vtq.send('{queue}', '0', unique_key => '{key}')")).await;
+        let retried = spawn_blocked(&s, call).await;
+
+        s.run("COMMIT").await;
+
+        assert_eq!(retried.await.unwrap()[0]["v"], expected, "{call}");
+    }
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.q_dlq ORDER BY 1").await, [1, 5, 6]);
+}
+
+#[tokio::test]
+async fn redrive_does_not_finish_while_a_dead_letter_is_locked() {
+    let s = with_dead_letters(2).await;
+    let other = s.another().await;
+    s.run("SELECT vtq.redrive_start('q')").await;
+    other.run("BEGIN; SELECT vtq.dlq_purge('q', 1)").await;
+
+    assert_eq!([step(&s).await, step(&s).await], ["running 1", "running 1"]);
+
+    other.run("ROLLBACK").await;
+    assert_eq!([step(&s).await, step(&s).await], ["running 2", "finished 2"]);
+}
+
+#[tokio::test]
+async fn undo_stops_its_redrive_and_no_other() {
+    let s = with_dead_letters(4).await;
+    s.run(r#"SELECT vtq.dlq_purge_all('q', '{"msg_id": 4}')"#).await;
+    let purge = s.last_act().await;
+    let undo = "SELECT u.restored FROM vtq.redrive_status('q') AS r, vtq.undo('q', r.act) AS u";
+    for (pace, state) in
+        [("trial => 2", "trial 1"), ("rate => 1, per => '1 h', max_failures => 1", "running 1")]
+    {
+        s.run(&format!("SELECT vtq.redrive_start('q', {pace}); {STEP}; SELECT vtq.undo('q', {purge})")).await;
+        assert_eq!(step(&s).await, state);
+
+        assert_eq!(s.value::<i64>(undo).await, 1);
+
+        assert_eq!((step(&s).await.as_str(), s.count("vtq.q_dlq").await), ("stopped requested 1", 4));
+        assert_eq!(s.value::<i64>("SELECT failed_ct FROM vtq.redrive_status('q')").await, 0);
+    }
+
+    // An undo also waits for a step that has not committed yet.
+    s.run("SELECT vtq.redrive_start('q')").await;
+    s.run(&format!("BEGIN; {STEP}")).await;
+    let undone = spawn_blocked(&s, undo).await;
+    s.run("COMMIT").await;
+    assert_eq!(
+        (undone.await.unwrap(), step(&s).await.as_str()),
+        (json!([{"restored": 4}]), "stopped requested 4")
+    );
+}
+
+#[tokio::test]
+async fn step_that_waits_for_a_rename_of_its_target_follows_it() {
+    let s = with_dead_letters(2).await;
+    s.run("SELECT vtq.create_queue('slow'); SELECT vtq.redrive_start('q', to_queue => 'slow')").await;
+    s.run("BEGIN; LOCK vtq.slow").await;
+    let stepped = spawn_blocked_in(s.another().await, async |s| step(&s).await).await;
+
+    s.run("SELECT vtq.rename_queue('slow', 'later'); COMMIT").await;
+
+    assert_eq!((stepped.await.unwrap().as_str(), s.count("vtq.later").await), ("running 2", 2));
+}
+
+#[tokio::test]
+async fn start_fails_with_a_serialization_error_if_its_snapshot_hides_another_redrive() {
+    let s = with_dead_letters(1).await;
+    let old = s.another().await;
+    old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await;
+    s.run("SELECT vtq.redrive_start('q')").await;
+
+    assert_eq!(old.code("SELECT vtq.redrive_start('q')").await, "40001");
 }

@@ -7,10 +7,20 @@ use crate::sql::session::Session;
 
 /// Starts a query in a session of its own, which the first one's open transaction will block.
 pub(super) async fn spawn_blocked(s: &Session, sql: &'static str) -> JoinHandle<Value> {
-    let session = s.another().await;
+    spawn_blocked_in(s.another().await, async move |session| session.rows(sql).await).await
+}
+
+/// Starts work in a prepared session, and returns when it waits for a lock.
+pub(super) async fn spawn_blocked_in<F>(
+    session: Session,
+    work: impl FnOnce(Session) -> F,
+) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
     let pid: i32 = session.value("SELECT pg_backend_pid()").await;
-    let query = tokio::spawn(async move { session.rows(sql).await });
-    let watcher = s.another().await;
+    let watcher = session.another().await;
+    let query = tokio::spawn(work(session));
     let blocked = format!("SELECT cardinality(pg_blocking_pids({pid})) > 0");
     vtq_tests::wait_until(std::time::Duration::from_secs(10), "the second to wait", async || {
         watcher.value::<bool>(&blocked).await

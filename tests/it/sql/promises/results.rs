@@ -301,3 +301,123 @@ async fn progress_belongs_to_the_delivery_that_reported_it() {
     assert!(!s.value::<bool>("SELECT vtq.report_progress('q', 1, 1, 50)").await);
     assert_eq!(s.count(progress).await, 0);
 }
+
+#[tokio::test]
+async fn next_queue_of_a_name_does_not_reuse_the_ids_of_awaited_messages() {
+    let s = Session::with_queue("{}").await;
+    for change in [
+        "vtq.drop_queue('q'), vtq.create_queue('q')",
+        "vtq.rename_queue('q', 'a'), vtq.create_queue('q')",
+        "vtq.rename_queue('q', 'b'), vtq.drop_queue('b'), vtq.create_queue('q')",
+        "vtq.drop_queue('q'), vtq.create_queue('q'), vtq.drop_queue('q'), vtq.create_queue('q')",
+        "vtq.create_queue('c'), vtq.rename_queue('q', 'd'), vtq.rename_queue('c', 'q')",
+        // A logical cutover copies no sequence.
+        "vtq.rename_queue('q', 'f'), vtq.create_queue('q'); ALTER SEQUENCE vtq._q_seq RESTART; SELECT vtq.create_queue('q')",
+        // Release 0.1.0 recorded no ID at a rename.
+        "vtq.rename_queue('q', 'e'); DELETE FROM vtq._taken; SELECT vtq.create_queue('q')",
+    ] {
+        let awaited = request(&s, "").await;
+
+        s.run(&format!("SELECT {change}")).await;
+
+        assert_eq!(
+            (request(&s, "").await, state(&s, awaited).await.as_str()),
+            (awaited + 1, "unknown"),
+            "{change}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn queue_without_results_starts_again_at_one_after_a_drop() {
+    let s = Session::with_queue("{}").await;
+    s.send().await;
+
+    s.run("SELECT vtq.drop_queue('q'), vtq.create_queue('q')").await;
+
+    assert_eq!(s.send().await, 1);
+}
+
+#[tokio::test]
+async fn purge_rename_and_drop_notify_the_waiters() {
+    let s = Session::with_queue("{}").await;
+    s.run(&vtq::Vtq::pgmq_sql()).await;
+    s.run("SELECT pgmq.create('p'), vtq.request_result('p', vtq.send('p', '1'))").await;
+    let (waiter, mut heard) = s.overheard().await;
+    let (first, _) = (request(&s, "").await, request(&s, "").await);
+    waiter.run("LISTEN vtq_result; SELECT vtq.watch_results('q', '{1,2}', '1 h'), vtq.watch_results('p', '{1}', '1 h')").await;
+
+    s.run("SELECT pgmq.purge_queue('p')").await;
+    assert_eq!(notified(&s, &mut heard).await, ["p/1"]);
+    assert_eq!(s.value::<String>("SELECT state FROM vtq.results('p', '{1}')").await, "purged");
+
+    s.run(&format!("SELECT vtq.rename_queue('q', 'r'), vtq.cancel('r', {first})")).await;
+    assert_eq!(notified(&s, &mut heard).await, ["r/1", "q/1"]);
+
+    s.run("SELECT vtq.drop_queue('r')").await;
+    assert!(notified(&s, &mut heard).await.contains(&"q/2".to_owned()));
+}
+
+#[tokio::test]
+async fn transaction_that_has_turned_notifications_off_notifies_no_waiter() {
+    let s = Session::with_queue("{}").await;
+    let (waiter, mut heard) = s.overheard().await;
+    let id = request(&s, "").await;
+    waiter.run("LISTEN vtq_result; SELECT vtq.watch_results('q', '{1}', '1 h')").await;
+
+    s.run("BEGIN; SET LOCAL vtq.notify = off; SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q'); COMMIT").await;
+
+    assert_eq!((notified(&s, &mut heard).await.len(), state(&s, id).await.as_str()), (0, "done"));
+}
+
+#[tokio::test]
+async fn lookup_that_waits_for_a_rename_follows_it() {
+    let s = Session::with_queue("{}").await;
+    request(&s, "").await;
+    s.run("BEGIN; SELECT vtq.rename_queue('q', 'r')").await;
+    let looked_up = spawn_blocked(&s, "SELECT state FROM vtq.results('q', '{1}')").await;
+    let watched = spawn_blocked(&s, "SELECT state FROM vtq.watch_results('q', '{1}', '1 h')").await;
+
+    s.run("COMMIT").await;
+
+    assert_eq!(
+        [looked_up.await.unwrap(), watched.await.unwrap()],
+        [0, 1].map(|_| json!([{"state": "pending"}]))
+    );
+}
+
+#[tokio::test]
+async fn moved_message_keeps_the_duration_that_its_sender_requested() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.create_queue('other'), vtq.request_result('q', vtq.send('q', '1'), '240 h');
+        SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q');
+        SELECT vtq.request_result('q', vtq.send('q', '2'), '1 min'), vtq.send('q', '3')",
+    )
+    .await;
+
+    s.run("SELECT vtq.redrive_to('q', 'other'), vtq.move_all('q', 'other', '{}')").await;
+
+    s.run("SELECT vtq.ack_one('other', msg_id, read_ct) FROM vtq.read('other', qty => 9)").await;
+    let kept = "SELECT extract(epoch FROM expires_at - ended_at)::integer FROM vtq._result WHERE queue = 'other' ORDER BY msg_id";
+    assert_eq!(s.values::<i32>(kept).await, [864_000, 60]);
+}
+
+#[tokio::test]
+async fn queue_that_is_renamed_to_a_used_name_shows_no_result_for_its_earlier_ids() {
+    let s = Session::with_queue("{}").await;
+    let awaited = request(&s, "").await;
+    s.run("SELECT vtq.rename_queue('q', 'r'); SELECT vtq.rename_queue('r', 'q')").await;
+    assert_eq!(state(&s, awaited).await, "pending", "a queue may take its own name back");
+    s.run(
+        "SELECT vtq.create_queue('next'), vtq.request_result('next', vtq.send('next', '1'));
+        SELECT vtq.ack_with_result('next', msg_id, read_ct, '7') FROM vtq.read('next')",
+    )
+    .await;
+
+    s.run("SELECT vtq.rename_queue('q', 'old'); SELECT vtq.rename_queue('next', 'q')").await;
+
+    let states =
+        "SELECT r.state FROM unnest('{q,old,next}'::text[]) AS q, vtq.watch_results(q, '{1}', '1 s') AS r";
+    assert_eq!(s.values::<String>(states).await, ["unknown", "pending", "done"]);
+}

@@ -5,6 +5,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
+use super::races::{spawn_blocked, spawn_blocked_in};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -202,4 +203,60 @@ async fn a_publisher_needs_the_grant_send_on_every_subscriber() {
     assert_eq!(publish(&publisher, "order.paid").await.len(), 2);
     publisher.run("SELECT vtq.subscribe('r', '#'); SELECT vtq.subscribe('r', '#'); SELECT vtq.unsubscribe('r', '#')").await;
     role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn a_publish_that_waits_for_a_drop_or_a_rename_reaches_the_remaining_subscribers() {
+    let s = with_subscribers().await;
+    let role = Role::create(&s, "publisher").await;
+    s.run(&format!("SELECT vtq.grant(q, '{}', 'send') FROM unnest('{{q,r}}'::text[]) AS q", role.name()))
+        .await;
+    // The publisher waits for the first change. The second is for a queue that it has already reached.
+    for (first, second, expected) in [
+        ("vtq.rename_queue('r', 't')", "vtq.rename_queue('q', 'p')", vec!["p/1", "t/1"]),
+        ("vtq.rename_queue('t', 'u'), vtq.create_queue('t')", "", vec!["p/2", "u/2"]),
+        ("vtq.drop_queue('u')", "", vec!["p/3"]),
+    ] {
+        let publisher = s.another().await;
+        publisher.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+        s.run(&format!("BEGIN; SELECT {first}")).await;
+        let published = spawn_blocked_in(publisher, async |s| publish(&s, "order.paid").await).await;
+
+        s.run(&format!("SELECT {second}; COMMIT")).await;
+
+        assert_eq!(published.await.unwrap(), expected, "{first}");
+    }
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn pgmq_topics_also_wait_for_a_drop_or_a_rename() {
+    let s = with_subscribers().await;
+    s.run(&vtq::Vtq::pgmq_sql()).await;
+    s.run("SELECT pgmq.create('bound'), pgmq.bind_topic('#', 'bound')").await;
+    s.run("BEGIN; SELECT pgmq.drop_queue('bound'), vtq.rename_queue('r', 't')").await;
+    let sent = spawn_blocked(&s, "SELECT pgmq.send_topic('order.paid', '1') AS n").await;
+    let bind = async |s: Session| s.code("SELECT pgmq.bind_topic('late', 'bound')").await;
+    let bound = spawn_blocked_in(s.another().await, bind).await;
+
+    s.run("COMMIT").await;
+
+    assert_eq!((sent.await.unwrap(), bound.await.unwrap().as_str()), (json!([{"n": 2}]), "P0001"));
+    assert_eq!((s.count("vtq.q").await, s.count("vtq.t").await), (1, 1));
+}
+
+#[tokio::test]
+async fn a_snapshot_skips_a_dropped_subscriber_and_fails_for_a_renamed_one() {
+    let s = with_subscribers().await;
+    let sessions = [s.another().await, s.another().await, s.another().await];
+    for old in &sessions {
+        old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await;
+    }
+
+    s.run("SELECT vtq.drop_queue('r'); SELECT vtq.create_queue('r')").await;
+    assert_eq!(publish(&sessions[0], "order.paid").await, ["q/1"]);
+    sessions[0].run("COMMIT").await;
+    assert_eq!(sessions[1].code("SELECT vtq.subscribe('r', 'late')").await, "40001");
+    s.run("SELECT vtq.rename_queue('q', 'p')").await;
+    assert_eq!(sessions[2].code("SELECT vtq.publish('order.paid', '1')").await, "40001");
 }
