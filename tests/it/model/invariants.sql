@@ -1,19 +1,4 @@
--- The invariants of the stored state, for the queues "q" and "other". Only tests install this file.
-
-CREATE VIEW model.queued AS
-SELECT 'q' AS queue, m.* FROM vtq.q AS m
-UNION ALL
-SELECT 'other', m.* FROM vtq.other AS m;
-
-CREATE VIEW model.dead AS
-SELECT 'q' AS queue, d.* FROM vtq.q_dlq AS d
-UNION ALL
-SELECT 'other', d.* FROM vtq.other_dlq AS d;
-
-CREATE VIEW model.archived AS
-SELECT 'q' AS queue, a.* FROM vtq.q_archive AS a
-UNION ALL
-SELECT 'other', a.* FROM vtq.other_archive AS a;
+-- The invariants of the stored state, in the views of combined/harness.sql. Only tests install this file.
 
 -- model.violations: lists the violated invariants. It changes nothing, so it sees the state before any repair.
 --   superseded     the messages that the model considers to have a newer copy, such as 'q/7'
@@ -94,6 +79,17 @@ BEGIN
     FROM vtq._rate AS r
     JOIN model.queued AS m ON m.queue = r.queue
     WHERE r.searched_at IS NOT NULL AND vtq._is_leased(m) AND m.msg_id <> ALL (r.leased_ids);
+
+    RETURN QUERY
+    SELECT format('%s has rows for the missing queue %s', r.relation, r.queue)
+    FROM (
+        SELECT 'vtq._batch_count', c.queue FROM vtq._batch_count AS c
+        UNION SELECT 'vtq._result', r.queue FROM vtq._result AS r
+        UNION SELECT 'vtq._subscription', s.queue FROM vtq._subscription AS s
+        UNION SELECT 'vtq._taken', t.queue FROM vtq._taken AS t
+        UNION SELECT 'vtq._paced_redrive', p.queue FROM vtq._paced_redrive AS p
+    ) AS r (relation, queue)
+    WHERE r.queue <> '' AND r.queue NOT IN (SELECT q.queue FROM vtq._queue AS q);
 
     IF with_inspection THEN
         RETURN QUERY

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::world::{Id, Observed, Payload, Queue, Stage};
+use super::world::{Id, Observed, Payload, Queue, Stage, World};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row {
@@ -20,6 +20,8 @@ pub(super) struct Changes {
     pub(super) saved: BTreeMap<(i64, Id), bool>,
     pub(super) inserted: BTreeSet<Id>,
     pub(super) archived: BTreeSet<Id>,
+    /// Whether the call has truncated its queue's table, which logs no rows.
+    pub(super) is_truncated: bool,
 }
 
 impl Changes {
@@ -45,12 +47,24 @@ impl Changes {
                     changes.queued.insert(id, exists.then_some(row));
                     changes.inserted.extend((fields[2] == "INSERT").then_some(id));
                 }
+                "truncated" => changes.is_truncated = true,
                 "dead" => drop(changes.dead.insert(id, exists.then(|| (payload(), number(6))))),
                 "saved" => drop(changes.saved.insert((number(4), id), exists)),
                 _ => changes.archived.extend(exists.then_some(id)),
             }
         }
         changes
+    }
+
+    /// Adds the rows that were removed without a trigger: by a truncation, or with the whole queue.
+    pub(super) fn add_unlogged(&mut self, queue: Queue, world: &World, is_dropped: bool) {
+        if self.is_truncated || is_dropped {
+            self.queued.extend(world.queued(queue).map(|m| (m.id, None)));
+        }
+        if is_dropped {
+            self.dead.extend(world.dead(queue).map(|m| (m.id, None)));
+            self.saved.extend(world.saved.keys().filter(|(_, id)| id.0 == queue).map(|key| (*key, false)));
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -6,7 +6,7 @@ use vtq::Vtq;
 use vtq_tests::TestDb;
 
 /// The functions that the model calls. Each of them changes a row or an option in the default run.
-const STEPS: &str = "
+pub(super) const STEPS: &str = "
     vtq.send vtq.send_report vtq.send_batch vtq.send_batch_report vtq.read vtq.ack vtq.ack_one vtq.extend vtq.fail
     vtq.defer vtq.release vtq.dead_letter vtq.sweep vtq.set_queue vtq.run_now vtq.run_now_all vtq.cancel vtq.cancel_all
     vtq.move_all vtq.redrive vtq.redrive_all vtq.redrive_batch vtq.redrive_to vtq.redrive_with vtq.dlq_purge
@@ -16,17 +16,20 @@ const STEPS: &str = "
 /// The further steps of the seeds from `FIRST_COPYING_SEED`.
 pub(super) const COPYING_STEPS: &str = "vtq.publish vtq.publish_batch vtq.resend";
 
+/// The further steps of the seeds from `FIRST_ADMIN_SEED`.
+pub(super) const ADMIN_STEPS: &str =
+    "pgmq.purge_queue vtq.drop_queue vtq.rename_queue vtq.redrive_start vtq.redrive_step";
+
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
 
-/// The functions that only the histories of `results.rs` call.
+/// The functions that only the histories with results call.
 const RESULT_STEPS: &str = "vtq.request_result vtq.watch_results vtq.ack_with_result vtq.report_progress";
 
 /// The functions that write messages and are not steps.
 const EXCEPTIONS: &[(&str, &str)] = &[
-    ("vtq.drop_queue pgmq.drop_queue pgmq.purge_queue", "they remove all messages of a queue"),
+    ("pgmq.drop_queue", "it calls vtq.drop_queue"),
     ("vtq.dlq_import", "it inserts dead letters as the undo of a purge does"),
-    ("vtq.redrive_step", "it moves dead letters through vtq.redrive_with"),
     ("vtq.set_defaults", "it changes options as vtq.set_queue does"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),
@@ -39,8 +42,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 
 /// Volatile functions that write no messages.
 const OTHERS: &str = "
-    vtq.redrive_start vtq.redrive_stop vtq.redrive_continue
-    vtq.backoff vtq.simulate_backoff vtq.create_queue vtq.rename_queue vtq.pause vtq.resume vtq.grant vtq.revoke
+    vtq.redrive_stop vtq.redrive_continue
+    vtq.backoff vtq.simulate_backoff vtq.create_queue vtq.pause vtq.resume vtq.grant vtq.revoke
     vtq.batch_status vtq.batches vtq.results
     vtq.leave vtq.wait vtq.shard vtq.schedule_add vtq.schedule_pause vtq.schedule_remove vtq.schedule_resume
     vtq.schedule_add_v2 vtq.subscribe vtq.unsubscribe
@@ -51,8 +54,8 @@ const OTHERS: &str = "
     vtq.create_token vtq.revoke_token";
 
 /// The steps that are not among the functions that have written.
-pub(super) fn idle_steps(writers: &BTreeSet<String>) -> Vec<&'static str> {
-    STEPS.split_whitespace().filter(|name| !writers.contains(*name)).collect()
+pub(super) fn idle_steps<'a>(steps: &'a str, writers: &BTreeSet<String>) -> Vec<&'a str> {
+    steps.split_whitespace().filter(|name| !writers.contains(*name)).collect()
 }
 
 /// PostgreSQL allows only volatile functions to write.
@@ -66,7 +69,7 @@ async fn every_public_function_that_writes_messages_is_a_step_or_an_exception() 
     let rows = client.query(sql, &[]).await.unwrap();
 
     let volatile: BTreeSet<&str> = rows.iter().map(|row| row.get(0)).collect();
-    let lists = [STEPS, COPYING_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
+    let lists = [STEPS, COPYING_STEPS, ADMIN_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
         .into_iter()
         .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
     let listed: BTreeSet<&str> = lists.flat_map(str::split_whitespace).collect();

@@ -2,11 +2,16 @@
 //!
 //! The cluster is private and has no autovacuum. Under a snapshot, a commit anywhere in a cluster changes what a read
 //! delivers, so a history would not be repeatable in a shared one.
+//!
+//! The process of a waiting statement is stopped with a signal until the history resumes it. So statements that one commit
+//! unblocks continue in a chosen order, and never race.
 
 use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -25,6 +30,9 @@ const POLL: Duration = Duration::from_millis(5);
 
 const HISTORIES_PER_VACUUM: usize = 10;
 
+/// Creating and dropping queues leaves dead rows in the system catalogs.
+const HISTORIES_PER_CATALOG_VACUUM: usize = 100;
+
 /// A statement that was sent, and has not returned yet.
 pub(super) struct Running(JoinHandle<Result<Vec<SimpleQueryMessage>, Error>>);
 
@@ -39,7 +47,7 @@ pub(super) struct Database {
     sessions: Vec<(Arc<Client>, i32)>,
     pub(super) observer: Client,
     violations: Statement,
-    is_blocked: Statement,
+    blockers: Statement,
     history_ct: usize,
     _cluster: Cluster,
 }
@@ -61,7 +69,8 @@ impl Database {
         let extra =
             env::var("VTQ_MODEL_SQL").map(|path| fs::read_to_string(path).expect("VTQ_MODEL_SQL is a file"));
         let (harness, invariants) = (include_str!("harness.sql"), include_str!("../invariants.sql"));
-        for sql in [&*Vtq::pgmq_sql(), &extra.unwrap_or_default(), harness, invariants] {
+        let results = include_str!("results.sql");
+        for sql in [&*Vtq::pgmq_sql(), &extra.unwrap_or_default(), harness, invariants, results] {
             observer.batch_execute(sql).await.unwrap();
         }
         let mut sessions = Vec::new();
@@ -71,15 +80,18 @@ impl Database {
             sessions.push((Arc::new(client), pid));
         }
         let violations = observer.prepare("SELECT * FROM model.violations($1, $2, $3, $4)").await.unwrap();
-        let is_blocked = observer.prepare("SELECT pg_blocking_pids($1) <> '{}'").await.unwrap();
-        Self { sessions, observer, violations, is_blocked, history_ct: 0, _cluster: cluster }
+        let blockers = observer.prepare("SELECT model.blockers($1)").await.unwrap();
+        Self { sessions, observer, violations, blockers, history_ct: 0, _cluster: cluster }
     }
 
     /// Empties both queues and sets their options.
-    pub(super) async fn reset(&mut self, options: &str, has_marks: bool) {
-        self.observer.batch_execute(&format!("SELECT model.reset('{options}', {has_marks})")).await.unwrap();
+    pub(super) async fn reset(&mut self, options: &str, has_marks: bool, has_pgmq: bool) {
+        let reset = format!("SELECT model.reset('{options}', {has_marks}, {has_pgmq})");
+        self.observer.batch_execute(&reset).await.unwrap();
         self.history_ct += 1;
-        if self.history_ct.is_multiple_of(HISTORIES_PER_VACUUM) {
+        if self.history_ct.is_multiple_of(HISTORIES_PER_CATALOG_VACUUM) {
+            self.observer.batch_execute("VACUUM").await.unwrap();
+        } else if self.history_ct.is_multiple_of(HISTORIES_PER_VACUUM) {
             let tables = "SELECT 'VACUUM ' || string_agg(oid::regclass::text, ', ') FROM pg_class
                 WHERE relnamespace = 'vtq'::regnamespace AND relkind = 'r' AND pg_relation_size(oid) > 16384";
             let vacuum: Option<String> = self.observer.query_one(tables, &[]).await.unwrap().get(0);
@@ -107,31 +119,57 @@ impl Database {
         Running(tokio::spawn(async move { client.simple_query(&sql).await }))
     }
 
-    /// Waits until the statement returns. Returns `None` as soon as it waits for another session's lock.
+    /// Lets the statement run until it returns. Returns `None` as soon as it waits for another session's lock, and stops it.
     pub(super) async fn response(
         &self,
         session: Session,
         running: &mut Running,
     ) -> Option<Result<Response, Error>> {
+        self.signal(session, Signal::SIGCONT);
         loop {
             if let Ok(messages) = timeout(POLL, &mut running.0).await {
                 return Some(messages.unwrap().map(|messages| parse(&messages)));
             }
-            if self.is_blocked(session).await {
+            if !self.blockers(session).await.is_empty() {
+                self.signal(session, Signal::SIGSTOP);
                 return None;
             }
         }
     }
 
-    pub(super) async fn is_blocked(&self, session: Session) -> bool {
-        self.observer.query_one(&self.is_blocked, &[&self.sessions[session].1]).await.unwrap().get(0)
+    /// The sessions that a session waits for.
+    pub(super) async fn blockers(&self, session: Session) -> Vec<Session> {
+        let row = self.observer.query_one(&self.blockers, &[&self.sessions[session].1]).await.unwrap();
+        let pids: Vec<i32> = row.get(0);
+        (0..SESSIONS.len()).filter(|other| pids.contains(&self.sessions[*other].1)).collect()
     }
 
-    /// Cancels a blocked statement, and rolls back its transaction.
+    /// Whether a session waits for itself, through other sessions.
+    pub(super) async fn is_deadlocked(&self, session: Session) -> bool {
+        let mut awaited = self.blockers(session).await;
+        for index in 0..SESSIONS.len() {
+            let Some(&next) = awaited.get(index) else { break };
+            let further = self.blockers(next).await;
+            awaited.extend(further.iter().filter(|other| !awaited.contains(other)).collect::<Vec<_>>());
+        }
+        awaited.contains(&session)
+    }
+
+    /// Cancels a stopped statement, and rolls back its transaction.
     pub(super) async fn cancel(&self, session: Session, running: Running) {
-        self.observer.execute("SELECT pg_cancel_backend($1)", &[&self.sessions[session].1]).await.unwrap();
+        self.signal(session, Signal::SIGINT);
+        self.signal(session, Signal::SIGCONT);
         running.0.await.unwrap().expect_err("the blocked statement is cancelled");
         self.run(session, "ROLLBACK").await.unwrap();
+    }
+
+    fn signal(&self, session: Session, signal: Signal) {
+        kill(Pid::from_raw(self.sessions[session].1), signal).unwrap();
+    }
+
+    /// Makes the invariants check the queues with these names.
+    pub(super) async fn observe(&self, names: &[&str]) {
+        self.observer.execute("SELECT model.observe($1)", &[&names]).await.unwrap();
     }
 
     pub(super) async fn batches(&self) -> Vec<Observed> {
@@ -154,6 +192,15 @@ impl Database {
         {
             Ok(rows) => rows.iter().map(|row| row.get(0)).collect(),
             Err(error) => vec![describe(&error)],
+        }
+    }
+}
+
+impl Drop for Database {
+    /// A stopped process would delay the shutdown of the cluster.
+    fn drop(&mut self) {
+        for (_, pid) in &self.sessions {
+            let _ = kill(Pid::from_raw(*pid), Signal::SIGCONT);
         }
     }
 }

@@ -10,10 +10,13 @@ use super::step::{
     BatchCall, Call, Filter, Isolation, Item, Outcome, Reader, Redrive, RedriveFunction, SESSIONS, Selection,
     Send, Session, Step, operation_id,
 };
-use super::world::{BatchEvent, Lane, Message, Options, Queue, Span, Stage, World};
+use super::world::{BatchEvent, Lane, Message, NAMES, Options, Queue, Span, Stage, World};
 
 /// The first seed that also publishes and resends. The histories of lower seeds do not depend on these steps.
 pub(super) const FIRST_COPYING_SEED: u64 = 1 << 40;
+
+/// The first seed that also purges, drops and renames queues, and runs paced redrives. It has all earlier steps too.
+pub(super) const FIRST_ADMIN_SEED: u64 = 1 << 41;
 
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
@@ -84,6 +87,10 @@ pub(super) enum Kind {
     Undo,
     PgmqDelete,
     PgmqSetVt,
+    PurgeQueue,
+    DropQueue,
+    RenameQueue,
+    PacedRedrive,
 }
 
 /// Each kind of step, its weight, the probability that a seed has it, and the feature that it requires.
@@ -112,6 +119,14 @@ const KINDS: [(Kind, u32, f64, Option<Feature>); 22] = [
     (Kind::PgmqSetVt, 3, 0.5, Some(Feature::Pgmq)),
 ];
 
+/// The further kinds of the seeds from `FIRST_ADMIN_SEED`, each with its weight and the probability that a seed has it.
+const ADMIN_KINDS: [(Kind, u32, f64); 4] = [
+    (Kind::PurgeQueue, 5, 0.6),
+    (Kind::DropQueue, 4, 0.25),
+    (Kind::RenameQueue, 7, 0.8),
+    (Kind::PacedRedrive, 30, 0.6),
+];
+
 /// The choices of a seed that a replay of its steps needs.
 #[derive(Debug, Clone)]
 pub(super) struct Setup {
@@ -126,6 +141,10 @@ pub(super) struct Setup {
     pub(super) is_limited: bool,
     /// Whether the history has batches. `Feature::Batches` is about sending several messages in one call.
     pub(super) has_members: bool,
+    /// Whether single acks pass the message's ID as its result, and the invariants of `results.sql` apply.
+    pub(super) has_results: bool,
+    /// Whether PGMQ clients can use the queues. Such a queue can be purged, but not renamed.
+    pub(super) has_pgmq: bool,
 }
 
 pub(super) struct Generator {
@@ -137,13 +156,22 @@ pub(super) struct Generator {
     last_number: i64,
     copies: bool,
     has_members: bool,
+    has_results: bool,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> (Self, Setup) {
         let mut rng = StdRng::seed_from_u64(seed);
+        let administers = seed >= FIRST_ADMIN_SEED;
+        // Changing this recreates the queues, so neighboring seeds agree.
+        let has_pgmq = !administers || seed % 24 < 16;
         let mut features = Vec::new();
         for (feature, probability) in FEATURES {
+            let probability = match feature {
+                Feature::Transactions if administers => 0.9,
+                Feature::Pgmq if !has_pgmq => 0.0,
+                _ => probability,
+            };
             if rng.random_bool(probability) {
                 features.push((feature, *[0.7, 1.0, 1.5].choose(&mut rng).unwrap()));
             }
@@ -154,6 +182,12 @@ impl Generator {
                 && feature.is_none_or(|feature| features.iter().any(|(f, _)| *f == feature))
             {
                 kinds.push((kind, weight * rng.random_range(1..=3)));
+            }
+        }
+        for (kind, weight, probability) in ADMIN_KINDS {
+            let is_possible = kind != if has_pgmq { Kind::RenameQueue } else { Kind::PurgeQueue };
+            if administers && is_possible && rng.random_bool(probability) {
+                kinds.push((kind, weight));
             }
         }
         let options = Options {
@@ -168,7 +202,9 @@ impl Generator {
             inspects: rng.random_bool(0.06),
             has_marks: seed % 5 == 2,
             is_limited: seed % 10 == 3,
-            has_members: matches!(seed % 12, 2 | 6 | 7 | 11),
+            has_members: if administers { rng.random_bool(0.6) } else { matches!(seed % 12, 2 | 6 | 7 | 11) },
+            has_results: administers && rng.random_bool(0.3),
+            has_pgmq,
         };
         (
             Self {
@@ -178,6 +214,7 @@ impl Generator {
                 last_number: 0,
                 copies: seed >= FIRST_COPYING_SEED,
                 has_members: setup.has_members,
+                has_results: setup.has_results,
             },
             setup,
         )
@@ -220,6 +257,9 @@ impl Generator {
             let level = if self.has(Feature::Snapshots) { self.pick(&levels) } else { levels[0] };
             return Some(Step::Begin(session, level));
         }
+        if self.has_results && history.transactions.active_ct() == 0 && self.rng.random_bool(0.15) {
+            return Some(Step::Await);
+        }
         if self.copies && self.rng.random_bool(0.1) {
             return self.copy(session, &history.transactions.view(session));
         }
@@ -230,10 +270,20 @@ impl Generator {
         let share = if matches!(kind, Kind::Send) { 0.25 } else { 0.4 };
         let queue = if self.uses(Feature::SecondQueue, share) { Queue::Other } else { Queue::Main };
         let (world, now) = (history.transactions.view(session), Span::at(history.now));
-        if self.has_members && self.rng.random_bool(0.04) {
+        if let Some(dropped) = Queue::ALL.into_iter().find(|queue| !world.entry(*queue).exists)
+            && self.rng.random_bool(0.2)
+        {
+            return Some(Step::Call(session, dropped, Call::CreateQueue));
+        }
+        // Beside a lock on a whole queue, the calls that must succeed are the most interesting.
+        let share = if history.transactions.is_queue_locked() { 0.15 } else { 0.04 };
+        if self.has_members && self.rng.random_bool(share) {
             return Some(Step::Call(session, queue, self.batch_call(&world)));
         }
-        let mut call = self.call(kind, queue, &world, now)?;
+        let mut call = self.call(kind, queue, &world, now).filter(|_| world.entry(queue).exists)?;
+        if matches!(call, Call::RenameQueue(name) if !history.may_take(queue, name)) {
+            return None;
+        }
         if let Call::Send(send) = &mut call
             && self.has_members
             && self.rng.random_bool(0.75)
@@ -285,6 +335,25 @@ impl Generator {
             }
             Kind::PgmqDelete => Call::PgmqDelete { n: queued?.payload.n, archives: self.rng.random() },
             Kind::PgmqSetVt => Call::PgmqSetVt { n: queued?.payload.n, delay: self.pick(&[0, 1]) },
+            Kind::PurgeQueue => queued.map(|_| Call::PurgeQueue)?,
+            Kind::DropQueue => queued.or(dead).map(|_| Call::DropQueue)?,
+            Kind::RenameQueue => {
+                let name = self.pick(&NAMES);
+                (!world.names().contains(&name)).then_some(Call::RenameQueue(name))?
+            }
+            Kind::PacedRedrive => match world.paced[queue as usize] {
+                Some(paced) if self.rng.random_bool(if paced.is_running { 0.9 } else { 0.1 }) => {
+                    Call::RedriveStep
+                }
+                _ => {
+                    let function = RedriveFunction::With { operation, patches: self.rng.random_bool(0.3) };
+                    let filter =
+                        if self.rng.random() { self.filter(dead?) } else { dead.map(|_| Filter::All)? };
+                    let to_other_queue = self.uses(Feature::SecondQueue, 0.3);
+                    let redrive = Redrive { function, filter, qty, delay: None, to_other_queue };
+                    Call::StartRedrive { redrive, is_slow: self.rng.random() }
+                }
+            },
         })
     }
 
@@ -457,7 +526,7 @@ fn may_have_effect(call: &Call, queue: Queue, world: &World, now: Span) -> bool 
             .queued(queue)
             .any(|m| !m.is_in_flight(now) && !m.due.is_after(now) && m.observed.stage != Stage::Waiting),
         Call::Redrive(redrive) => {
-            let target = if redrive.to_other_queue { queue.opposite() } else { queue };
+            let target = redrive.target(queue);
             world.dead(queue).any(|m| redrive.filter.matches(m) && !world.is_key_in_use(target, m.key, now))
         }
         Call::MoveAll { filter, .. } => {

@@ -36,6 +36,7 @@ BEGIN
 END;
 $$;
 
+SELECT FROM model.rewrite('pg_catalog.clock_timestamp()', 'model.now()');
 SELECT FROM model.rewrite('clock_timestamp()', 'model.now()');
 SELECT FROM model.rewrite('statement_timestamp()', 'model.now()');
 SELECT FROM model.rewrite('random()', 'model.random()');
@@ -59,11 +60,45 @@ BEGIN
         ($t$at - interval '100 ms' AND at$t$, 'at AND at'),
         ($t$interval '20 ms' ELSE interval '1 s'$t$, $t$interval '0' ELSE interval '0'$t$),
         ('> entry_ct THEN', '>= entry_ct THEN'),
-        ('audit_end - least(1000,', 'audit_end - least(0,')
+        ('audit_end - least(1000,', 'audit_end - least(0,'),
+        -- No other session runs while vtq.batch_cancel sleeps.
+        ('REVERSE 20..0', 'REVERSE 0..0')
     LOOP
         PERFORM FROM model.rewrite(change.column1, change.column2);
         ASSERT FOUND, 'no function contains ' || change.column1;
     END LOOP;
+END;
+$$;
+
+-- No other session runs during a short wait either, so it ends immediately. A rename waits like any other statement.
+DO $$
+DECLARE
+    function regprocedure;
+BEGIN
+    FOR function IN
+        SELECT p.oid FROM pg_proc AS p CROSS JOIN unnest(p.proconfig) AS c
+        WHERE p.pronamespace = 'vtq'::regnamespace AND c ~ '^lock_timeout=(20|100|200)ms$'
+    LOOP
+        EXECUTE format($t$ALTER FUNCTION %s SET lock_timeout = '1ms' SET application_name = 'short wait'$t$, function);
+    END LOOP;
+    ALTER FUNCTION vtq.rename_queue RESET lock_timeout;
+END;
+$$;
+
+-- model.blockers: the sessions that a session waits for, unless its wait will time out.
+CREATE FUNCTION model.blockers(waiter integer) RETURNS integer[] LANGUAGE plpgsql
+AS $$
+DECLARE
+    since timestamptz;
+    blockers integer[];
+BEGIN
+    IF pg_blocking_pids(waiter) = '{}' THEN
+        RETURN '{}';
+    END IF;
+    since := (SELECT l.waitstart FROM pg_locks AS l WHERE l.pid = waiter AND NOT l.granted);
+    blockers := (SELECT pg_blocking_pids(waiter) FROM pg_stat_get_activity(waiter) AS a WHERE a.application_name <> 'short wait');
+    -- The name is valid only if this is still the same wait.
+    RETURN coalesce((SELECT blockers FROM pg_locks AS l WHERE l.pid = waiter AND l.waitstart = since), '{}');
 END;
 $$;
 
@@ -74,7 +109,10 @@ DECLARE
     r record := coalesce(NEW, OLD);
     details text;
 BEGIN
-    IF TG_ARGV[1] = 'saved' THEN
+    IF TG_OP = 'TRUNCATE' THEN
+        PERFORM set_config('model.changes', concat(current_setting('model.changes', true), TG_ARGV[0], ' truncated TRUNCATE 0;'), true);
+        RETURN NULL;
+    ELSIF TG_ARGV[1] = 'saved' THEN
         details := r.act;
     ELSIF TG_ARGV[1] = 'queued' THEN
         details := concat_ws(
@@ -98,7 +136,7 @@ $$;
 CREATE FUNCTION model.renumber() RETURNS trigger LANGUAGE plpgsql
 AS $$
 DECLARE
-    added bigint := substring(current_query(), 'offset (-?[0-9]+) in ' || TG_TABLE_NAME);
+    added bigint := substring(current_query(), 'offset (-?[0-9]+) in ' || TG_ARGV[0]);
 BEGIN
     NEW.message := NEW.message || jsonb_build_object('n', (NEW.message -> 'n')::bigint + coalesce(added, 0));
     RETURN NEW;
@@ -109,41 +147,79 @@ CREATE ROLE send_unique;
 CREATE ROLE work;
 CREATE ROLE operate;
 
-DO $$
-DECLARE
-    queue text;
-    logged record;
-BEGIN
-    FOREACH queue IN ARRAY '{q,other}'::text[] LOOP
-        -- Without daily partitions, the archive is quick to check.
-        PERFORM vtq.create_queue(queue, '{"auto_ddl": false}');
-        PERFORM pgmq.create(queue);
-        -- A topic names the queues that receive it. Both patterns of a queue can match.
-        PERFORM vtq.subscribe(queue, format('#.%s.#', queue)), vtq.subscribe(queue, format('*.%s.*', queue));
-        EXECUTE format(
-            'CREATE TRIGGER renumber BEFORE INSERT ON vtq.%I FOR EACH ROW WHEN (NEW.headers ?| %L) EXECUTE FUNCTION model.renumber()',
-            queue, '{vtq_topic,vtq_resent_from}'
-        );
-        PERFORM FROM unnest('{send_unique,work,operate}'::text[]) AS purpose, vtq.grant(queue, purpose, purpose);
-        FOR logged IN VALUES
-            (queue, 'queued'), (queue || '_dlq', 'dead'), (queue || '_archive', 'archived'), ('_' || queue || '_removed', 'saved')
-        LOOP
-            EXECUTE format(
-                'CREATE TRIGGER log_change AFTER INSERT OR UPDATE OR DELETE ON vtq.%I FOR EACH ROW EXECUTE FUNCTION model.log_change(%L, %L)',
-                logged.column1, queue, logged.column2
-            );
-        END LOOP;
-    END LOOP;
-END;
-$$;
-
 -- In a history with batches, each role also has the purpose batch.
 CREATE ROLE batch;
 CREATE ROLE send_unique_batch IN ROLE send_unique, batch;
 CREATE ROLE work_batch IN ROLE work, batch;
 CREATE ROLE operate_batch IN ROLE operate, batch;
 SELECT vtq.create_queue('follow_ups', '{"auto_ddl": false}');
-SELECT vtq.grant(queue, 'batch', 'batch') FROM unnest('{q,other,follow_ups}'::text[]) AS queue;
+SELECT vtq.grant('follow_ups', 'batch', 'batch');
+GRANT USAGE ON SCHEMA pgmq TO operate;
+
+-- model.create_queue: creates one of the two queues, with its subscriptions, grants and triggers.
+--   label    q or other: the name that the model knows it by, whatever its current name is
+CREATE FUNCTION model.create_queue(label text, queue text, options jsonb, has_pgmq boolean) RETURNS boolean LANGUAGE plpgsql
+AS $$
+DECLARE
+    logged record;
+BEGIN
+    -- Without daily partitions, the archive is quick to check.
+    IF NOT vtq.create_queue(queue, '{"auto_ddl": false}' || options) THEN
+        RETURN false;
+    END IF;
+    IF has_pgmq THEN
+        PERFORM pgmq.create(queue);
+        EXECUTE format('GRANT SELECT, DELETE ON pgmq.%I TO operate', 'q_' || queue);
+    END IF;
+    -- A topic names the queues that receive it. Both patterns of a queue can match.
+    PERFORM vtq.subscribe(queue, format('#.%s.#', label)), vtq.subscribe(queue, format('*.%s.*', label));
+    EXECUTE format(
+        'CREATE TRIGGER renumber BEFORE INSERT ON vtq.%1$I FOR EACH ROW WHEN (NEW.headers ?| %2$L) EXECUTE FUNCTION model.renumber(%3$L);
+        CREATE TRIGGER log_truncate AFTER TRUNCATE ON vtq.%1$I EXECUTE FUNCTION model.log_change(%3$L)',
+        queue, '{vtq_topic,vtq_resent_from}', label
+    );
+    PERFORM FROM unnest('{send_unique,work,operate,batch}'::text[]) AS purpose, vtq.grant(queue, purpose, purpose);
+    FOR logged IN VALUES
+        (queue, 'queued'), (queue || '_dlq', 'dead'), (queue || '_archive', 'archived'), ('_' || queue || '_removed', 'saved')
+    LOOP
+        EXECUTE format(
+            'CREATE TRIGGER log_change AFTER INSERT OR UPDATE OR DELETE ON vtq.%I FOR EACH ROW EXECUTE FUNCTION model.log_change(%L, %L)',
+            logged.column1, label, logged.column2
+        );
+    END LOOP;
+    RETURN true;
+END;
+$$;
+
+SELECT model.create_queue(q, q, '{}', true) FROM unnest('{q,other}'::text[]) AS q;
+
+CREATE TABLE model.queued_row (queue text, LIKE vtq.q);
+CREATE TABLE model.dead_row (queue text, LIKE vtq.q_dlq);
+CREATE TABLE model.archived_row (queue text, LIKE vtq.q_archive);
+
+-- model.observe: makes the views model.queued, model.dead and model.archived show these queues.
+-- The views use functions, because a view on a table would keep its queue from being dropped.
+CREATE FUNCTION model.observe(queues text[]) RETURNS void LANGUAGE plpgsql
+AS $$
+DECLARE
+    kind record;
+BEGIN
+    FOR kind IN VALUES ('queued', ''), ('dead', '_dlq'), ('archived', '_archive') LOOP
+        EXECUTE format('CREATE OR REPLACE FUNCTION model.%1$s_rows() RETURNS SETOF model.%1$s_row LANGUAGE sql STABLE AS %2$L', kind.column1, coalesce(
+            (SELECT string_agg(format('SELECT %L, m.* FROM vtq.%I AS m', q, q || kind.column2), ' UNION ALL ') FROM unnest(queues) AS q),
+            format('TABLE model.%s_row', kind.column1)
+        ));
+    END LOOP;
+END;
+$$;
+
+SELECT model.observe('{q,other}');
+CREATE VIEW model.queued AS SELECT * FROM model.queued_rows();
+CREATE VIEW model.dead AS SELECT * FROM model.dead_rows();
+CREATE VIEW model.archived AS SELECT * FROM model.archived_rows();
+
+-- The messages whose results were requested, under the names that their queues had then. results.sql uses it.
+CREATE TABLE model.request (queue text, msg_id bigint, enqueued_at timestamptz);
 
 -- model.next_batch: sets the ID of the next batch, and returns it as a name.
 CREATE FUNCTION model.next_batch(batch_id bigint) RETURNS text LANGUAGE sql
@@ -158,17 +234,24 @@ SELECT s.batch_id, s.state, s.error, ARRAY[s.total, s.queued, s.succeeded, s.dea
         WHERE (f.headers #> '{vtq_batch_summary,batch_id}')::bigint = s.batch_id
     ) AS follow_ups,
     (
-        SELECT count(*) FROM (SELECT batch_id, headers FROM vtq.q UNION ALL SELECT batch_id, headers FROM vtq.other) AS m
-        WHERE m.batch_id IS DISTINCT FROM (m.headers -> 'vtq_batch_id')::bigint
+        SELECT count(*) FROM model.queued AS m WHERE m.batch_id IS DISTINCT FROM (m.headers -> 'vtq_batch_id')::bigint
     ) AS wrong_header_ct
 FROM vtq.batches() AS s;
 
--- model.reset: removes everything that a history has stored, and sets the options of both queues.
-CREATE FUNCTION model.reset(options jsonb, has_marks boolean DEFAULT false) RETURNS void LANGUAGE plpgsql SET session_replication_role = replica
+-- model.reset: removes everything that a history has stored, and gives both queues their original names and these options.
+CREATE FUNCTION model.reset(options jsonb, has_marks boolean, has_pgmq boolean) RETURNS void LANGUAGE plpgsql SET session_replication_role = replica
 AS $$
 DECLARE
     relation record;
 BEGIN
+    IF (SELECT count(*) FROM vtq._subscription AS s WHERE s.pattern = format('#.%s.#', s.queue)) < 2
+        OR (SELECT count(*) FROM pgmq.meta) <> 2 * has_pgmq::integer
+    THEN
+        PERFORM vtq.drop_queue(q.queue) FROM vtq._queue AS q WHERE q.queue <> 'follow_ups';
+        DELETE FROM vtq._subscription;
+        PERFORM model.create_queue(q, q, '{}', has_pgmq) FROM unnest('{q,other}'::text[]) AS q;
+        PERFORM model.observe('{q,other}');
+    END IF;
     FOR relation IN
         SELECT c.oid::regclass AS name, c.relkind FROM pg_class AS c
         WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'S') AND c.relname NOT IN ('_queue', '_default', '_migration', '_subscription')
@@ -179,8 +262,11 @@ BEGIN
             EXECUTE format('DELETE FROM %s', relation.name);
         END IF;
     END LOOP;
-    DELETE FROM pgmq.a_q;
-    DELETE FROM pgmq.a_other;
+    DELETE FROM model.request;
+    IF has_pgmq THEN
+        DELETE FROM pgmq.a_q;
+        DELETE FROM pgmq.a_other;
+    END IF;
     PERFORM setval('model.has_marks', has_marks::integer);
     PERFORM setval('model.clock', 0), vtq.set_queue('q', options), vtq.set_queue('other', options);
 END;

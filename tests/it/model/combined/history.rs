@@ -7,11 +7,11 @@ use tokio_postgres::Error;
 use super::batches::{Ended, check_finished};
 use super::database::{Database, Response, Running, describe};
 use super::generator::Setup;
-use super::rules::Check;
-use super::statement::{Statement, group_on_dead};
+use super::rules::{Check, may_miss_queue};
+use super::statement::{Statement, options_json};
 use super::step::{Call, Filter, Isolation, Outcome, Reader, SESSIONS, Session, Step};
 use super::transactions::Transactions;
-use super::world::{HOUR, Queue, Span, Time};
+use super::world::{HOUR, Id, NAMES, Queue, Span, Time};
 
 /// Milliseconds per step. The steps of a history stay far below the half hour at which deadlines fall.
 const STEP: Time = 10;
@@ -19,10 +19,14 @@ const STEP: Time = 10;
 /// A history stays within the day for which undo data is kept.
 const MAX_HOURS: Time = 16;
 
+/// Stands among the functions that have written if two statements have waited at the same time.
+pub(super) const SEVERAL_WAITS: &str = "several_waits";
+
 /// A statement that was sent.
 struct Pending {
     session: Session,
     statement: Statement,
+    function: String,
     running: Running,
     is_autocommit: bool,
     has_waited: bool,
@@ -42,18 +46,18 @@ pub(super) struct History<'a> {
     setup: &'a Setup,
     pub(super) transactions: Transactions,
     pub(super) now: Time,
-    /// At most one statement waits. If two did, they would race each other when they continue.
-    blocked: Option<Pending>,
+    /// The statements that are waiting, or have not been resumed yet.
+    blocked: Vec<Pending>,
+    /// For each of `NAMES`, the queue that may take it while transactions are open.
+    name_owners: [Queue; NAMES.len()],
+    observed_names: Vec<&'static str>,
+    /// Whether the invariants were checked after the previous step.
+    is_checked: bool,
     paging: [Option<Paging>; SESSIONS.len()],
     /// Counts the events that may have changed what a session sees.
     write_ct: usize,
     inspected_write_ct: usize,
     ended_batches: Ended,
-    /// Whether the specification no longer says which copy of a key is the newest, which ends the history. A send draws its
-    /// ID before it waits for a key, so a copy that is sent during the wait has a higher ID, but is committed first.
-    is_unspecified: bool,
-    /// Whether single acks pass the message's ID as its result, and the invariants of `results.sql` apply.
-    pub(super) has_results: bool,
     /// The history so far, as SQL.
     pub(super) transcript: Vec<String>,
     /// The functions that have changed a row.
@@ -63,26 +67,21 @@ pub(super) struct History<'a> {
 impl<'a> History<'a> {
     pub(super) async fn start(database: &'a mut Database, setup: &'a Setup) -> Self {
         let options = setup.options;
-        let json = serde_json::json!({
-            "max_attempts": options.max_attempts,
-            "exclusive_limit": options.exclusive_limit,
-            "group_on_dead": group_on_dead(options.pauses_groups),
-            "on_ack": if options.archives { "archive" } else { "delete" },
-            "max_in_flight": setup.is_limited.then_some(1000),
-        });
-        database.reset(&json.to_string(), setup.has_marks).await;
+        let json = options_json(options, setup);
+        database.reset(&json, setup.has_marks, setup.has_pgmq).await;
         Self {
             database,
             setup,
             transactions: Transactions::new(options),
             now: 0,
-            blocked: None,
+            blocked: Vec::new(),
+            name_owners: [Queue::Main, Queue::Other, Queue::Main, Queue::Other],
+            observed_names: NAMES[..2].to_vec(),
+            is_checked: true,
             paging: Default::default(),
             write_ct: 0,
             inspected_write_ct: 0,
             ended_batches: Ended::default(),
-            is_unspecified: false,
-            has_results: false,
             transcript: vec![format!(
                 "SELECT vtq.create_queue(q, '{json}') FROM unnest('{{q,other}}'::text[]) AS q;"
             )],
@@ -91,7 +90,16 @@ impl<'a> History<'a> {
     }
 
     pub(super) fn is_blocked(&self, session: Session) -> bool {
-        self.blocked.as_ref().is_some_and(|pending| pending.session == session)
+        self.blocked.iter().any(|pending| pending.session == session)
+    }
+
+    /// Whether a queue may be renamed to this name. A name passes to the other queue only while no transaction is open,
+    /// because the model could not tell which queue an earlier statement or snapshot means by it.
+    pub(super) fn may_take(&self, queue: Queue, name: &str) -> bool {
+        let is_own = NAMES.iter().zip(self.name_owners).any(|(n, owner)| *n == name && owner == queue);
+        is_own
+            || self.transactions.open_ct() == 0
+                && self.transactions.committed.entry(queue.opposite()).name != name
     }
 
     pub(super) fn has_next_batch(&self, session: Session) -> bool {
@@ -100,11 +108,8 @@ impl<'a> History<'a> {
 
     /// Runs a step, or skips it if it does not apply to the current state.
     pub(super) async fn step(&mut self, step: &Step) -> Result<(), String> {
-        if self.is_unspecified {
-            return Ok(());
-        }
         self.now += STEP;
-        let is_one_statement = self.blocked.is_none() && !matches!(step, Step::Commit(_));
+        let is_one_statement = self.is_checked && self.blocked.is_empty() && !matches!(step, Step::Commit(_));
         let is_open = |session| self.transactions.is_open(session) && !self.is_blocked(session);
         match *step {
             Step::Begin(session, isolation) if !self.transactions.is_open(session) => {
@@ -113,6 +118,7 @@ impl<'a> History<'a> {
             Step::Commit(session) if is_open(session) => self.commit(session).await?,
             Step::Rollback(session) if is_open(session) => self.roll_back(session).await,
             Step::Call(_, _, Call::Maintain) if self.transactions.open_ct() > 0 => return Ok(()),
+            Step::Call(_, queue, Call::RenameQueue(name)) if !self.may_take(queue, name) => return Ok(()),
             Step::Call(session, queue, ref call) if !self.is_blocked(session) => {
                 let view = self.transactions.view(session);
                 let Some(statement) = Statement::new(queue, call.clone(), &view, self.now) else {
@@ -123,11 +129,16 @@ impl<'a> History<'a> {
             Step::NextBatch(session) if !self.is_blocked(session) => {
                 let Some(paging) = self.paging[session].take() else { return Ok(()) };
                 let batch_ct = paging.undisturbed_batch_ct.filter(|_| paging.write_ct == self.write_ct);
-                self.call(session, Statement { started_at: self.now, ..paging.next }, batch_ct).await?;
+                let entries = self.transactions.view(session).entries;
+                self.call(session, Statement { started_at: self.now, entries, ..paging.next }, batch_ct)
+                    .await?;
             }
             // While a statement waits, the hour does not change. So the model knows which messages it considers due.
-            Step::PassHour if self.blocked.is_none() && self.now < MAX_HOURS * HOUR => self.pass_hour().await,
-            Step::Await if self.transactions.open_ct() == 0 => {
+            Step::PassHour if self.blocked.is_empty() && self.now < MAX_HOURS * HOUR => {
+                self.pass_hour().await
+            }
+            Step::Await if self.transactions.active_ct() == 0 => {
+                self.transactions.record_unseen_commit();
                 self.transcript.push("SELECT model.await();".into());
                 self.database.set_clock(self.now).await;
                 self.database
@@ -138,14 +149,15 @@ impl<'a> History<'a> {
             }
             _ => return Ok(()),
         }
-        if let Some(pending) = &self.blocked
-            && !self.database.is_blocked(pending.session).await
-        {
-            let pending = self.blocked.take().unwrap();
-            self.wait_for(pending).await?;
-        }
-        if self.is_unspecified {
+        self.resume().await?;
+        // The checks would wait for the lock.
+        self.is_checked = !self.transactions.is_queue_locked();
+        if !self.is_checked {
             return Ok(());
+        }
+        if self.observed_names != self.transactions.committed.names() {
+            self.observed_names = self.transactions.committed.names();
+            self.database.observe(&self.observed_names).await;
         }
         if self.setup.has_members {
             let observed = self.database.batches().await;
@@ -156,13 +168,15 @@ impl<'a> History<'a> {
 
     /// Commits the open transactions, and checks that reading and acknowledging empties both queues.
     pub(super) async fn drain(&mut self) -> Result<(), String> {
-        while self.transactions.open_ct() > 0 && !self.is_unspecified {
+        while self.transactions.open_ct() > 0 {
             for session in 0..SESSIONS.len() {
                 self.step(&Step::Commit(session)).await?;
             }
         }
-        if self.is_unspecified {
-            return Ok(());
+        for queue in Queue::ALL {
+            if !self.transactions.committed.entry(queue).exists {
+                self.step(&Step::Call(0, queue, Call::CreateQueue)).await?;
+            }
         }
         self.transcript.push("-- Draining the queues.".into());
         // The leases expire, which shows whether their messages would be delivered again.
@@ -212,18 +226,27 @@ impl<'a> History<'a> {
 
     /// Ends all transactions, so that the database can be used again.
     pub(super) async fn close(&mut self) {
-        if let Some(pending) = self.blocked.take() {
-            if self.database.is_blocked(pending.session).await {
-                self.database.cancel(pending.session, pending.running).await;
-            } else {
-                self.blocked = Some(pending);
-            }
+        for pending in self.blocked.drain(..) {
+            self.database.cancel(pending.session, pending.running).await;
         }
-        for session in (0..SESSIONS.len()).filter(|s| self.transactions.is_open(*s) && !self.is_blocked(*s)) {
+        for session in (0..SESSIONS.len()).filter(|session| self.transactions.is_open(*session)) {
             self.database.run(session, "ROLLBACK").await.unwrap();
         }
-        if let Some(pending) = self.blocked.take() {
-            self.database.run(pending.session, "ROLLBACK").await.unwrap();
+    }
+
+    /// Continues the statements that no longer wait, one at a time. Every other step begins with the one that waited least.
+    async fn resume(&mut self) -> Result<(), String> {
+        loop {
+            let mut free = Vec::new();
+            for (index, pending) in self.blocked.iter().enumerate() {
+                if self.database.blockers(pending.session).await.is_empty() {
+                    free.push(index);
+                }
+            }
+            let next = if self.now / STEP % 2 == 0 { free.first() } else { free.last() };
+            let Some(&index) = next else { return Ok(()) };
+            let pending = self.blocked.remove(index);
+            self.wait_for(pending).await?;
         }
     }
 
@@ -279,14 +302,12 @@ impl<'a> History<'a> {
         if is_autocommit {
             self.transactions.begin(session, Isolation::ReadCommitted, self.now);
         }
-        self.transactions.start_statement(session);
-        let (sql, role) = (statement.sql(), statement.purpose().filter(|_| self.setup.uses_roles));
-        let sql = match (&statement.call, statement.targets.first()) {
-            (Call::Settle { outcome: Outcome::AckOne, .. }, Some((id, read_ct))) if self.has_results => {
-                format!("vtq.ack_with_result('{}', {1}, {read_ct}, '{1}')", id.0, id.1)
-            }
-            _ => sql,
-        };
+        self.transactions.start_statement(session, statement.call.locks_queue());
+        if let Call::RenameQueue(name) = statement.call {
+            self.name_owners[NAMES.iter().position(|n| *n == name).unwrap()] = statement.queue;
+        }
+        let sql = statement.sql(self.setup, &self.transactions.view(session));
+        let role = statement.purpose().filter(|_| self.setup.uses_roles);
         let role = role.map(|role| format!("{role}{}", if self.setup.has_members { "_batch" } else { "" }));
         let role = role.as_deref();
         let set_role = role.map_or(String::new(), |role| format!("SET ROLE {role}; "));
@@ -297,6 +318,7 @@ impl<'a> History<'a> {
         self.wait_for(Pending {
             session,
             statement,
+            function: sql[..sql.find('(').unwrap()].to_owned(),
             running,
             is_autocommit,
             has_waited: false,
@@ -308,26 +330,35 @@ impl<'a> History<'a> {
     async fn wait_for(&mut self, mut pending: Pending) -> Result<(), String> {
         let session = pending.session;
         match self.database.response(session, &mut pending.running).await {
-            Some(Ok(response)) => return self.complete(pending, &response),
+            Some(Ok(response)) => return self.complete(pending, response),
             Some(Err(error)) => {
-                if let Some(code @ ("VT005" | "VT007" | "VT009")) = error.code().map(|code| code.code()) {
-                    self.log(session, &format!("-- {code}"));
-                    let visibility = self.transactions.visibility(session, pending.has_waited);
-                    Check::rejection(code, &pending.statement, &visibility, self.now)?;
-                } else {
-                    self.expect_conflict(session, &error)?;
+                let visibility = self.transactions.visibility(session, pending.has_waited);
+                match error.code().map_or("", |code| code.code()) {
+                    code @ ("VT005" | "VT007" | "VT009") => {
+                        self.log(session, &format!("-- {code}"));
+                        Check::rejection(code, &pending.statement, &visibility, self.now)?;
+                    }
+                    code if error
+                        .as_db_error()
+                        .is_some_and(|e| may_miss_queue(e, &pending.statement, &visibility)) =>
+                    {
+                        self.log(session, &format!("-- {code}"));
+                    }
+                    _ => self.expect_conflict(session, &error)?,
                 }
                 self.roll_back(session).await;
             }
-            None if self.blocked.is_none() => {
-                self.log(session, "-- blocked");
-                self.blocked = Some(Pending { has_waited: true, ..pending });
-            }
-            // This resolves a deadlock too.
-            None => {
-                self.log(session, "-- blocked, and cancelled");
+            None if self.database.is_deadlocked(session).await => {
+                self.log(session, "-- deadlocked, and cancelled");
                 self.database.cancel(session, pending.running).await;
                 self.roll_back(session).await;
+            }
+            None => {
+                self.log(session, "-- blocked");
+                self.blocked.push(Pending { has_waited: true, ..pending });
+                if self.blocked.len() > 1 {
+                    self.writers.insert(SEVERAL_WAITS.into());
+                }
             }
         }
         Ok(())
@@ -343,21 +374,22 @@ impl<'a> History<'a> {
         Err(describe(error))
     }
 
-    fn complete(&mut self, pending: Pending, response: &Response) -> Result<(), String> {
-        let Pending { session, statement, .. } = pending;
-        self.log(session, &format!("-- {}", summary(response)));
+    fn complete(&mut self, pending: Pending, mut response: Response) -> Result<(), String> {
+        let Pending { session, statement, function, .. } = pending;
+        self.log(session, &format!("-- {}", summary(&response)));
         let visibility = self.transactions.visibility(session, pending.has_waited);
+        let is_dropped = matches!(statement.call, Call::DropQueue) && response.rows[0] == true;
+        response.changes.add_unlogged(statement.queue, &visibility.latest, is_dropped);
         let batch_ct = pending.undisturbed_batch_ct.filter(|_| visibility.is_alone);
-        let after = Check::new(&statement, response, &visibility, self.now, batch_ct).run()?;
+        let after = Check::new(&statement, &response, &visibility, self.now, batch_ct).run()?;
         self.transactions.record(session, &visibility.latest, &after);
-        let mut inserted = response.changes.inserted.iter().filter_map(|id| after.get_queued(*id));
-        self.is_unspecified = pending.has_waited
-            && inserted.any(|m| m.observed.read_ct == 0 && m.observed.holds_key && after.has_newer_copy(m))
-            && !matches!(statement.call, Call::Undo { .. });
         let has_changed_batch = matches!(statement.call, Call::Batch(..)) && !response.rows.is_empty();
-        if !response.changes.is_empty() || after.options != visibility.latest.options || has_changed_batch {
+        let before = &visibility.latest;
+        let has_changed_queue = after.options != before.options || after.entries != before.entries;
+        let has_started_redrive = matches!(statement.call, Call::StartRedrive { .. });
+        if !response.changes.is_empty() || has_changed_queue || has_changed_batch || has_started_redrive {
             self.write_ct += 1;
-            self.writers.extend(statement.sql().split('(').next().map(str::to_owned));
+            self.writers.insert(function);
         }
         if pending.is_autocommit {
             self.transactions.commit(session, self.now);
@@ -380,7 +412,8 @@ impl<'a> History<'a> {
 
     async fn check_invariants(&mut self) -> Result<(), String> {
         let needs_repair = Queue::ALL.iter().filter(|queue| self.transactions.needs_repair[**queue as usize]);
-        let needs_repair = needs_repair.map(Queue::to_string).collect();
+        let world = &self.transactions.committed;
+        let needs_repair = needs_repair.map(|queue| world.entry(*queue).name.to_owned()).collect();
         // The inspection is slow, and its read must not meet the locks of an open transaction.
         let inspects = self.setup.inspects
             && self.transactions.open_ct() == 0
@@ -389,12 +422,14 @@ impl<'a> History<'a> {
             self.inspected_write_ct = self.write_ct;
         }
         let old_limit = i32::try_from(self.transactions.old_limit()).unwrap();
-        let world = &self.transactions.committed;
         let superseded = world.messages.values().filter(|m| !m.is_dead && world.has_newer_copy(m));
-        let superseded = superseded.map(|m| m.id.to_string()).collect();
+        let superseded =
+            superseded.map(|m| m.id).map(|Id(queue, id)| format!("{}/{id}", world.entry(queue).name));
+        let superseded = superseded.collect();
         let mut violations = self.database.violations(superseded, needs_repair, old_limit, inspects).await;
-        if self.has_results {
-            let rows = self.database.observer.query("SELECT model.result_violations()", &[]).await.unwrap();
+        if self.setup.has_results {
+            let rows = self.database.observer.query("SELECT model.result_violations()", &[]).await;
+            let rows = rows.map_err(|error| describe(&error))?;
             violations.extend(rows.iter().map(|row| row.get::<_, String>(0)));
         }
         if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }

@@ -1,5 +1,5 @@
 //! A model of all features together: unique keys, groups, exclusive keys, moves, redrives, undo and batches in two queues,
-//! from several sessions and roles.
+//! which are also purged, dropped and renamed, from several sessions and roles.
 //!
 //! `generator` produces the steps and `history` runs them. After each step, `rules` checks the result and the changed
 //! rows against the state in `world`, and `../invariants.sql` checks the stored state.
@@ -23,9 +23,14 @@ mod world;
 use std::collections::{BTreeMap, BTreeSet};
 
 use database::Database;
+use history::SEVERAL_WAITS;
 
 const SEEDS: u64 = 45;
+const ADMIN_SEEDS: u64 = 20;
 const STEPS: usize = 80;
+
+/// A session keeps the plans of dropped functions, which makes it slower with every renamed or dropped queue.
+const SEEDS_PER_CLUSTER: u64 = 48;
 
 /// The default run continues up to this seed until every kind of step has had an effect.
 const MAX_SEEDS: u64 = 300;
@@ -47,23 +52,41 @@ async fn histories_that_publish_and_resend_follow_the_rules() {
         }
     }
 
-    let idle: Vec<_> = coverage::COPYING_STEPS.split(' ').filter(|name| !writers.contains(*name)).collect();
+    let idle = coverage::idle_steps(coverage::COPYING_STEPS, &writers);
     assert!(idle.is_empty(), "these steps changed nothing in any history: {idle:?}");
 }
 
 #[tokio::test]
 async fn random_histories_follow_the_rules() {
-    let (seeds, step_ct) = (super::seeds_to_run(SEEDS), super::steps_to_run(STEPS));
-    let is_default_run = seeds == (0..SEEDS) && step_ct == STEPS;
+    search_seeds(0, SEEDS, coverage::STEPS).await;
+}
+
+#[tokio::test]
+async fn histories_that_change_whole_queues_follow_the_rules() {
+    search_seeds(
+        generator::FIRST_ADMIN_SEED,
+        ADMIN_SEEDS,
+        &format!("{} {SEVERAL_WAITS}", coverage::ADMIN_STEPS),
+    )
+    .await;
+}
+
+/// Runs the seeds from `first`, and prints the shortest history that it can find for each violated rule.
+async fn search_seeds(first: u64, seed_ct: u64, functions: &str) {
+    let (seeds, step_ct) = (super::seeds_to_run(seed_ct), super::steps_to_run(STEPS));
+    let is_default_run = seeds == (0..seed_ct) && step_ct == STEPS;
     let mut database = Database::start().await;
     let mut writers = BTreeSet::new();
     let mut failed_seeds: BTreeMap<String, Vec<u64>> = BTreeMap::new();
 
     for seed in seeds.start..if is_default_run { MAX_SEEDS } else { seeds.end } {
-        if seed >= seeds.end && coverage::idle_steps(&writers).is_empty() {
+        if seed >= seeds.end && coverage::idle_steps(functions, &writers).is_empty() {
             break;
         }
-        match search::run(&mut database, seed, step_ct).await {
+        if seed > seeds.start && seed.is_multiple_of(SEEDS_PER_CLUSTER) {
+            database = Database::start().await;
+        }
+        match search::run(&mut database, first + seed, step_ct).await {
             Ok(functions) => writers.extend(functions),
             Err(mut failure) => {
                 let seeds = failed_seeds.entry(failure.rule()).or_default();
@@ -78,7 +101,7 @@ async fn random_histories_follow_the_rules() {
 
     assert!(failed_seeds.is_empty(), "the seeds that violate each rule: {failed_seeds:?}");
     if is_default_run {
-        let idle = coverage::idle_steps(&writers);
+        let idle = coverage::idle_steps(functions, &writers);
         assert!(idle.is_empty(), "these steps changed nothing in any history: {idle:?}");
     }
 }

@@ -4,7 +4,7 @@
 //! invariants.
 
 use super::database::Database;
-use super::generator::Generator;
+use super::generator::{Generator, Setup};
 use super::history::History;
 use super::step::{Call, Step};
 
@@ -14,13 +14,12 @@ const STEPS: usize = 80;
 #[tokio::test]
 async fn results_follow_their_messages() {
     let mut database = Database::start().await;
-    database.observer.batch_execute(include_str!("results.sql")).await.unwrap();
     let mut stored_ct = 0;
 
     for seed in crate::model::seeds_to_run(SEEDS) {
         let (mut generator, setup) = Generator::new(seed);
+        let setup = Setup { has_results: true, ..setup };
         let mut history = History::start(&mut database, &setup).await;
-        history.has_results = true;
         let run = async {
             for _ in 0..STEPS {
                 let step = generator.step(&history);

@@ -8,8 +8,12 @@ DECLARE
 BEGIN
     FOR m IN SELECT q.*, vtq._is_leased(q) AS is_leased FROM model.queued AS q ORDER BY q.queue, q.msg_id LOOP
         SET LOCAL ROLE send_unique;
-        IF m.is_awaited IS NULL AND (m.message ->> 'n')::integer % 3 <> 0 THEN
+        -- After a move or a redrive, a first request is a change, because of which an undo leaves the message.
+        IF m.is_awaited IS NULL AND (m.message ->> 'n')::integer % 3 <> 0 AND (m.headers ?| '{vtq_redrives,vtq_moved_from}') IS NOT TRUE THEN
             PERFORM vtq.request_result(m.queue, m.msg_id, '365 days');
+            RESET ROLE;
+            INSERT INTO model.request VALUES (m.queue, m.msg_id, m.enqueued_at);
+            SET LOCAL ROLE send_unique;
         END IF;
         PERFORM vtq.watch_results(m.queue, ARRAY[m.msg_id], '1 min');
         SET LOCAL ROLE work;
@@ -45,5 +49,10 @@ AS $$
             WHEN r.result IS NOT NULL AND (r.state <> 'done' OR r.result <> to_jsonb(s.msg_id)) THEN 'no ack has stored that'
         END
     ) AS v (violation)
-    WHERE v.violation IS NOT NULL
+    WHERE v.violation IS NOT NULL AND (s.msg_id <= vtq._last_foreign_id(s.queue)) IS NOT TRUE
+    UNION ALL
+    SELECT format('%s/%s: its sender sees the result of another message', q.queue, q.msg_id)
+    FROM model.request AS q
+    JOIN model.queued AS m ON (m.queue, m.msg_id) = (q.queue, q.msg_id) AND m.enqueued_at <> q.enqueued_at
+    WHERE (SELECT r.state FROM vtq.results(m.queue, ARRAY[q.msg_id]) AS r) <> 'unknown'
 $$;

@@ -1,11 +1,12 @@
 //! Turns a call into SQL.
 
 use super::batches::definition;
+use super::generator::Setup;
 use super::step::{
     BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Selection, Send,
     UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
 };
-use super::world::{HOUR, Id, Lane, Message, Queue, Time, World};
+use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World};
 
 /// A call with its messages resolved to IDs.
 #[derive(Debug, Clone)]
@@ -17,11 +18,16 @@ pub(super) struct Statement {
     /// The `after_msg_id` of a later batch.
     pub(super) cursor: Option<i64>,
     pub(super) started_at: Time,
+    /// The queues as the caller knows them.
+    pub(super) entries: [Entry; 2],
 }
 
 impl Statement {
-    /// Returns `None` if the call names only messages that are not in the queue or its dead letters.
+    /// Returns `None` if the call names a dropped queue, or only messages that are not in the queue or its dead letters.
     pub(super) fn new(queue: Queue, call: Call, world: &World, now: Time) -> Option<Self> {
+        if call.names_queue() && world.entry(queue).exists == matches!(call, Call::CreateQueue) {
+            return None;
+        }
         let ns = match &call {
             Call::Settle { ns, .. } => ns.clone(),
             Call::PgmqDelete { n, .. }
@@ -43,6 +49,7 @@ impl Statement {
             targets,
             cursor: None,
             started_at: now,
+            entries: world.entries,
         })
     }
 
@@ -55,7 +62,10 @@ impl Statement {
             | Call::PgmqDelete { .. }
             | Call::PgmqSetVt { .. }
             | Call::SetLimit(_)
-            | Call::SetPausing(_) => None,
+            | Call::SetPausing(_)
+            | Call::DropQueue
+            | Call::CreateQueue
+            | Call::RenameQueue(_) => None,
             // Only the owner may maintain tables that have a trigger, such as the one that logs changes.
             Call::Maintain => None,
             Call::Read { .. } | Call::Settle { .. } | Call::Sweep => Some("work"),
@@ -68,9 +78,14 @@ impl Statement {
         hours.map(|hours| (self.started_at / HOUR + send.delay.unwrap_or(0) + hours) * HOUR + HOUR / 2)
     }
 
+    /// The names of the statement's queue and of the other one.
+    pub(super) fn names(&self) -> (&'static str, &'static str) {
+        (self.entries[self.queue as usize].name, self.entries[self.queue.opposite() as usize].name)
+    }
+
     /// The function call, such as `vtq.sweep('q')`.
-    pub(super) fn sql(&self) -> String {
-        let (q, other) = (self.queue, self.queue.opposite());
+    pub(super) fn sql(&self, setup: &Setup, world: &World) -> String {
+        let (q, other) = self.names();
         let id = self.targets.first().map_or(0, |(id, _)| id.1);
         let cursor = self.cursor.map_or("NULL".into(), |cursor| cursor.to_string());
         match &self.call {
@@ -87,9 +102,12 @@ impl Statement {
                 .replace("..", ".")
             }
             Call::Resend { offset, .. } => {
-                format!("vtq.resend('{q}', '{{{id}}}' /* offset {offset} in {q} */)")
+                format!("vtq.resend('{q}', '{{{id}}}' /* offset {offset} in {} */)", self.queue)
             }
             Call::Read { reader, qty } => read_sql(q, *reader, *qty),
+            Call::Settle { outcome: Outcome::AckOne, .. } if setup.has_results => {
+                format!("vtq.ack_with_result('{q}', {id}, {}, '{id}')", self.targets[0].1)
+            }
             Call::Settle { outcome, .. } => self.settle_sql(*outcome),
             Call::PgmqDelete { archives: true, .. } => format!("pgmq.archive('{q}', {id})"),
             Call::PgmqDelete { .. } => format!("pgmq.delete('{q}', {id})"),
@@ -130,6 +148,22 @@ impl Statement {
             }
             Call::Batch(_, BatchCall::Finish) => "vtq.batch_finish()".into(),
             Call::Undo { operation, qty } => format!("vtq.undo('{q}', {}, {qty})", operation_id(*operation)),
+            Call::PurgeQueue => format!("pgmq.purge_queue('{q}')"),
+            Call::DropQueue => format!("vtq.drop_queue('{q}')"),
+            Call::CreateQueue => {
+                let options = options_json(world.options(self.queue), setup);
+                format!("model.create_queue('{}', '{q}', '{options}', {})", self.queue, setup.has_pgmq)
+            }
+            Call::RenameQueue(name) => format!("vtq.rename_queue('{q}', '{name}')"),
+            Call::StartRedrive { redrive, is_slow } => {
+                let rate = if *is_slow { ", rate => 1, per => '50 ms'" } else { "" };
+                format!(
+                    "vtq.redrive_start('{q}', {}{rate}{})",
+                    redrive.filter.sql(),
+                    self.redrive_options(redrive)
+                )
+            }
+            Call::RedriveStep => format!("vtq.redrive_step('{q}')"),
         }
     }
 
@@ -171,11 +205,15 @@ impl Statement {
         ]);
         let (batch, report) =
             (if is_batch { "_batch" } else { "" }, if send.reports { "_report" } else { "" });
-        format!("vtq.send{batch}{report}('{}', {}{arguments})", self.queue, list(payloads, "jsonb").unwrap())
+        format!(
+            "vtq.send{batch}{report}('{}', {}{arguments})",
+            self.names().0,
+            list(payloads, "jsonb").unwrap()
+        )
     }
 
     fn settle_sql(&self, outcome: Outcome) -> String {
-        let (q, (Id(_, id), read_ct)) = (self.queue, self.targets[0]);
+        let (q, (Id(_, id), read_ct)) = (self.names().0, self.targets[0]);
         let ids = join(self.targets.iter().map(|(id, _)| id.1.to_string()));
         let read_cts = join(self.targets.iter().map(|(_, read_ct)| read_ct.to_string()));
         let leases = format!("'{q}', '{{{ids}}}', '{{{read_cts}}}'");
@@ -206,26 +244,32 @@ impl Statement {
             };
             format!(r#"{{"msg_id": {id}, "read_ct": {read_ct}, "verb": {action}}}"#)
         });
-        format!("vtq._fail_many('{}', '[{}]', false, NULL)", self.queue, join(deliveries))
+        format!("vtq._fail_many('{}', '[{}]', false, NULL)", self.names().0, join(deliveries))
     }
 
     fn redrive_sql(&self, redrive: &Redrive, id: i64) -> String {
-        let (q, other, qty, filter) = (self.queue, self.queue.opposite(), redrive.qty, redrive.filter.sql());
+        let ((q, other), qty, filter) = (self.names(), redrive.qty, redrive.filter.sql());
         let delay = named([("delay", redrive.delay.map(hours))]);
         match redrive.function {
             RedriveFunction::One => format!("vtq.redrive('{q}', {id}{delay})"),
             RedriveFunction::All => format!("vtq.redrive_all('{q}', {qty}, {filter})"),
             RedriveFunction::Batch => format!("vtq.redrive_batch('{q}', {qty}, {filter})"),
             RedriveFunction::To => format!("vtq.redrive_to('{q}', '{other}', {qty}, {filter})"),
-            RedriveFunction::With { operation, patches } => {
-                let arguments = named([
-                    ("patch", patches.then(|| format!(r#"'{{"patch": {operation}}}'"#))),
-                    ("to_queue", redrive.to_other_queue.then(|| format!("'{other}'"))),
-                    ("act", Some(operation_id(operation).to_string())),
-                ]);
-                format!("vtq.redrive_with('{q}', {filter}, qty => {qty}{delay}{arguments})")
+            RedriveFunction::With { .. } => {
+                format!("vtq.redrive_with('{q}', {filter}, qty => {qty}{})", self.redrive_options(redrive))
             }
         }
+    }
+
+    /// The arguments that `vtq.redrive_with` and `vtq.redrive_start` share.
+    fn redrive_options(&self, redrive: &Redrive) -> String {
+        let RedriveFunction::With { operation, patches } = redrive.function else { return String::new() };
+        named([
+            ("delay", redrive.delay.map(hours)),
+            ("patch", patches.then(|| format!(r#"'{{"patch": {operation}}}'"#))),
+            ("to_queue", redrive.to_other_queue.then(|| format!("'{}'", self.names().1))),
+            ("act", Some(operation_id(operation).to_string())),
+        ])
     }
 }
 
@@ -249,11 +293,22 @@ impl Filter {
     }
 }
 
-pub(super) fn group_on_dead(pauses: bool) -> &'static str {
+pub(super) fn options_json(options: Options, setup: &Setup) -> String {
+    let json = serde_json::json!({
+        "max_attempts": options.max_attempts,
+        "exclusive_limit": options.exclusive_limit,
+        "group_on_dead": group_on_dead(options.pauses_groups),
+        "on_ack": if options.archives { "archive" } else { "delete" },
+        "max_in_flight": setup.is_limited.then_some(1000),
+    });
+    json.to_string()
+}
+
+fn group_on_dead(pauses: bool) -> &'static str {
     if pauses { "pause" } else { "continue" }
 }
 
-fn read_sql(q: Queue, reader: Reader, qty: usize) -> String {
+fn read_sql(q: &str, reader: Reader, qty: usize) -> String {
     let timeout = hours(VISIBILITY_TIMEOUT);
     match reader {
         Reader::Client => format!("vtq.read('{q}', {timeout}, {qty})"),

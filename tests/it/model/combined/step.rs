@@ -16,7 +16,8 @@ pub(super) enum Step {
     /// Continues the session's last `cancel_all` or `move_all` from its cursor.
     NextBatch(Session),
     PassHour,
-    /// Asks for results, watches them and reports progress: see `results.sql`. It is skipped while a transaction is open.
+    /// Asks for results, watches them and reports progress: see `results.sql`. It is skipped while a transaction may
+    /// hold locks.
     Await,
 }
 
@@ -94,6 +95,40 @@ pub(super) enum Call {
     },
     /// A call for the batch with this ID.
     Batch(i64, BatchCall),
+    PurgeQueue,
+    DropQueue,
+    /// Creates a dropped queue again, with the name and the options that it had.
+    CreateQueue,
+    RenameQueue(&'static str),
+    /// Starts a paced redrive. Its function is `With`. A slow one has a rate, so it needs several steps.
+    StartRedrive {
+        redrive: Redrive,
+        is_slow: bool,
+    },
+    RedriveStep,
+}
+
+impl Call {
+    /// Whether the call has its step's queue as an argument. The others must not fail because of a rename or a drop.
+    pub(super) fn names_queue(&self) -> bool {
+        match self {
+            Self::Publish { .. } => false,
+            Self::Batch(_, call) => matches!(call, BatchCall::FanOut(_)),
+            _ => true,
+        }
+    }
+
+    pub(super) fn may_use_other_queue(&self) -> bool {
+        match self {
+            Self::Redrive(redrive) | Self::StartRedrive { redrive, .. } => redrive.to_other_queue,
+            _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. }),
+        }
+    }
+
+    /// Whether the call may lock its queue's tables against readers.
+    pub(super) fn locks_queue(&self) -> bool {
+        matches!(self, Self::PurgeQueue | Self::DropQueue | Self::CreateQueue | Self::RenameQueue(_))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -168,7 +203,7 @@ impl Outcome {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Filter {
     All,
     Group(u8),
@@ -182,13 +217,19 @@ pub(super) enum Selection {
     Matching(Filter),
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Redrive {
     pub(super) function: RedriveFunction,
     pub(super) filter: Filter,
     pub(super) qty: usize,
     pub(super) delay: Option<i64>,
     pub(super) to_other_queue: bool,
+}
+
+impl Redrive {
+    pub(super) fn target(&self, source: Queue) -> Queue {
+        if self.to_other_queue { source.opposite() } else { source }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

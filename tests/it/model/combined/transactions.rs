@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::order::commit_late;
 use super::step::{Isolation, SESSIONS, Session};
-use super::world::{BatchEvent, Id, KeyEvent, Message, Options, Queue, Saved, Time, World};
+use super::world::{BatchEvent, Entry, Id, KeyEvent, Message, Options, Paced, Queue, Saved, Time, World};
 
 /// The difference between two states. Row locks ensure that concurrent transactions write different entries.
 #[derive(Debug, Default)]
@@ -12,7 +12,9 @@ pub(super) struct Writes {
     messages: BTreeMap<Id, Option<Message>>,
     archived: BTreeMap<Id, Option<Message>>,
     saved: BTreeMap<(i64, Id), Option<Saved>>,
-    options: [Option<Options>; 2],
+    options: BTreeMap<usize, Options>,
+    entries: BTreeMap<usize, Entry>,
+    paced: BTreeMap<usize, Option<Paced>>,
     key_events: Vec<(Queue, u8, KeyEvent)>,
     batch_events: Vec<(i64, BatchEvent)>,
 }
@@ -22,9 +24,9 @@ impl Writes {
         add_difference(&mut self.messages, &before.messages, &after.messages);
         add_difference(&mut self.archived, &before.archived, &after.archived);
         add_difference(&mut self.saved, &before.saved, &after.saved);
-        for queue in Queue::ALL.into_iter().filter(|queue| before.options(*queue) != after.options(*queue)) {
-            self.options[queue as usize] = Some(after.options(queue));
-        }
+        self.options.extend(changed_elements(&before.options, &after.options));
+        self.entries.extend(changed_elements(&before.entries, &after.entries));
+        self.paced.extend(changed_elements(&before.paced, &after.paced));
         self.key_events.extend(&after.key_events[before.key_events.len()..]);
         self.batch_events.extend(&after.batch_events[before.batch_events.len()..]);
     }
@@ -34,11 +36,24 @@ impl Writes {
         apply(&self.messages, &mut world.messages);
         apply(&self.archived, &mut world.archived);
         apply(&self.saved, &mut world.saved);
-        world.options = [0, 1].map(|queue| self.options[queue].unwrap_or(world.options[queue]));
+        world.options = with_elements(world.options, &self.options);
+        world.entries = with_elements(world.entries, &self.entries);
+        world.paced = with_elements(world.paced, &self.paced);
         world.key_events.extend(&self.key_events);
         world.batch_events.extend(&self.batch_events);
         world
     }
+}
+
+fn changed_elements<V: Copy + PartialEq>(
+    before: &[V; 2],
+    after: &[V; 2],
+) -> impl Iterator<Item = (usize, V)> {
+    (0..2).filter(|index| before[*index] != after[*index]).map(|index| (index, after[index]))
+}
+
+fn with_elements<V: Copy>(values: [V; 2], writes: &BTreeMap<usize, V>) -> [V; 2] {
+    [0, 1].map(|index| writes.get(&index).copied().unwrap_or(values[index]))
 }
 
 fn add_difference<K: Ord + Copy, V: Clone + PartialEq>(
@@ -68,6 +83,8 @@ struct Transaction {
     /// The earlier committed states that the current statement may have seen.
     older_states: Vec<World>,
     has_called: bool,
+    /// Whether it may hold a lock that keeps readers from a queue, or be waiting for one.
+    locks_queue: bool,
     has_overlapped: bool,
     /// The highest exclusive limit before or after a change that this transaction made.
     changed_limit: usize,
@@ -141,15 +158,17 @@ impl Transactions {
             writes: Writes::default(),
             older_states: Vec::new(),
             has_called: false,
+            locks_queue: false,
             // A snapshot also counts, because any commit in the cluster makes it outdated.
             has_overlapped: isolation != Isolation::ReadCommitted,
             changed_limit: 0,
         });
     }
 
-    pub(super) fn start_statement(&mut self, session: Session) {
+    pub(super) fn start_statement(&mut self, session: Session, locks_queue: bool) {
         let own = self.open[session].as_mut().unwrap();
         own.has_called = true;
+        own.locks_queue |= locks_queue;
         if own.isolation == Isolation::ReadCommitted {
             own.older_states.clear();
         }
@@ -159,7 +178,12 @@ impl Transactions {
         }
     }
 
-    fn active_ct(&self) -> usize {
+    pub(super) fn is_queue_locked(&self) -> bool {
+        self.open.iter().flatten().any(|transaction| transaction.locks_queue)
+    }
+
+    /// The number of open transactions that may hold locks.
+    pub(super) fn active_ct(&self) -> usize {
         self.open.iter().flatten().filter(|transaction| transaction.has_called).count()
     }
 
@@ -195,10 +219,15 @@ impl Transactions {
             let written = own.writes.messages.values_mut().flatten().map(|message| &mut message.position);
             commit_late(written.collect(), own.began_at, now);
         }
+        self.record_unseen_commit();
+        self.committed = own.writes.applied_to(&self.committed);
+    }
+
+    /// Records that the open transactions may not see what is committed next.
+    pub(super) fn record_unseen_commit(&mut self) {
         for other in self.open.iter_mut().flatten() {
             other.older_states.push(self.committed.clone());
         }
-        self.committed = own.writes.applied_to(&self.committed);
     }
 
     pub(super) fn roll_back(&mut self, session: Session) {

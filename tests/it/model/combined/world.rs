@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::order::Position;
+use super::step::Redrive;
 
 /// Milliseconds since the start of the history.
 pub(super) type Time = i64;
@@ -51,8 +52,33 @@ impl Queue {
 
 impl fmt::Display for Queue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["q", "other"][*self as usize])
+        f.write_str(NAMES[*self as usize])
     }
+}
+
+/// The names that the queues can have. Each queue begins with the first of those whose index has its parity.
+pub(super) const NAMES: [&str; 4] = ["q", "other", "q2", "other2"];
+
+/// A queue's entry in the catalog.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) name: &'static str,
+    pub(super) exists: bool,
+    pub(super) drop_ct: usize,
+    pub(super) rename_ct: usize,
+    /// Whether it has ever taken one of the other queue's names.
+    pub(super) has_taken_name: bool,
+}
+
+/// A queue's latest paced redrive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Paced {
+    pub(super) redrive: Redrive,
+    pub(super) is_slow: bool,
+    pub(super) started_at: Span,
+    pub(super) is_running: bool,
+    /// How many more dead letters it may retry.
+    pub(super) left_ct: usize,
 }
 
 /// A queue and a `msg_id`.
@@ -109,6 +135,8 @@ pub(super) struct Message {
     pub(super) id: Id,
     pub(super) payload: Payload,
     pub(super) is_dead: bool,
+    /// When it was last dead-lettered.
+    pub(super) dead_at: Option<Span>,
     pub(super) batch: Option<i64>,
     pub(super) key: Option<u8>,
     pub(super) frees_key_at_start: bool,
@@ -185,6 +213,8 @@ pub(super) enum KeyEvent {
     /// This copy succeeded, and reserves the key until that time.
     Reserved(i64, Span),
     Redriven,
+    /// The queue was dropped with the history of its keys.
+    Dropped,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -210,6 +240,8 @@ pub(super) struct World {
     /// By operation ID and original message ID.
     pub(super) saved: BTreeMap<(i64, Id), Saved>,
     pub(super) options: [Options; 2],
+    pub(super) entries: [Entry; 2],
+    pub(super) paced: [Option<Paced>; 2],
     pub(super) key_events: Vec<(Queue, u8, KeyEvent)>,
     pub(super) batch_events: Vec<(i64, BatchEvent)>,
 }
@@ -221,6 +253,14 @@ impl World {
             archived: BTreeMap::new(),
             saved: BTreeMap::new(),
             options: [options; 2],
+            entries: [NAMES[0], NAMES[1]].map(|name| Entry {
+                name,
+                exists: true,
+                drop_ct: 0,
+                rename_ct: 0,
+                has_taken_name: false,
+            }),
+            paced: [None; 2],
             key_events: Vec::new(),
             batch_events: Vec::new(),
         }
@@ -228,6 +268,15 @@ impl World {
 
     pub(super) fn options(&self, queue: Queue) -> Options {
         self.options[queue as usize]
+    }
+
+    pub(super) fn entry(&self, queue: Queue) -> Entry {
+        self.entries[queue as usize]
+    }
+
+    /// The current names of the queues that exist.
+    pub(super) fn names(&self) -> Vec<&'static str> {
+        self.entries.iter().filter(|entry| entry.exists).map(|entry| entry.name).collect()
     }
 
     pub(super) fn queued(&self, queue: Queue) -> impl Iterator<Item = &Message> {
@@ -262,7 +311,8 @@ impl World {
 
     /// The events of a unique key, newest first.
     fn events(&self, queue: Queue, key: Option<u8>) -> impl Iterator<Item = KeyEvent> {
-        self.key_events.iter().rev().filter(move |e| e.0 == queue && Some(e.1) == key).map(|e| e.2)
+        let events = self.key_events.iter().rev().filter(move |e| e.0 == queue && Some(e.1) == key);
+        events.map(|e| e.2).take_while(|event| *event != KeyEvent::Dropped)
     }
 
     /// The `msg_id` for which `unique_for` reserves a key.

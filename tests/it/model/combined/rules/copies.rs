@@ -3,14 +3,23 @@
 use serde_json::json;
 
 use super::super::step::{Item, Send};
-use super::super::world::{Id, Lane, Queue};
+use super::super::world::{Id, Lane, Queue, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
     pub(super) fn publish(&mut self, send: &Send, receivers: &[Queue], offset: i64) -> Verdict {
         let mut reported = Vec::new();
         // The result is in order of the queues' names.
-        for &queue in receivers.iter().rev() {
+        let mut receivers = receivers.to_vec();
+        receivers.sort_by_key(|queue| self.before.entry(*queue).name);
+        for queue in receivers {
+            let entry = self.before.entry(queue);
+            let is_new =
+                |world: &World| !world.entry(queue).exists || world.entry(queue).drop_ct != entry.drop_ct;
+            let has_copy = self.changes.inserted.iter().any(|id| id.0 == queue);
+            if !entry.exists || !has_copy && self.may_have_seen(is_new) {
+                continue;
+            }
             let mut sent = Vec::new();
             for item in &send.items {
                 let item = Item { n: item.n + if queue == Queue::Other { offset } else { 0 }, ..*item };
@@ -20,7 +29,7 @@ impl Check<'_> {
                 let message = self.new_message(send, &item, id);
                 self.enqueue(message, &sent);
                 sent.push(id);
-                reported.push(json!({"queue": queue.to_string(), "msg_id": id.1}));
+                reported.push(json!({"queue": entry.name, "msg_id": id.1}));
             }
         }
         ensure!(self.rows == reported, "the publish returned the wrong copies");

@@ -16,6 +16,8 @@ macro_rules! ensure {
 mod batch;
 mod bulk;
 mod copies;
+mod paced;
+mod queue;
 mod read;
 mod redrive;
 mod rows;
@@ -27,6 +29,7 @@ use std::iter;
 
 use serde_json::Value;
 
+pub(super) use self::queue::may_miss_queue;
 use super::change::Changes;
 use super::database::Response;
 use super::order::{Position, serial};
@@ -101,6 +104,12 @@ impl<'a> Check<'a> {
             Call::Purge { .. } => self.purge_one()?,
             Call::PurgeAll { filter, qty, operation } => self.purge_all(*filter, *qty, *operation)?,
             Call::Undo { operation, qty } => self.undo(*operation, *qty)?,
+            Call::PurgeQueue => self.purge_queue()?,
+            Call::DropQueue => self.drop_queue()?,
+            Call::CreateQueue => self.create_queue()?,
+            Call::RenameQueue(name) => self.rename_queue(name),
+            Call::StartRedrive { redrive, is_slow } => self.start_redrive(*redrive, *is_slow)?,
+            Call::RedriveStep => self.redrive_step()?,
         }
         self.accept_sweeps(&[])?;
         self.compare_rows()?;
@@ -121,10 +130,12 @@ impl<'a> Check<'a> {
         let response = Response { rows: Vec::new(), changes: Changes::default() };
         let check = Check::new(statement, &response, visibility, now, None);
         if code != "VT007" {
-            ensure!(
-                check.may_reject_batch(code),
-                "the call was rejected with {code} although its batch allows it"
-            );
+            let is_justified = match statement.call {
+                Call::RenameQueue(name) => check.may_reject_rename(name),
+                Call::StartRedrive { .. } => check.may_reject_start(),
+                _ => check.may_reject_batch(code),
+            };
+            ensure!(is_justified, "the call was rejected with {code} without a reason");
             return Ok(());
         }
         let is_justified = match &statement.call {
@@ -219,8 +230,10 @@ impl<'a> Check<'a> {
     }
 
     fn dead_letter(&mut self, id: Id) {
+        let now = self.now;
         let message = self.message_mut(id);
         (message.is_dead, message.lease, message.has_max_wait) = (true, None, false);
+        message.dead_at = Some(now);
     }
 
     /// Records that an operation has saved a message for undo.

@@ -6,11 +6,10 @@ use super::super::world::{Id, KeyEvent, Message};
 use super::{Check, Verdict};
 
 impl<'a> Check<'a> {
-    pub(super) fn redrive(&mut self, redrive: &Redrive) -> Verdict {
-        let target = if redrive.to_other_queue { self.queue.opposite() } else { self.queue };
+    /// Checks the dead letters that a call has retried, and returns them.
+    pub(super) fn retry_removed(&mut self, redrive: &Redrive) -> Verdict<Vec<&'a Message>> {
+        let target = redrive.target(self.queue);
         let removed = self.removed_dead_letters();
-        let matching: Vec<&Message> =
-            self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).collect();
         let mut added = Vec::new();
         for message in &removed {
             let id = message.id;
@@ -35,6 +34,14 @@ impl<'a> Check<'a> {
             }
         }
         added.iter().for_each(|id| self.displace_head(*id));
+        Ok(removed)
+    }
+
+    pub(super) fn redrive(&mut self, redrive: &Redrive) -> Verdict {
+        let target = redrive.target(self.queue);
+        let removed = self.retry_removed(redrive)?;
+        let matching: Vec<&Message> =
+            self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).collect();
         ensure!(removed.len() <= redrive.qty, "the call redrove too many messages");
         if !self.is_alone {
             return Ok(());

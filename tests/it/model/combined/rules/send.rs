@@ -101,6 +101,7 @@ impl Check<'_> {
             id,
             payload: Payload { n: item.n, patch: 0 },
             is_dead: false,
+            dead_at: None,
             batch: send.batch,
             key: item.key,
             frees_key_at_start: has_key && send.unique_until.map_or(is_debounce, |until| until == "started"),

@@ -6,6 +6,7 @@ use super::{Check, Verdict};
 
 impl Check<'_> {
     pub(super) fn undo(&mut self, operation: i64, qty: usize) -> Verdict {
+        self.stop_undone_redrive(operation);
         let operation = operation_id(operation);
         let ids = self.changes.saved_ids(operation, false);
         self.check_count(&self.rows[0]["restored"], ids.len())?;
@@ -42,7 +43,10 @@ impl Check<'_> {
                     && self.is_key_restorable(self.before, operation, &saved.message);
                 let copy = saved.became.and_then(|(id, _)| self.before.messages.get(&id));
                 let is_done = copy.is_some_and(|copy| copy.is_redrive_undone);
-                ensure!(!is_restorable || is_done, "{} was not restored", saved.message.id);
+                // The operation has recorded its target's name, which may no longer lead to that queue.
+                let is_lost = saved.became.is_some_and(|(id, _)| id.0 != self.queue)
+                    && self.before.entries.iter().any(|entry| entry.has_taken_name);
+                ensure!(!is_restorable || is_done || is_lost, "{} was not restored", saved.message.id);
             }
         }
         Ok(())
