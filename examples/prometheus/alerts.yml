@@ -1,6 +1,7 @@
 # Prometheus alerts for vtq. Scrape one `vtq serve` or `vtq start --http` per database, because each reports on all queues.
 groups:
   - name: vtq
+    interval: 15s
     rules:
       - alert: VtqNoWorker
         # The second condition excludes a queue that an unnamed SQL consumer drains between two scrapes.
@@ -82,7 +83,7 @@ groups:
           description: "They occupy their slots and keys until their worker is restarted. To list them, run: vtq status"
       - alert: VtqAway
         expr: vtq_up == 0 or absent(vtq_up)
-        for: 2m
+        for: 1m
         labels: { severity: page }
         annotations:
           summary: "vtq's database or metrics endpoint is unavailable"
@@ -90,7 +91,7 @@ groups:
       - alert: VtqShardDown
         # VtqAway covers the case in which no shard is available.
         expr: vtq_shard_up == 0 unless ignoring (shard) vtq_up == 0
-        for: 2m
+        for: 1m
         labels: { severity: page }
         annotations:
           summary: "Shard {{ $labels.shard }} is unavailable"
@@ -103,3 +104,20 @@ groups:
         annotations:
           summary: "A change has reached only some shards ({{ $labels.kind }})"
           description: "To see the difference and the command that repairs it, run: vtq doctor"
+      # These two rules cover every error and warning of vtq doctor, except the codes that have a rule above.
+      - alert: VtqDoctorError
+        expr: vtq_doctor_findings{severity="error", code!~"queue.(no_worker|breaker_open)|shard.unavailable"} > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "vtq doctor reports the error {{ $labels.code }}{{ with $labels.queue }} for queue {{ . }}{{ end }}"
+          description: "Messages are lost or not running. To see the cause and its fix, run: vtq doctor {{ $labels.queue }}"
+      - alert: VtqDoctorWarning
+        expr: >-
+          vtq_doctor_findings{severity="warning",
+          code!~"queue.(no_worker|failing|falling_behind|expiring|unreadable)|worker.(lost|stalled|stuck_handler)|shard.settings_differ"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "vtq doctor reports the warning {{ $labels.code }}{{ with $labels.queue }} for queue {{ . }}{{ end }}"
+          description: "To see the cause and its fix, run: vtq doctor {{ $labels.queue }}"

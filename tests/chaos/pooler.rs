@@ -3,8 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use vtq::{Capsule, Context, Failure, Message, Outgoing, SendOptions, Vtq, WakeUp, Worker, WorkerEvent};
-use vtq_tests::{Pooler, wait_until};
+use vtq::{
+    Capsule, Context, Failure, Message, Outgoing, QueueOptions, SendOptions, Vtq, WakeUp, Worker, WorkerEvent,
+};
+use vtq_tests::{Pooler, connect, pgmq_itself, wait_until};
 
 use crate::harness::{NEVER, RECOVERY, Stage, options, short_lease};
 use crate::producer::{Load, Producer, send_one};
@@ -112,14 +114,12 @@ async fn listener_behind_a_pooler_detects_that_it_gets_no_notifications() {
     let client = stage.client().await;
     stage.settled(&client).await;
 
-    // Long enough for a second proof.
-    tokio::time::sleep(Duration::from_secs(6)).await;
     for worker in &stage.workers {
         assert_eq!(worker.events.count(deaf), 1, "told once");
     }
     let workers = "SELECT count(*) FROM vtq.workers() WHERE wake_up = 'deaf'";
-    let count: i64 = client.query_one(workers, &[]).await.unwrap().get(0);
-    assert_eq!(count, stage.workers.len() as i64, "the status shows it");
+    let count = async || client.query_one(workers, &[]).await.unwrap().get::<_, i64>(0);
+    wait_until(RECOVERY, "the status to show it", async || count().await == stage.workers.len() as i64).await;
     no_statement_went_astray(&stage);
     stage.verify_sent(sent, Doubles::Never).await;
 }
@@ -219,4 +219,65 @@ async fn handler_transactions_work_through_a_pooler() {
     let is_loss =
         |event: &WorkerEvent| matches!(event, WorkerEvent::LeaseLost { .. } | WorkerEvent::Cancelled { .. });
     assert_eq!(events.lock().unwrap().iter().filter(|event| is_loss(event)).count(), 0);
+}
+
+/// What a session keeps for the next client of its pooler.
+const SESSION_STATE: &str = "
+    SELECT 'LISTEN ' || pg_listening_channels()
+    UNION ALL SELECT 'PREPARE ' || name FROM pg_prepared_statements
+    UNION ALL SELECT 'SET ' || name FROM pg_settings WHERE source = 'session'
+        -- PgBouncer sets this for each client.
+        AND name <> 'application_name'
+    UNION ALL SELECT 'advisory lock' FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()
+    UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = pg_my_temp_schema()
+    UNION ALL SELECT 'table ' || relname FROM pg_class WHERE relnamespace = pg_my_temp_schema()";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_operation_leaves_state_in_a_shared_session() {
+    let mut stage = Stage::new("PgBouncer, session state", short_lease(5)).await;
+    let pooler = Pooler::start(&stage.cluster, "transaction", 1).await;
+    let (vtq, next_client) = (Vtq::connect(&pooler.url()).await.unwrap(), connect(&pooler.url()).await);
+    let assert_clean = async |after: &str| {
+        let rows = next_client.query_typed(SESSION_STATE, &[]).await.unwrap();
+        assert_eq!(rows.iter().map(|row| row.get(0)).collect::<Vec<&str>>(), [""; 0], "after {after}");
+    };
+
+    vtq.migrate().await.unwrap();
+    assert_clean("a migration").await;
+
+    let queue = vtq.queue("r").unwrap();
+    queue.create(&QueueOptions::new()).await.unwrap();
+    let id = queue
+        .send_with(&Outgoing::new(&1).unwrap(), &SendOptions::new().keep_result(RECOVERY))
+        .await
+        .unwrap();
+    queue.wait_for_result(id, Duration::from_secs(1)).await.unwrap();
+    assert_clean("a wait for a result").await;
+
+    vtq.doctor(&[]).await.unwrap();
+    assert_clean("doctor").await;
+
+    stage.client().await.batch_execute(&format!("{}; SELECT pgmq.create('p')", pgmq_itself())).await.unwrap();
+    vtq.import_pgmq(RECOVERY, |_| ()).await.unwrap();
+    assert_clean("an import").await;
+
+    stage.work_with(options(&pooler.url()), |builder| builder);
+    let events = stage.workers[0].events.clone();
+    wait_until(RECOVERY, "the worker to detect the pooler", async || events.count(deaf) == 1).await;
+    assert_clean("a worker's start").await;
+    stage.workers.remove(0).stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_listens_through_a_pooler_in_session_mode() {
+    let mut stage = Stage::new("PgBouncer, session mode", short_lease(5)).await;
+    let pooler = Pooler::start(&stage.cluster, "session", 10).await;
+    let client = stage.client().await;
+
+    stage.work_with(options(&pooler.url()), |builder| builder);
+
+    let listening = "SELECT FROM vtq.workers() WHERE wake_up = 'listening'";
+    wait_until(RECOVERY, "it to listen", async || !client.query(listening, &[]).await.unwrap().is_empty())
+        .await;
+    stage.workers.remove(0).stop().await;
 }

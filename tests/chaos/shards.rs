@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -16,7 +14,7 @@ use vtq::{
     handler_fn,
 };
 use vtq_dev::{Cluster, StopMode};
-use vtq_tests::{own_cluster, wait_until};
+use vtq_tests::{Frozen, own_cluster, wait_until};
 
 use crate::harness::MACHINE;
 
@@ -25,34 +23,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 const STEP: Duration = Duration::from_secs(4);
 /// Senders 0 to 3 have the keys of those shards, and this one has none.
 const KEYLESS: usize = 4;
-
-/// A server whose processes stand still until this is dropped. Its connections stay open, and new ones are accepted.
-struct Frozen(Vec<Pid>);
-
-impl Frozen {
-    async fn new(cluster: &Cluster) -> Self {
-        let (client, _) = Vtq::connect(&cluster.url()).await.unwrap().dedicated().await.unwrap().spawn();
-        let mut frozen = Self(vec![Pid::from_raw(cluster.pid().unwrap() as i32)]);
-        kill(frozen.0[0], Signal::SIGSTOP).unwrap();
-        let sessions = client.query("SELECT pid FROM pg_stat_activity", &[]).await.unwrap();
-        frozen.0.extend(sessions.iter().map(|row| Pid::from_raw(row.get(0))));
-        frozen.signal(Signal::SIGSTOP);
-        frozen
-    }
-
-    fn signal(&self, signal: Signal) {
-        for pid in &self.0 {
-            // A session may have ended.
-            let _ = kill(*pid, signal);
-        }
-    }
-}
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        self.signal(Signal::SIGCONT);
-    }
-}
 
 fn handle(urls: &[String], limit: Duration) -> Vtq {
     let shard = |url: &String| {

@@ -1,6 +1,10 @@
 //! Clusters that tests may break.
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use vtq_dev::{Builder, Cluster};
+
+use crate::database::connect;
 
 /// Starts a cluster of the test's own, for tests that restart, promote or kill the server; options as in `options`.
 ///
@@ -11,4 +15,37 @@ use vtq_dev::{Builder, Cluster};
 /// If it does not start.
 pub fn own_cluster(options: impl FnOnce(Builder) -> Builder) -> Cluster {
     options(Cluster::builder().fetch_if_missing()).start().expect("a cluster of the test's own")
+}
+
+/// A server whose processes are suspended until this is dropped. Its connections stay open, and new ones are accepted.
+#[derive(Debug)]
+pub struct Frozen(Vec<Pid>);
+
+impl Frozen {
+    /// Suspends a cluster of the test's own.
+    ///
+    /// # Panics
+    /// If it is not running.
+    pub async fn new(cluster: &Cluster) -> Self {
+        let client = connect(&cluster.url()).await;
+        let mut frozen = Self(vec![Pid::from_raw(cluster.pid().expect("a running server") as i32)]);
+        frozen.signal(Signal::SIGSTOP);
+        let sessions = client.query("SELECT pid FROM pg_stat_activity", &[]).await.expect("the sessions");
+        frozen.0.extend(sessions.iter().map(|row| Pid::from_raw(row.get(0))));
+        frozen.signal(Signal::SIGSTOP);
+        frozen
+    }
+
+    fn signal(&self, signal: Signal) {
+        for pid in &self.0 {
+            // A session may have ended.
+            let _ = kill(*pid, signal);
+        }
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.signal(Signal::SIGCONT);
+    }
 }

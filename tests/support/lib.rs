@@ -27,7 +27,7 @@ mod signal;
 mod template;
 mod wait;
 
-pub use cluster::own_cluster;
+pub use cluster::{Frozen, own_cluster};
 pub use database::{TestDb, connect};
 pub use events::Events;
 pub use log::Log;

@@ -16,7 +16,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tokio_postgres::Client;
-use vtq_tests::{connect, install, own_cluster, wait_until};
+use vtq_tests::{Frozen, connect, install, own_cluster, wait_until};
 
 use crate::worker::{LIMIT, Worker, World};
 
@@ -106,12 +106,17 @@ impl Stage {
     }
 }
 
-/// Returns the samples of `/metrics` by series.
-fn scrape(address: SocketAddr) -> BTreeMap<String, String> {
+fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut response = String::new();
-    stream.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).unwrap();
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).unwrap();
     stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+/// Returns the samples of `/metrics` by series.
+fn scrape(address: SocketAddr) -> BTreeMap<String, String> {
+    let response = get(address, "/metrics");
     let samples = response.lines().filter(|line| line.starts_with("vtq_"));
     samples
         .map(|line| line.rsplit_once(' ').unwrap())
@@ -132,17 +137,21 @@ fn input_series(scrapes: &[BTreeMap<String, String>]) -> Vec<Value> {
 
 /// Expects this many firing alerts with these labels after ten minutes.
 fn firing(labels: &str, count: u32) -> Value {
+    firing_after("10m", labels, count)
+}
+
+fn firing_after(time: &str, labels: &str, count: u32) -> Value {
     json!({
         "expr": format!(r#"count(ALERTS{{alertstate="firing",{labels}}}) or vector(0)"#),
-        "eval_time": "10m",
+        "eval_time": time,
         "exp_samples": [{"labels": "{}", "value": count}],
     })
 }
 
-fn assert_alerts(stage: &Stage, scrapes: &[BTreeMap<String, String>], expected: &[Value]) {
+fn assert_alerts(world: &World, scrapes: &[BTreeMap<String, String>], expected: &[Value]) {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/prometheus/alerts.yml");
     let test = json!({"interval": "1m", "input_series": input_series(scrapes), "promql_expr_test": expected});
-    let file = stage.world.path("test.yml");
+    let file = world.path("test.yml");
     std::fs::write(&file, json!({"rule_files": [rules], "tests": [test]}).to_string()).unwrap();
 
     let ran = Command::new("promtool").args(["test", "rules"]).arg(file).output();
@@ -181,7 +190,7 @@ async fn doctor_names_each_incident_and_an_alert_fires() {
     let mut scrapes = vec![scrape(address)];
     let ended = stage.vtq(&["doctor"]).ended().await;
     assert!(ended.code == Some(0) && ended.stdout.contains("no problems found"), "{ended:?}");
-    assert_alerts(&stage, &scrapes, &[firing("", 0)]);
+    assert_alerts(&stage.world, &scrapes, &[firing("", 0)]);
 
     stage.kill_all_workers_and_send_keyed_messages().await;
     let _outage = stage.fail_every_attempt("outage", "{}").await;
@@ -213,5 +222,75 @@ async fn doctor_names_each_incident_and_an_alert_fires() {
     }
     let ended = stage.vtq(&["doctor", "healthy"]).ended().await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert_alerts(&stage, &scrapes, &expected);
+    assert_alerts(&stage.world, &scrapes, &expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_database_raises_an_alert_within_two_minutes_and_no_view_shows_it_as_healthy() {
+    let cluster = own_cluster(|builder| builder);
+    install(&cluster.url()).await;
+    let stage =
+        Stage { world: World::new().await, url: cluster.url(), client: connect(&cluster.url()).await };
+    stage.sql("SELECT vtq.create_queue('orders')").await;
+    // One server is only scraped, and the other only has visitors.
+    let servers = [(); 2].map(|()| stage.vtq(&["serve", "127.0.0.1:0"]));
+    let scraped = servers[0].http_address().await.parse().unwrap();
+    let visited = servers[1].http_address().await.parse().unwrap();
+    let is_well = async || {
+        has_state(&scrape(scraped), "orders", "healthy")
+            && get(visited, "/").contains("No queue needs attention")
+    };
+    wait_until(LIMIT, "a healthy queue", is_well).await;
+    let mut scrapes = vec![scrape(scraped)];
+
+    let frozen = Frozen::new(&cluster).await;
+
+    scrapes.extend([scrape(scraped), scrape(scraped)]);
+    for scrape in &scrapes[1..] {
+        assert_eq!(Vec::from_iter(scrape.keys()), [r#"vtq_shard_up{shard="0"}"#, "vtq_up"]);
+    }
+    let alert = r#"alertname="VtqAway""#;
+    assert_alerts(&stage.world, &scrapes, &[firing_after("0m", alert, 0), firing_after("2m", alert, 1)]);
+    let is_reported = async || get(visited, "/").contains("The database is unavailable");
+    wait_until(4 * LIMIT, "the overview to report the outage", is_reported).await;
+    assert!(get(scraped, "/livez").ends_with("ok\n"));
+    drop(frozen);
+    wait_until(2 * LIMIT, "the end of the outage", is_well).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_and_warnings_of_doctor_raise_one_alert_each() {
+    let world = World::new().await;
+    let problems = r#"
+        SELECT vtq.create_queue('photos'), vtq.create_queue('idle'), vtq.pause('idle'), vtq.send('q', '1');
+        SELECT vtq.create_queue('held'), vtq.pause('held'), vtq.send('held', '1');
+        SELECT vtq.schedule_add('hourly', '0 * * * *', 'q', '{}');
+        SELECT vtq.fan_out('photos', '{1}', on_success => '{"queue": "q", "message": 1}');
+        SELECT vtq.ack_one('photos', msg_id, read_ct) FROM vtq.read('photos');
+        UPDATE vtq._schedule SET added_at = now() - interval '1 day', due_at = now() - interval '1 h';
+        UPDATE vtq._batch SET created_at = now() - interval '1 h', sealed_at = now() - interval '1 h';
+        UPDATE vtq._batch_count SET counted_at = now() - interval '1 h';
+        SELECT vtq.create_queue('broken');
+        DROP TABLE vtq.broken_archive"#;
+    world.client.batch_execute(problems).await.unwrap();
+    let server = Worker::start(&mut world.vtq(&["serve", "127.0.0.1:0"]));
+    let address = server.http_address().await.parse().unwrap();
+
+    let mut last = BTreeMap::new();
+    wait_until(LIMIT, "a scrape with the findings", async || {
+        last = scrape(address);
+        last.contains_key(r#"vtq_doctor_findings{code="queue.paused",severity="note",queue="idle"}"#)
+    })
+    .await;
+
+    let expected = [
+        firing(r#"code="schedule.no_worker",severity="ticket""#, 1),
+        firing(r#"code="batch.not_finished",severity="ticket""#, 1),
+        firing(r#"code="queue.paused",queue="held""#, 1),
+        firing(r#"code="table.missing",severity="page""#, 1),
+        // A note raises no alert, and a finding that has a specific rule raises only that one.
+        firing(r#"queue="idle""#, 0),
+        firing(r#"queue="q""#, 1),
+    ];
+    assert_alerts(&world, &[last], &expected);
 }

@@ -1,5 +1,6 @@
 //! `/metrics` for Prometheus. It exposes numbers and names, but never a payload or an error message.
 
+mod findings;
 mod format;
 mod lost;
 mod quantiles;
@@ -8,6 +9,7 @@ mod totals;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -18,12 +20,17 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use tokio::time::{Instant, timeout_at};
 use vtq::admin::{DeadLetterCounts, HealthState};
 use vtq::worker::WorkerHealth;
 
 use self::format::Format;
+use crate::query_error::QueryError;
 use crate::watch::outage::HOUR;
 use crate::watch::{QueueSnapshot, Snapshot, Watch};
+
+/// How long a scrape waits for its queries. Prometheus gives up after 10 s by default, and would then learn nothing.
+const SCRAPE_LIMIT: Duration = Duration::from_secs(8);
 
 type Number = Gauge<f64, AtomicU64>;
 type Value = fn(&QueueSnapshot) -> Option<f64>;
@@ -52,25 +59,7 @@ struct OfKind {
 }
 
 pub(crate) async fn show(State(watch): State<Arc<Watch>>, headers: HeaderMap) -> Response {
-    // This comes first, so that the other queries include a shard that has just returned.
-    let available = watch.shard_availability().await;
-    let snapshot = watch.snapshot().await.ok();
-    let available = if available.is_empty() { vec![snapshot.is_some()] } else { available };
-    let mut registry = registry(snapshot.is_some(), watch.worker.as_ref());
-    if let Some(snapshot) = snapshot {
-        register_messages(&mut registry, &snapshot);
-        register_health(&mut registry, &snapshot);
-        register_gauges(&mut registry, &snapshot);
-        registry.register_collector(Box::new(quantiles::All(snapshot)));
-        if let Ok(counts) = watch.dead_letter_counts().await {
-            register_dead_lettered(&mut registry, &counts);
-        }
-    }
-    let differences = watch.shard_differences().await.ok();
-    shards::register(&mut registry, &available, differences.as_deref().map(Vec::as_slice));
-    if let Ok(totals) = watch.totals().await {
-        registry.register_collector(Box::new(totals::All(totals)));
-    }
+    let registry = collect(&watch).await;
     let (mut text, format) = (String::new(), Format::accepted(&headers));
     match encode(&mut text, &registry) {
         Ok(()) => {
@@ -79,6 +68,39 @@ pub(crate) async fn show(State(watch): State<Arc<Watch>>, headers: HeaderMap) ->
         }
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
+}
+
+/// Collects the metrics that are known. A query that is too slow continues, and a later scrape gets its result.
+async fn collect(watch: &Watch) -> Registry {
+    let deadline = Instant::now() + SCRAPE_LIMIT;
+    // This is never cached. It comes first, so that the other queries include a shard that has just returned.
+    let available = watch.shard_availability().await;
+    let snapshot = if available.contains(&true) { known(deadline, watch.snapshot()).await } else { None };
+    let mut registry = registry(snapshot.is_some(), watch.worker.as_ref());
+    let Some(snapshot) = snapshot else {
+        // A single database that responds but cannot be measured counts as unavailable.
+        shards::register(&mut registry, if available.len() == 1 { &[false] } else { &available }, None);
+        return registry;
+    };
+    register_messages(&mut registry, &snapshot);
+    register_health(&mut registry, &snapshot);
+    register_gauges(&mut registry, &snapshot);
+    if let Some(counts) = known(deadline, watch.dead_letter_counts()).await {
+        register_dead_lettered(&mut registry, &counts);
+    }
+    let differences = known(deadline, watch.shard_differences()).await;
+    shards::register(&mut registry, &available, differences.as_deref().map(Vec::as_slice));
+    if let Some(totals) = known(deadline, watch.totals()).await {
+        registry.register_collector(Box::new(totals::All(totals)));
+    }
+    let findings = known(deadline, watch.findings()).await;
+    findings::register(&mut registry, findings.as_deref().map(Vec::as_slice), &snapshot);
+    registry.register_collector(Box::new(quantiles::All(snapshot)));
+    registry
+}
+
+async fn known<T>(deadline: Instant, query: impl Future<Output = Result<T, QueryError>>) -> Option<T> {
+    timeout_at(deadline, query).await.ok()?.ok()
 }
 
 /// Builds a new registry for each scrape, because the state is kept in PostgreSQL.

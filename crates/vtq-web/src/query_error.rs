@@ -2,6 +2,7 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::time::Duration;
 
 use vtq::{Error, ErrorKind};
 
@@ -14,8 +15,9 @@ pub(crate) struct QueryError {
 
 impl QueryError {
     /// Returns the error for a query that did not finish in time.
-    pub(crate) fn no_answer() -> Self {
-        Self { kind: ErrorKind::Timeout, text: "the database did not respond within 1 min".into() }
+    pub(crate) fn no_answer(limit: Duration) -> Self {
+        let text = format!("the database did not respond within {}", crate::words::duration(limit));
+        Self { kind: ErrorKind::Timeout, text }
     }
 
     /// Whether the database is temporarily unavailable.

@@ -11,6 +11,7 @@ mod schedule;
 mod search;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query, Request, State};
 use axum::http::StatusCode;
@@ -21,6 +22,7 @@ use axum::routing::{get, post};
 use axum::{Router, middleware};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use crate::access::Access;
 use crate::auth::Auth;
@@ -34,6 +36,9 @@ use crate::{api, health, mcp, metrics, sign_in};
 
 use self::changes::done;
 use self::rejection::Rejection;
+
+/// How long the overview waits for doctor's findings before it is shown without them.
+const FINDINGS_WAIT: Duration = Duration::from_secs(8);
 
 /// All routes, behind the guard.
 pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>) -> Router {
@@ -95,9 +100,9 @@ async fn overview(
     Query(selection): Query<Selection>,
 ) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
-    // If this query fails, the page is shown without findings.
-    let findings = watch.findings().await.unwrap_or_default();
-    let data = view::now::PageData { findings: &findings, selection, error: None };
+    let findings = timeout(FINDINGS_WAIT, watch.findings()).await.ok().and_then(Result::ok);
+    let data =
+        view::now::PageData { findings: findings.as_deref().map(Vec::as_slice), selection, error: None };
     Ok(render(&watch, &visitor, &view::now::view(&snapshot, &data, &visitor)))
 }
 

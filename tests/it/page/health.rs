@@ -149,3 +149,18 @@ async fn the_metrics_format_follows_the_accept_header() {
         assert!(body.contains(counter) && body.ends_with("# EOF\n") == is_open_metrics, "{accept}: {body}");
     }
 }
+
+#[tokio::test]
+async fn doctor_that_cannot_run_is_reported_instead_of_no_findings() {
+    let mut site = Site::new().await;
+    let failed = r#"vtq_doctor_findings{code="check.failed",severity="warning"}"#;
+    assert!(!site.see("/").await.contains("Other issues are unknown"));
+
+    let fail = "CREATE OR REPLACE FUNCTION vtq._doctor_check(part text, queues text[], queue text)
+        RETURNS TABLE (code text, severity text, object text, says text, remedy text, error_message text)
+        LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION division_by_zero; END'";
+    change(&mut site, fail).await;
+
+    assert_eq!(sample(&site, failed).await, Some(1.0));
+    assert!(site.see("/").await.contains("Other issues are unknown"));
+}

@@ -92,3 +92,16 @@ async fn buttons_of_a_redrive_that_does_not_exist_report_it() {
     }
     assert_eq!(site.redrive_state().await, RedriveState::Running);
 }
+
+#[tokio::test]
+async fn idle_replica_continues_another_process_redrive_after_a_scrape() {
+    let site = Site::new().await;
+    site.start_slow_redrive(true).await;
+    let faster = RedrivePace::new().rate(100, Duration::from_secs(1));
+    site.queue.redrive_continue(faster, Duration::ZERO).await.unwrap();
+
+    site.glance("/metrics").await;
+
+    wait_until(LIMIT, "the redrive to finish", async || site.redrive_state().await == RedriveState::Finished)
+        .await;
+}

@@ -7,6 +7,8 @@ use vtq::{Condition, QueueOptions, WakeUp, WorkerEvent, WorkerState, handler_fn}
 use super::{Fixture, Running, until};
 
 const HOUR: Duration = Duration::from_secs(3600);
+const OTHER_SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity
+    WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'";
 
 async fn idle_worker(fixture: &Fixture) -> Running {
     let worker = fixture.start(handler_fn(|_, _| async {}), |b| b.wake_up(WakeUp::Poll).slowest_poll(HOUR));
@@ -16,7 +18,7 @@ async fn idle_worker(fixture: &Fixture) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_worker_does_not_search_for_schedules_between_polls() {
+async fn idle_worker_runs_no_statement_and_keeps_no_connection_between_polls() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = idle_worker(&fixture).await;
     let sessions = "SELECT sessions FROM pg_stat_database WHERE datname = current_database()";
@@ -31,7 +33,24 @@ async fn idle_worker_does_not_search_for_schedules_between_polls() {
             AND backend_type = 'client backend' AND query_start > '{since}'"
     );
     assert_eq!((fixture.number(sessions).await - before, fixture.number(&active).await), (0, 0));
+    until("the connections to close", async || fixture.number(OTHER_SESSIONS).await == 0).await;
     assert_eq!(worker.health.condition(), Condition::Working);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disconnected_worker_runs_a_delayed_message_and_reports_no_outage() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    // The worker closes its connections after 11 s.
+    fixture.number("SELECT vtq.send('q', '1', delay => '14 s')").await;
+    let worker = idle_worker(&fixture).await;
+
+    until("the message to run", async || fixture.archived().await == 1).await;
+
+    let is_outage = |event: &WorkerEvent| {
+        matches!(event, WorkerEvent::DatabaseLost { .. } | WorkerEvent::ConnectionCut { .. })
+    };
+    assert_eq!(worker.events.count(is_outage), 0);
     worker.stop().await;
 }
 

@@ -108,3 +108,38 @@ async fn a_worker_reports_a_failed_maintenance_step() {
     worker.stop().await;
     drop_role(&fixture, &role).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches() {
+    let (mut fixture, role) = fixture().await;
+    fixture.client.batch_execute("DELETE FROM vtq._schedule").await.unwrap();
+    fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();
+    act_as(&mut fixture, &role).await;
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+    let reports = |text: &str| {
+        worker
+            .events
+            .count(|event| matches!(event, WorkerEvent::BatchTrouble { error, .. } if error.contains(text)))
+    };
+    let with_follow_up =
+        r#"SELECT vtq.fan_out('q', '{1}', on_success => '{"queue": "other", "message": 1}')"#;
+    let with_other_member = "DO $$ DECLARE id bigint := vtq.batch_create(); BEGIN
+        PERFORM vtq.send(queue, '1', jsonb_build_object('vtq_batch_id', id)) FROM unnest('{q,other}'::text[]) AS queue;
+        PERFORM vtq.batch_seal(id); END $$";
+
+    for (sql, error) in [
+        (format!("{with_follow_up}; {with_follow_up}"), format!("vtq grant {role} --to batch --queue QUEUE")),
+        (
+            format!("SELECT vtq.grant('q', '{role}', 'batch'); {with_follow_up}"),
+            "follow-up cannot be sent".into(),
+        ),
+        (with_other_member.into(), format!("vtq grant {role} --to batch --queue other")),
+    ] {
+        fixture.client.batch_execute(&sql).await.unwrap();
+
+        until(&error, async || reports(&error) > 0).await;
+    }
+    assert_eq!(reports(""), 3);
+    worker.stop().await;
+    drop_role(&fixture, &role).await;
+}

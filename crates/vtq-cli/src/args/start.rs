@@ -191,8 +191,8 @@ pub(crate) struct StartArgs {
     /// Maximum poll interval of an idle worker. Default: 40s, or 1s without notifications
     ///
     /// This limits the delay that a missed notification can cause. Above 20s, an idle worker also postpones its
-    /// heartbeat, maintenance and the check for new schedules until its next poll. With --no-listen, a serverless
-    /// database can then suspend.
+    /// heartbeat, maintenance and the check for new schedules until its next poll. With --no-listen, it also closes
+    /// its connections, so that a serverless database can suspend.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) poll: Option<Duration>,
 

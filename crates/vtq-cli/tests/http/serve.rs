@@ -1,8 +1,10 @@
 //! `vtq serve`, `vtq token` and `vtq audit` as processes.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use vtq::admin::Scope;
-use vtq_tests::wait_until;
+use vtq_tests::{TestDb, wait_until};
 
 use crate::server::{Server, vtq};
 use crate::site::{LIMIT, Site};
@@ -133,4 +135,26 @@ async fn loopback_server_accepts_its_token_without_allow() {
 
     assert_eq!(status("shared").await, 200);
     assert_eq!(status("wrong").await, 401);
+}
+
+/// A connection is closed only after a long time without a statement, so this also shows that nothing polls.
+#[tokio::test]
+async fn server_without_visitors_closes_its_connections_and_reconnects_on_demand() {
+    let db = TestDb::with_queue().await;
+    let server = Server::start(&format!("{}?application_name=idle", db.url()), &["--allow", "read,act"]);
+    let scrape = async || {
+        client().get(format!("{}/metrics", server.address)).send().await.unwrap().text().await.unwrap()
+    };
+    let observer = db.client().await;
+    let is_disconnected = async || {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        let sessions =
+            "SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'idle'";
+        observer.query(sessions, &[]).await.unwrap().is_empty()
+    };
+    assert!(scrape().await.contains("vtq_up 1") && !is_disconnected().await);
+
+    wait_until(LIMIT, "the connections to close", is_disconnected).await;
+
+    assert!(scrape().await.contains("vtq_up 1"));
 }

@@ -26,8 +26,8 @@ pub(super) fn section(
             !is_covered && !is_outdated(finding, queue)
         })
     };
-    let queue_of = |finding: &Diagnosis| snapshot.queue(finding.object.strip_prefix("queue ")?);
-    let found: Vec<_> = all.iter().map(|finding| (finding, queue_of(finding))).filter(is_shown).collect();
+    let found: Vec<_> =
+        all.iter().map(|finding| (finding, snapshot.queue_of(finding))).filter(is_shown).collect();
     let noun = if headline_queue.is_some() { "other issue" } else { "issue" };
     html! {
         @if !found.is_empty() {
@@ -43,6 +43,16 @@ pub(super) fn section(
                     }
                 }
             }
+        }
+    }
+}
+
+/// Renders a notice in place of findings that are unknown.
+pub(super) fn unknown() -> Markup {
+    html! {
+        section #findings {
+            h2 { "Other issues are unknown" }
+            p { "The checks failed or are still running. For details, run: " (command("vtq doctor")) }
         }
     }
 }

@@ -13,7 +13,8 @@ use crate::words::{capitalize, count, duration, pluralize};
 /// The data that the overview needs in addition to the snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct PageData<'a> {
-    pub(crate) findings: &'a [Diagnosis],
+    /// `None` if they are unknown.
+    pub(crate) findings: Option<&'a [Diagnosis]>,
     pub(crate) selection: Selection,
     /// Why the database is unavailable.
     pub(crate) error: Option<String>,
@@ -104,7 +105,11 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
                 (chart::failures(&queue.hour, Some(outage), visitor))
             }
         }
-        (findings::section(data.findings, snapshot, headline.queue().map(|(queue, _)| queue.name()), visitor))
+        @if let Some(all) = data.findings {
+            (findings::section(all, snapshot, headline.queue().map(|(queue, _)| queue.name()), visitor))
+        } @else if data.error.is_none() {
+            (findings::unknown())
+        }
         @if !snapshot.queues.is_empty() { (queue_list::section(snapshot, &data.selection, visitor)) }
     };
     let title = with_class(headline.error_class(), &title);

@@ -53,7 +53,7 @@ async function look(url = location.href, options = { signal: AbortSignal.timeout
     morph($('#main'), $('#main', page))
     $('#clock').textContent = $('#clock', page).textContent
     document.title = page.title
-    wait = Math.max(2000, 10 * (performance.now() - began))
+    wait = Math.min(30000, Math.max(2000, 10 * (performance.now() - began)))
   } catch ({ reason }) {
     if (options.body) showFailure(reason ?? 'The server did not respond. Check whether the action took effect before you repeat it.')
     else if (turn == asking) {

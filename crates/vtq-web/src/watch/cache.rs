@@ -1,9 +1,9 @@
 //! Caches the result of a query for all viewers.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::lock;
 use crate::query_error::QueryError;
@@ -17,7 +17,12 @@ const LONGEST: Duration = Duration::from_secs(60);
 /// How much of a single query's time may be discounted as noise.
 const MAX_NOISE: Duration = Duration::from_millis(300);
 /// How long a request waits for a refresh before it uses the expired result.
-const REFRESH_WAIT: Duration = Duration::from_secs(1);
+pub(super) const REFRESH_WAIT: Duration = Duration::from_secs(1);
+/// How long an expired result may stand in for a slow refresh: the minimum, plus a multiple of its query time, up to the
+/// maximum. After that it says nothing about the present.
+const MIN_GRACE: Duration = Duration::from_secs(10);
+const GRACE_FACTOR: u32 = 10;
+const MAX_GRACE: Duration = Duration::from_secs(120);
 
 /// The last result of one query. Cheap to clone.
 #[derive(Debug)]
@@ -36,6 +41,8 @@ struct Answer<T> {
     value: Option<Arc<T>>,
     error: Option<QueryError>,
     until: Option<Instant>,
+    /// The end of the grace period of `error` or `value`.
+    usable_until: Option<Instant>,
     took: Duration,
     /// Whether the data has changed since the last query began, so that its result may be outdated.
     is_invalidated: bool,
@@ -62,6 +69,7 @@ impl<T> Cached<T> {
             value: None,
             error: None,
             until: None,
+            usable_until: None,
             took: Duration::ZERO,
             is_invalidated: false,
             is_discarded: false,
@@ -71,8 +79,8 @@ impl<T> Cached<T> {
 }
 
 impl<T: Send + Sync + 'static> Cached<T> {
-    /// Returns the cached result, or refreshes it if it has expired. Falls back to the expired result if the refresh is
-    /// slow.
+    /// Returns the cached result, or refreshes it if it has expired. If the refresh is slow, it falls back to a result or
+    /// an error that has only recently expired.
     pub(crate) async fn get(
         &self,
         query: impl Future<Output = vtq::Result<T>> + Send + 'static,
@@ -91,25 +99,20 @@ impl<T: Send + Sync + 'static> Cached<T> {
                 inner.put(answer, began.elapsed());
             }
         });
-        let last = self.last().filter(|_| !lock(&self.0.answer).is_discarded);
+        let last = self.0.recent().filter(|_| !lock(&self.0.answer).is_discarded);
         let max_wait = if last.is_some() { REFRESH_WAIT } else { LONGEST };
         if let (Err(_), Some(last)) = (timeout(max_wait, refresh).await, last) {
-            return Ok(last);
+            return last;
         }
-        let answer = lock(&self.0.answer);
-        match (&answer.error, &answer.value) {
-            (Some(error), _) => Err(error.clone()),
-            (None, Some(value)) => Ok(value.clone()),
-            (None, None) => Err(QueryError::no_answer()),
-        }
+        self.0.recent().unwrap_or_else(|| Err(QueryError::no_answer(LONGEST)))
     }
 
-    /// Like `get`, but returns `None` if the first query is slow. That query continues in the background.
+    /// Like `get`, but returns `None` if the query is slow and there is no recent result. That query continues in the background.
     pub(crate) async fn get_soon(
         &self,
         query: impl Future<Output = vtq::Result<T>> + Send + 'static,
     ) -> Result<Option<Arc<T>>, QueryError> {
-        let max_wait = if self.last().is_some() { LONGEST } else { REFRESH_WAIT / 2 };
+        let max_wait = if self.0.recent().is_some() { LONGEST } else { REFRESH_WAIT / 2 };
         timeout(max_wait, self.get(query)).await.ok().transpose()
     }
 
@@ -130,11 +133,24 @@ impl<T: Send + Sync + 'static> Cached<T> {
     }
 }
 
+impl<T> Answer<T> {
+    fn result(&self) -> Option<Result<Arc<T>, QueryError>> {
+        self.error.clone().map(Err).or_else(|| self.value.clone().map(Ok))
+    }
+}
+
 impl<T> Inner<T> {
     fn fresh(&self) -> Option<Result<Arc<T>, QueryError>> {
         let answer = lock(&self.answer);
         answer.until.filter(|until| *until > Instant::now() && !answer.is_invalidated)?;
-        answer.error.clone().map(Err).or_else(|| answer.value.clone().map(Ok))
+        answer.result()
+    }
+
+    /// Returns the last result or error, unless its grace period is over.
+    fn recent(&self) -> Option<Result<Arc<T>, QueryError>> {
+        let answer = lock(&self.answer);
+        answer.usable_until.filter(|until| *until > Instant::now())?;
+        answer.result()
     }
 
     /// Expires the cached result at the start of a refresh.
@@ -147,6 +163,7 @@ impl<T> Inner<T> {
         let mut answer = lock(&self.answer);
         answer.is_discarded = answer.is_discarded && answer.is_invalidated;
         let weight = new.as_ref().map_or(1, self.weight);
+        let grace = (MIN_GRACE + took * GRACE_FACTOR).min(MAX_GRACE);
         // One slow query may be an outlier, as when a new session plans its statements. Its time counts in full only if
         // the previous query was slow too.
         let least = took.saturating_sub(MAX_NOISE).max(took / 4);
@@ -160,6 +177,7 @@ impl<T> Inner<T> {
                 answer.until = Some(Instant::now() + MIN_TTL / 2);
             }
         }
+        answer.usable_until = answer.until.map(|until| until + grace);
     }
 }
 
@@ -193,6 +211,40 @@ mod tests {
         assert_eq!(*cached.get(slow(2)).await.unwrap(), 1);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(*cached.get(slow(3)).await.unwrap(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_result_is_not_returned_during_a_slow_refresh() {
+        let cached = Cached::default();
+        cached.get(slow(1)).await.unwrap();
+
+        tokio::time::sleep(LONGEST + MAX_GRACE).await;
+
+        assert_eq!(cached.get_soon(slow(2)).await, Ok(None));
+        assert_eq!(*cached.get(slow(3)).await.unwrap(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refresh_that_never_ends_becomes_an_error() {
+        let cached = Cached::default();
+        cached.get(async { Ok(1) }).await.unwrap();
+
+        tokio::time::sleep(MIN_TTL + MIN_GRACE).await;
+
+        assert!(cached.get(std::future::pending()).await.unwrap_err().is_unavailable());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn result_from_before_an_error_is_not_returned_during_a_slow_refresh() {
+        let cached = Cached::default();
+        cached.get(slow(1)).await.unwrap();
+        cached.invalidate();
+        let fail = async { vtq::ConnectOptions::from_url("postgres://[").map(|_| 0) };
+        let error = cached.get(fail).await.unwrap_err();
+
+        tokio::time::sleep(MIN_TTL).await;
+
+        assert_eq!(cached.get(slow(2)).await, Err(error));
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,11 +5,12 @@ pub(crate) mod done;
 pub(crate) mod outage;
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use tokio::time::{sleep, timeout};
 use vtq::admin::{
     Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, HealthState, Metrics, QueueHealth,
     RedriveFilter, ShardDifference, Simulation, Throughput, TimeToDeadLetter, Totals, WorkerInfo,
@@ -18,7 +19,7 @@ use vtq::admin::{
 use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
-use self::cache::Cached;
+use self::cache::{Cached, REFRESH_WAIT};
 use self::done::Span;
 use self::outage::{Hour, Outage};
 use crate::lock;
@@ -75,6 +76,11 @@ impl QueueSnapshot {
 impl Snapshot {
     pub(crate) fn queue(&self, name: &str) -> Option<&QueueSnapshot> {
         self.queues.iter().find(|queue| queue.name() == name)
+    }
+
+    /// Returns the queue that a finding is about.
+    pub(crate) fn queue_of(&self, finding: &Diagnosis) -> Option<&QueueSnapshot> {
+        self.queue(finding.object.strip_prefix("queue ")?)
     }
 
     /// Returns the running workers that process a queue.
@@ -137,6 +143,9 @@ pub(crate) struct Example {
 /// The example cache is cleared above this size, because new causes keep appearing.
 const MAX_EXAMPLES: usize = 1_000;
 
+/// How long a database may take to respond to a trivial statement before it counts as unavailable.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How many IDs of recent changes are remembered.
 const MAX_CHANGES: usize = 1_000;
 /// The most causes that one query returns.
@@ -157,6 +166,8 @@ pub(crate) struct Watch {
     dead_letter_counts: Cached<Vec<DeadLetterCounts>>,
     counters: Arc<ShardCounters>,
     shard_differences: Cached<Vec<ShardDifference>>,
+    /// Whether the last ping failed.
+    is_down: Arc<AtomicBool>,
     /// Which shards were available at the last check.
     available_shards: Mutex<Vec<bool>>,
     dlq_summaries: Mutex<HashMap<String, Cached<DlqSummary>>>,
@@ -181,6 +192,7 @@ impl Watch {
             dead_letter_counts: Cached::default(),
             counters: Arc::default(),
             shard_differences: Cached::default(),
+            is_down: Arc::default(),
             available_shards: Mutex::default(),
             dlq_summaries: Mutex::default(),
             done: Mutex::default(),
@@ -192,7 +204,41 @@ impl Watch {
 
     /// Returns a snapshot of all queues. It is at most two seconds old, unless the queries are slow.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, QueryError> {
-        self.snapshot.get(take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last())).await
+        self.redrives.note_visit();
+        let query = take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last());
+        self.unless_unavailable(self.snapshot.get(query)).await
+    }
+
+    /// Awaits a query that may be slow, but fails early if the database does not respond at all.
+    async fn unless_unavailable<T>(
+        &self,
+        query: impl Future<Output = Result<T, QueryError>>,
+    ) -> Result<T, QueryError> {
+        let check = async {
+            sleep(REFRESH_WAIT * 2).await;
+            self.ping().await
+        };
+        tokio::select! {
+            biased;
+            answer = query => answer,
+            Err(error) = check => Err(error),
+        }
+    }
+
+    /// Checks that the database responds, or with shards, that any does. After a failed check it waits only briefly, and
+    /// a slower response counts for the next check.
+    async fn ping(&self) -> Result<(), QueryError> {
+        let (vtq, is_down) = (self.vtq.clone(), self.is_down.clone());
+        let max_wait = if is_down.load(Ordering::Relaxed) { REFRESH_WAIT } else { PING_TIMEOUT };
+        let ping = tokio::spawn(async move {
+            let answer = timeout(PING_TIMEOUT, vtq.now()).await.ok();
+            is_down.store(!matches!(answer, Some(Ok(_))), Ordering::Relaxed);
+            answer
+        });
+        match timeout(max_wait, ping).await {
+            Ok(Ok(Some(answer))) => Ok(answer.map(drop)?),
+            _ => Err(QueryError::no_answer(PING_TIMEOUT)),
+        }
     }
 
     /// Returns the last snapshot without querying the database.
@@ -214,7 +260,7 @@ impl Watch {
     /// Returns the findings of `vtq doctor`.
     pub(crate) async fn findings(&self) -> Result<Arc<Vec<Diagnosis>>, QueryError> {
         let vtq = self.vtq.clone();
-        self.findings.get(async move { vtq.doctor(&[]).await }).await
+        self.unless_unavailable(self.findings.get(async move { vtq.doctor(&[]).await })).await
     }
 
     /// Returns the cumulative statistics that workers have recorded.
@@ -229,11 +275,18 @@ impl Watch {
         self.dead_letter_counts.get(async move { counters.dead_letter_counts(&vtq).await }).await
     }
 
-    /// Checks which shards are available. A change invalidates the cached results that cover all shards.
+    /// Checks which shards are available. A single database is shard 0. A change invalidates the cached results that
+    /// cover all shards.
     pub(crate) async fn shard_availability(&self) -> Vec<bool> {
-        let available = self.vtq.shard_availability().await;
-        if std::mem::replace(&mut *lock(&self.available_shards), available.clone()) != available {
+        let mut available = self.vtq.shard_availability().await;
+        if available.is_empty() {
+            available.push(self.ping().await.is_ok());
+        }
+        let before = std::mem::replace(&mut *lock(&self.available_shards), available.clone());
+        if before != available && (!before.is_empty() || available.contains(&false)) {
             self.invalidate();
+            self.snapshot.discard();
+            self.findings.discard();
             self.totals.invalidate();
             self.dead_letter_counts.invalidate();
         }

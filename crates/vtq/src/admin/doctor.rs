@@ -9,7 +9,6 @@ use crate::migrate::{SchemaState, VERSION, functions, is_schema_newer, schema_st
 use crate::name::QueueName;
 use crate::shards::diagnose::ShardFinding;
 use crate::sql::call::{self, Caller, column};
-use crate::worker;
 
 const DOCTOR: &str = "SELECT code, severity, object, says, remedy, error_message FROM vtq._diagnose($1)";
 const HAS_UNAFFECTED_WORKER: &str = "\
@@ -118,8 +117,8 @@ impl Vtq {
     async fn examine_one(&self, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {
         let client = self.client().await?;
         let mut found = client.bounded("run the doctor checks", examine(&*client, queues)).await?;
-        match worker::receives_notifications(self).await {
-            Ok(false) if !self.has_unaffected_worker().await => found.push(pooled()),
+        match self.listener().await {
+            Ok(None) if !self.has_unaffected_worker().await => found.push(pooled()),
             // A standby or a full server explains the error, and has been reported above.
             Err(error) if found.iter().all(|diagnosis| diagnosis.severity < Severity::Error) => {
                 let says = format!("the check for a transaction pooler could not be completed: {error}");

@@ -5,12 +5,13 @@ mod cancel;
 mod connection;
 mod handler;
 pub(crate) mod list;
+mod listener;
 mod options;
 mod pool;
 mod rotation;
 mod session;
 
-pub(crate) use vtq_connect::{Primary, is_direct};
+pub(crate) use vtq_connect::Primary;
 
 pub(crate) use self::caching::CachingClient;
 pub use self::connection::{Connection, Dedicated};

@@ -203,6 +203,14 @@ impl Vtq {
         }
     }
 
+    /// Closes the pooled connections that have not been used for `idle_for`. For `vtq serve` and idle workers.
+    #[doc(hidden)]
+    pub fn close_idle_connections(&self, idle_for: Duration) {
+        for Self { shared, .. } in self.shards() {
+            shared.pool.retain(|_, metrics| metrics.last_used() < idle_for);
+        }
+    }
+
     /// Takes a connection from the pool, or makes one.
     pub(crate) async fn client(&self) -> Result<PooledClient> {
         Ok(PooledClient { client: self.take(&self.shared.pool).await?, limit: self.statement_limit() })

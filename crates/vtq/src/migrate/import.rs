@@ -201,6 +201,7 @@ async fn prepare(client: &mut CachingClient, progress: &mut impl FnMut(u64)) -> 
                 is_prepared = true;
             }
             let copied: i64 = call::value(&tx, WHAT, import::COPY_BATCH, &[name, &BATCH]).await?;
+            run(&tx, import::DROP_TOOLS).await?;
             tx.commit().await.map_err(db)?;
             progress(copied.unsigned_abs());
             if copied < i64::from(BATCH) {
@@ -252,6 +253,7 @@ async fn switch(
         Direction::Import => take_over(&tx).await?,
         Direction::Undo => restore(&tx, progress).await?,
     };
+    run(&tx, import::DROP_TOOLS).await?;
     tx.commit().await.map_err(db)?;
     Ok(report)
 }

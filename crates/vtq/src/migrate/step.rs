@@ -41,7 +41,7 @@ pub(super) enum Step {
     },
     RunFile(&'static Migration, &'static File),
     Record(&'static Migration),
-    /// Replaces all functions at once, so that callers see those of one release. It also runs the other migrations.
+    /// Replaces all functions at once, so that callers see a single release. It also runs the other migrations.
     Install,
     /// Also lists the queues.
     RepairCatalog,

@@ -111,7 +111,7 @@ fn join(shard: &Vtq, waiter: Waiter) {
 /// Looks up the results of the waiters that are due. Returns when there has been no waiter for a while.
 async fn serve(shard: &Vtq, mut inbox: mpsc::UnboundedReceiver<Event>) {
     let mut waiters: Vec<Waiter> = Vec::new();
-    // Behind a transaction pooler, LISTEN succeeds but no notification arrives.
+    // Behind a transaction pooler, no notification arrives.
     let mut has_been_notified = false;
     let mut idle_until = Instant::now() + LINGER;
     loop {
@@ -184,10 +184,13 @@ async fn look_up(
     rows.iter().map(decode).collect()
 }
 
-/// Forwards notifications, and reconnects after any error. It never returns.
+/// Forwards notifications, and reconnects after any error. It never returns, and does nothing behind a transaction pooler.
 async fn listen(shard: &Vtq, events: &mpsc::UnboundedSender<Event>) {
     loop {
-        if let Ok(Dedicated { client, mut connection }) = shard.dedicated().await {
+        let listener = shard.listener().await;
+        if let Ok(None) = listener {
+            return std::future::pending().await;
+        } else if let Ok(Some(Dedicated { client, mut connection })) = listener {
             let subscribe = async {
                 if matches!(timeout(WATCH_FOR, client.batch_execute("LISTEN vtq_result")).await, Ok(Ok(()))) {
                     let _ = events.send(Event::Listening);

@@ -14,6 +14,9 @@ ORDER BY lower(m.queue_name) COLLATE \"C\", m.created_at";
 pub(crate) const COUNTS: &str = "\
 SELECT string_agg(format('SELECT %L, count(*) FROM pgmq.%I', m.name, 'q_' || lower(m.name)), ' UNION ALL ') FROM unnest($1) AS m (name)";
 
+/// Drops the functions in `pg_temp` before a commit, after which a pooler may give the session to another client.
+pub(crate) const DROP_TOOLS: &str = "DISCARD TEMP";
+
 pub(crate) const PREPARE_QUEUE: &str = "SELECT pg_temp._prepare_queue($1)";
 pub(crate) const COPY_BATCH: &str = "SELECT pg_temp._copy_batch($1, $2)";
 

@@ -240,7 +240,8 @@ impl WorkerBuilder {
     /// causes. Default: 40 s while notifications arrive, otherwise 1 s.
     ///
     /// Above 20 s, an idle worker also postpones its heartbeat, its maintenance and its search for new schedules until
-    /// the next poll, so that a serverless database can suspend.
+    /// the next poll. With [`WakeUp::Poll`], it also closes its connections and the unused ones of the pool, so that a
+    /// serverless database can suspend.
     pub fn slowest_poll(mut self, interval: Duration) -> Self {
         self.settings.slowest_poll = Some(interval.min(LONGEST));
         self

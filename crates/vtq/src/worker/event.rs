@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
-use crate::message::{Lease, MessageId};
+use crate::message::{BatchId, Lease, MessageId};
 use crate::name::QueueName;
 use crate::worker::ending::Ending;
 use crate::worker::handler::cancel::CancelCause;
@@ -257,6 +257,14 @@ pub enum WorkerEvent {
     /// This worker cannot read schedules, so another worker must run them. Emitted once.
     SchedulesRefused {
         /// The database error, often a missing privilege.
+        error: String,
+    },
+    /// This worker cannot end a batch or send its follow-ups. Emitted once per error, however many batches have it.
+    #[non_exhaustive]
+    BatchTrouble {
+        /// The first batch with this error.
+        id: BatchId,
+        /// The missing grant, or the database error.
         error: String,
     },
     /// The database rejected this worker's statistics, so they omit its attempts. Emitted once.

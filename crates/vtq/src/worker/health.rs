@@ -24,7 +24,7 @@ pub enum Condition {
     Working,
     /// The database is unavailable. The worker reconnects automatically.
     Disconnected,
-    /// The worker has free slots, but has not read for over 2 minutes. It must be restarted.
+    /// The worker has free slots, but has not tried to read for over 2 minutes. It must be restarted.
     Stalled,
     /// The worker has stopped reading, and exits when its running handlers finish.
     Stopping,

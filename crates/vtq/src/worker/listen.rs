@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_postgres::{Client, Notification};
 
-use crate::client::{CachingClient, Vtq, is_direct};
+use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, Result, chain};
 use crate::sql;
 use crate::sql::call;
@@ -17,7 +17,7 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
-/// How long the test notification may take. A pooler in transaction mode accepts LISTEN, but notifications never arrive.
+/// How long the test notification may take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The listener is tested again after this long without a notification.
 const TEST_INTERVAL: Duration = Duration::from_secs(90);
@@ -96,9 +96,15 @@ impl Status {
     }
 }
 
-/// Listens until the connection breaks.
+/// Listens until the connection breaks. Behind a transaction pooler, it only waits until the next try is due.
 async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status: &mut Status) -> Result<()> {
-    let (client, mut notifications) = vtq.dedicated().await?.spawn();
+    let Some(listener) = vtq.listener().await? else {
+        let reason = "the listener is connected to a transaction pooler. Use a direct connection for LISTEN, or poll only";
+        status.broken(shared, &Error::unavailable(reason));
+        shared.sleep_until_poll(TEST_INTERVAL).await;
+        return Ok(());
+    };
+    let (client, mut notifications) = listener.spawn();
     let own = format!("vtq:{}", shared.worker_id.rsplit(':').next().unwrap_or_default());
     let mut subscribed = shared.queues.indexes();
     let mut channels: Vec<String> =
@@ -165,34 +171,6 @@ fn catch_up(shared: &Shared) {
     shared.wake.up(WakeReason::Missed);
     shared.schedules_changed.notify_one();
     shared.request_search();
-}
-
-/// Returns whether a session receives notifications, which it does not behind a transaction pooler.
-pub(crate) async fn receives_notifications(vtq: &Vtq) -> Result<bool> {
-    // A pooler may let a statement wait for a server without any limit.
-    let limit = TEST_TIMEOUT * 2;
-    tokio::time::timeout(limit, receives_own_notification(vtq))
-        .await
-        .unwrap_or_else(|_| Err(Error::timeout("listen", limit)))
-}
-
-async fn receives_own_notification(vtq: &Vtq) -> Result<bool> {
-    let (client, mut notifications) = vtq.dedicated().await?.spawn();
-    if is_direct(&client).await.map_err(|error| Error::db("check for a pooler", &error))? {
-        return Ok(true);
-    }
-    // A pooler is in between. It may still keep one session for this connection, so that notifications arrive.
-    let own = format!("vtq:{:08x}", rand::random::<u32>());
-    let channels = sql::listen(std::slice::from_ref(&own));
-    client.batch_execute(&channels).await.map_err(|error| Error::db("listen", &error))?;
-    let notifier = vtq.session().await?;
-    // A timeout here shows nothing about notifications, so it is an error.
-    let notified = tokio::time::timeout(TEST_TIMEOUT, notify(&notifier, &own)).await;
-    notified.map_err(|_| Error::timeout("notify the listener", TEST_TIMEOUT))??;
-    match tokio::time::timeout(TEST_TIMEOUT, wait_for_notification(&own, &mut notifications)).await {
-        Ok(proof) => proof.map(|_| true),
-        Err(_) => Ok(false),
-    }
 }
 
 /// Sends a test notification, and waits until the listener receives it. Returns how many others were discarded.

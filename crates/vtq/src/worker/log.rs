@@ -208,6 +208,9 @@ pub(super) fn write(event: &WorkerEvent) {
             error!(target: TARGET, schedule = clean(name), error = clean(error), "schedule failed");
         }
         E::ScheduleBack { name } => info!(target: TARGET, schedule = clean(name), "schedule has recovered"),
+        E::BatchTrouble { id, error } => {
+            warn!(target: TARGET, batch = id, error = clean(error), "cannot finish a batch");
+        }
         E::FiguresRefused { error } => {
             warn!(target: TARGET, error = clean(error), "cannot record this worker's statistics");
         }

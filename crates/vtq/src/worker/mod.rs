@@ -48,7 +48,6 @@ pub use handler::transaction::Transaction;
 pub(crate) use handler::typed;
 pub use handler::{Handler, handler_fn, json};
 pub use health::{Condition, WorkerHealth};
-pub(crate) use listen::receives_notifications;
 #[doc(hidden)]
 pub use pattern::QueuePattern;
 pub use shared::stopped::Stopped;

@@ -129,6 +129,7 @@ fn name_shard(event: &mut WorkerEvent, position: usize) {
         | E::QueueTrouble { error, .. }
         | E::MaintenanceRefused { error, .. }
         | E::SchedulesRefused { error }
+        | E::BatchTrouble { error, .. }
         | E::FiguresRefused { error } => *error = format!("shard {position}: {error}"),
         _ => {}
     }

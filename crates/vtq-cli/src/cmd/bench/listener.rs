@@ -22,12 +22,12 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Begins to listen. Returns `None` if the probe does not arrive: a transaction pooler accepts LISTEN but delivers
-    /// nothing.
+    /// Begins to listen. Returns `None` behind a transaction pooler, or if the probe does not arrive.
     ///
     /// The probe is sent from another connection, because a session gets its own notifications even behind a pooler.
     pub(super) async fn open(vtq: &Vtq, queue: &QueueName, other: &Client) -> anyhow::Result<Option<Self>> {
-        let (client, mut notifications) = vtq.dedicated().await?.spawn();
+        let Some(listener) = vtq.listener().await? else { return Ok(None) };
+        let (client, mut notifications) = listener.spawn();
         let what = "cannot listen to the benchmark queue";
         client.batch_execute(&format!("LISTEN \"vtq_{queue}\"")).await.context(what)?;
         other.batch_execute(&format!("NOTIFY \"vtq_{queue}\"")).await.context(what)?;

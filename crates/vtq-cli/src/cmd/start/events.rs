@@ -272,6 +272,11 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text = format!("cannot read schedules, so another worker must run them: {error}{hint}");
             Line::warn("schedules_refused", text).with("error", error.as_str())
         }
+        WorkerEvent::BatchTrouble { id, error, .. } => {
+            Line::warn("batch_trouble", format!("cannot finish batch {id}: {error}"))
+                .with("batch_id", *id)
+                .with("error", error.as_str())
+        }
         WorkerEvent::FiguresRefused { error, .. } => {
             let hint = permission_hint(cause, &grant("QUEUE"));
             let text = format!("cannot record this worker's statistics: {error}{hint}");

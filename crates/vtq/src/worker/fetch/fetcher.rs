@@ -375,3 +375,42 @@ impl<'a> Fetcher<'a> {
         self.plans().for_each(Plan::rewind);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::runtime::Handle;
+    use tokio::sync::mpsc;
+    use tokio_util::sync::CancellationToken;
+    use vtq_dev::Cluster;
+
+    use super::*;
+    use crate::admin::workers::SILENCE;
+    use crate::worker::shared::moment::Moment;
+    use crate::worker::{Capsule, Condition, Worker, WorkerHealth, handler_fn};
+    use crate::{QueueOptions, Vtq};
+
+    #[tokio::test]
+    async fn worker_that_waits_for_a_locked_catalogue_is_not_stalled() {
+        let cluster = Cluster::builder().fetch_if_missing().start().unwrap();
+        let vtq = Vtq::connect(&cluster.url()).await.unwrap();
+        vtq.migrate().await.unwrap();
+        vtq.queue("q").unwrap().create(&QueueOptions::new()).await.unwrap();
+        let (locker, _) = vtq.dedicated().await.unwrap().spawn();
+        locker.batch_execute("BEGIN; LOCK TABLE vtq._queue").await.unwrap();
+        let builder = Worker::builder(&vtq).capsule(Capsule::new(["q"], handler_fn(|_, _| async {})));
+        let (reports, _receiver) = mpsc::unbounded_channel();
+        let shared = Shared::new(builder, Handle::current(), reports, CancellationToken::new()).unwrap();
+        let (shared, health) = (Arc::new(shared), WorkerHealth::default());
+        health.0.set(vec![Arc::downgrade(&shared)]).unwrap();
+        let mut fetcher = Fetcher::new(&shared);
+        // After such a long wait, each read begins with the renewal of expired leases.
+        fetcher.readers[0].record_outage(Moment::now());
+        *lock(&shared.last_claim) = Instant::now().checked_sub(SILENCE);
+        assert_eq!(health.condition(), Condition::Stalled);
+
+        fetcher.round().await;
+
+        assert!(fetcher.readers[0].retry_in().is_some(), "the read has failed");
+        assert_eq!(health.condition(), Condition::Working);
+    }
+}

@@ -100,6 +100,8 @@ impl<'a> Reader<'a> {
         room: usize,
         polling: Polling,
     ) -> Result<Option<Fetched>> {
+        // The statements before the claim may keep failing, for example behind a lock. That is not a stalled worker.
+        *lock(&self.shared.last_claim) = Some(Instant::now());
         self.renew_lapsed(session, client).await?;
         let Some(request) = self.request(session, client, room).await? else { return Ok(None) };
         let _claiming = self.shared.claiming.lock().await;
@@ -108,7 +110,6 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
-        *lock(&self.shared.last_claim) = Some(asked_at);
         let Some(mut claimed) = self.claim(session, client, &request).await? else { return Ok(None) };
         session.worked();
 

@@ -25,7 +25,7 @@ use crate::worker::fetch::fetcher::Fetcher;
 use crate::worker::fetch::pace::{POLL_WHEN_LISTENING, POLL_WITHOUT_NOTIFICATIONS, slowest_poll};
 use crate::worker::fetch::plan::Plan;
 use crate::worker::fetch::reader::Reader;
-use crate::worker::shared::wake::WakeReason::{HasNews, Missed, Recorded};
+use crate::worker::shared::wake::WakeReason::{self, HasNews, Missed, Recorded};
 
 /// The poll interval while an open transaction has written to a queue: its sends before the announcement will not notify.
 const OPEN_SEND_POLL: Duration = Duration::from_millis(50);
@@ -69,7 +69,7 @@ pub(super) async fn sleep(fetcher: &mut Fetcher<'_>, Outlook { due_in, is_writte
     let due_in = due_in.into_iter().chain(fetcher.next_quiet_message_in()).min();
     let due = fetcher.readers.iter().filter_map(Reader::retry_in).chain(due_in).min();
     let duration = due.map_or(poll, |due| due.clamp(SHORTEST_SLEEP, poll));
-    let reason = fetcher.wait(duration, &[Missed, Recorded, HasNews]).await;
+    let reason = wait_and_disconnect(fetcher, duration).await;
     if reason == Some(Missed) {
         fetcher.unpark();
     }
@@ -85,6 +85,18 @@ pub(super) async fn sleep(fetcher: &mut Fetcher<'_>, Outlook { due_in, is_writte
         _ => fetcher.plans().for_each(Plan::reset_pace),
     }
     true
+}
+
+/// Waits for possible work, and closes the connection meanwhile if the worker becomes dormant.
+async fn wait_and_disconnect(fetcher: &mut Fetcher<'_>, duration: Duration) -> Option<WakeReason> {
+    let (began, reasons) = (Instant::now(), [Missed, Recorded, HasNews]);
+    tokio::select! {
+        biased;
+        reason = fetcher.wait(duration, &reasons) => return reason,
+        () = fetcher.shared.until_dormant() => {}
+    }
+    fetcher.session.disconnect();
+    fetcher.wait(duration.saturating_sub(began.elapsed()), &reasons).await
 }
 
 /// The time until the next poll, or until the next check of the quiet queues.

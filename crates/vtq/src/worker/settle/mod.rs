@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut reports: mpsc::UnboundedReceive
             () = sleep(retry_in.unwrap_or_default()), if retry_in.is_some() => {}
             () = shared.close.cancelled() => {
                 if backlogs.iter().all(Backlog::is_empty) && reports.is_empty() {
-                    finisher.flush(&mut session).await;
+                    finisher.flush(&shared, &mut session).await;
                     return upkeep.leave(&shared, &mut session).await;
                 }
                 sleep(RETRY_WHEN_CLOSING).await;

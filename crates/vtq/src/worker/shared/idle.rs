@@ -1,4 +1,5 @@
-//! Aligns the periodic statements of an idle worker with its polls, so that a serverless database can suspend.
+//! Aligns the periodic statements of an idle worker with its polls, and decides when it closes its connections. A
+//! serverless database can then suspend.
 
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,8 @@ use crate::worker::shared::state::Shared;
 pub(crate) const SHORTEST_IDLE_TIMER: Duration = Duration::from_secs(20);
 /// A statement that becomes due this soon after a read still belongs to the same poll.
 const POLL_WINDOW: Duration = Duration::from_secs(3);
+/// How long after a read an idle worker with a long poll interval keeps its connections.
+pub(crate) const KEEP_CONNECTIONS: Duration = Duration::from_secs(10);
 /// How often a postponed task checks whether the fetcher has polled. The check sends no statement.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -25,6 +28,22 @@ impl Shared {
             && last_claim.is_some_and(|at| at + POLL_WINDOW < due_at)
             && self.deliveries().len() == 0
             && !self.connectivity.is_down()
+    }
+
+    /// Returns whether the worker needs no connection until its next poll. One that listens stays connected anyway.
+    pub(crate) fn is_dormant(&self) -> bool {
+        let has_read_recently = lock(&self.last_claim).is_some_and(|at| at.elapsed() < KEEP_CONNECTIONS);
+        !has_read_recently && !self.is_listening() && self.awaits_poll(Instant::now())
+    }
+
+    /// Completes when [`is_dormant`](Self::is_dormant) is true.
+    pub(crate) async fn until_dormant(&self) {
+        if self.long_poll().is_none() {
+            return std::future::pending().await;
+        }
+        while !self.is_dormant() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// Sleeps for `duration`, and then for as long as [`awaits_poll`](Self::awaits_poll) is true.

@@ -11,6 +11,7 @@ mod stuck;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::worker::connection::Session;
+use crate::worker::shared::idle::KEEP_CONNECTIONS;
 use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
 use crate::worker::upkeep::renew::Renewal;
@@ -43,6 +44,10 @@ impl Upkeep {
         self.stuck.tick(shared, session).await;
         progress::flush(shared, session).await;
         stats::flush(shared, session).await;
+        if shared.is_dormant() {
+            session.disconnect();
+            shared.vtq.close_idle_connections(KEEP_CONNECTIONS);
+        }
         // A queue that was added may have a shorter visibility timeout.
         if self.clock.period() != Renewal::interval(shared) {
             self.clock = clock(shared);
