@@ -45,7 +45,12 @@ BEGIN
     IF is_new THEN
         PERFORM vtq._continue_ids(queue);
     ELSE
-        PERFORM vtq._repair_batches(queue);
+        BEGIN
+            PERFORM vtq._repair_batches(queue);
+        EXCEPTION WHEN lock_not_available THEN
+            -- Applications call this function at every start, so it must not fail. `vtq migrate` tries again.
+            NULL;
+        END;
         -- Repeating the same call is fine, but an option that differs must not be silently ignored.
         SELECT format('%s is %s, but %s was requested', o.key, vtq.queue_options(queue) -> o.key, o.value)
         INTO different
@@ -110,6 +115,7 @@ BEGIN
     DELETE FROM vtq._token_queue AS t WHERE t.queue = drop_queue.queue;
     DELETE FROM vtq._subscription AS s WHERE s.queue = drop_queue.queue;
     PERFORM vtq._remove_stats(queue, is_gone => true);
+    -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);
     END IF;

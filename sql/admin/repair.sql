@@ -25,7 +25,7 @@ BEGIN
 END;
 $$;
 
--- vtq._repair_catalog: restores the queues that the catalog has lost, advances its sequences, and repairs batches.
+-- vtq._repair_catalog: restores the queues that the catalog has lost, advances its sequences, and repairs the batches of queues that are gone.
 --   writes   as vtq.create_queue
 CREATE OR REPLACE FUNCTION vtq._repair_catalog()
 RETURNS SETOF text
@@ -53,7 +53,12 @@ BEGIN
         END;
     END LOOP;
     RETURN QUERY SELECT r FROM vtq._advance_sequences(NULL) AS r;
-    PERFORM vtq._repair_batches(NULL);
+    IF has_table_privilege('vtq._batch_count', 'SELECT') THEN
+        RETURN QUERY
+        SELECT r
+        FROM (SELECT c.queue FROM vtq._batch_count AS c WHERE c.queue <> '' EXCEPT SELECT q.queue FROM vtq._queue AS q) AS gone
+        CROSS JOIN LATERAL vtq._repair_batches(gone.queue) AS r;
+    END IF;
 END;
 $$;
 
@@ -117,7 +122,6 @@ BEGIN
         ) AS t
         WHERE to_regclass(t.name) IS NULL;
         PERFORM vtq._create_missing(name);
-        PERFORM vtq._repair_batches(name);
         IF missing IS NOT NULL OR NOT is_rebuilt THEN
             RETURN NEXT format('queue "%s" was missing %s and was repaired', name, coalesce(missing, 'some of its functions'));
         END IF;
@@ -142,6 +146,7 @@ BEGIN
     PERFORM vtq._disable_vacuum_truncation(name) WHERE NOT has_many_queues;
     PERFORM vtq._confine_ids(name);
     RETURN QUERY SELECT r FROM vtq._advance_sequences(name) AS r;
+    RETURN QUERY SELECT r FROM vtq._repair_batches(name) AS r;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RAISE;
 WHEN OTHERS THEN

@@ -93,33 +93,35 @@ BEGIN
 END;
 $$;
 
--- vtq._repair_batches: counts the members that queues have lost as dropped.
---   queue    queue name; null: every queue that a batch has used
+-- vtq._repair_batches: counts the members that a queue has lost as dropped.
+--   queue    queue name; it may no longer be in the catalog
+--   returns  a sentence if a batch was affected
 --   writes   vtq._batch_count
--- It changes nothing for a queue whose batches the role may not check. The finisher reports those.
+--   raises   55P03
+-- It changes nothing if the role may not check the queue's batches. The finisher reports those.
 CREATE OR REPLACE FUNCTION vtq._repair_batches(queue text)
-RETURNS void
+RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET lock_timeout = '200ms'
 AS $$
 DECLARE
-    names text[] := ARRAY[queue];
-    name text;
+    ids bigint[];
 BEGIN
-    IF has_table_privilege(to_regclass('vtq._batch_count'), 'DELETE') IS NOT TRUE OR current_setting('transaction_read_only')::boolean THEN
+    IF current_setting('transaction_read_only')::boolean
+        OR vtq._missing_member_table(ARRAY[queue]) IS NOT NULL AND NOT vtq._may_have_lost_members(queue)
+    THEN
         RETURN;
-    ELSIF queue IS NULL THEN
-        names := ARRAY(SELECT DISTINCT c.queue FROM vtq._batch_count AS c WHERE c.queue <> '' ORDER BY c.queue);
     END IF;
-    FOREACH name IN ARRAY names LOOP
-        BEGIN
-            IF vtq._missing_member_table(ARRAY[name]) IS NULL OR vtq._may_have_lost_members(name) THEN
-                PERFORM vtq._drop_lost_members(name);
-            END IF;
-        EXCEPTION WHEN insufficient_privilege OR lock_not_available THEN
-        END;
-    END LOOP;
+    ids := vtq._drop_lost_members(queue);
+    IF ids <> '{}' THEN
+        RETURN NEXT format(
+            'queue "%s" may have lost members of %s. They count as dropped, unless its archive shows their success',
+            queue, CASE cardinality(ids) WHEN 1 THEN 'batch ' || ids[1] ELSE cardinality(ids) || ' batches' END
+        );
+    END IF;
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN;
 END;
 $$;
 

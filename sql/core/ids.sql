@@ -127,6 +127,7 @@ $$;
 --   sequence, queue   as in vtq._sequence_state
 --   returns  the next value; null: the sequence was already ahead, or the caller may not change it
 --   writes   the sequence. A rollback does not undo this
+--   raises   55P03
 CREATE OR REPLACE FUNCTION vtq._advance_sequence(sequence text, queue text)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -150,18 +151,22 @@ BEGIN
 EXCEPTION
     WHEN SQLSTATE 'VT999' THEN
         RETURN begins_at;
-    WHEN insufficient_privilege OR lock_not_available OR undefined_table THEN
+    WHEN insufficient_privilege OR undefined_table THEN
         RETURN NULL;
 END;
 $$;
 
--- vtq._advance_ids: vtq._advance_sequence for the IDs of a queue's messages.
+-- vtq._advance_ids: vtq._advance_sequence for the IDs of a queue's messages. It does nothing while a table is locked.
 CREATE OR REPLACE FUNCTION vtq._advance_ids(queue text)
 RETURNS bigint
-LANGUAGE sql
+LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT vtq._advance_sequence(format('vtq.%I', '_' || $1 || '_seq'), $1)
+BEGIN
+    RETURN vtq._advance_sequence(format('vtq.%I', '_' || queue || '_seq'), queue);
+EXCEPTION WHEN lock_not_available THEN
+    RETURN NULL;
+END;
 $$;
 
 -- vtq._advance_sequences: advances every sequence of vtq._id_columns.

@@ -27,11 +27,8 @@ BEGIN
     ELSIF num_nulls(live, letters) > 0 THEN
         PERFORM vtq._require_visible_rows(queue, '{_batch_count}');
     END IF;
-    IF batch_id IS NULL AND has_table_privilege(to_regclass('vtq._dead_letter_count'), 'SELECT') THEN
-        SELECT max(d.counted_at) INTO last_dead_at FROM vtq._dead_letter_count AS d WHERE d.queue = queue;
-    END IF;
-    -- The rows are read before the sizes. Otherwise a concurrent first message would look like a loss.
-    IF letters IS NULL OR last_dead_at IS NOT NULL AND vtq._has_never_had_rows(letters) THEN
+    last_dead_at := vtq._last_lost_dead_letter(queue);
+    IF letters IS NULL OR last_dead_at IS NOT NULL THEN
         -- Maintenance rounds the times of dead letters down to minutes.
         ids := ARRAY(
             SELECT c.batch_id FROM vtq._batch_count AS c JOIN vtq._batch AS b ON b.batch_id = c.batch_id
@@ -39,6 +36,7 @@ BEGIN
                 AND (letters IS NULL OR last_dead_at >= b.created_at OR last_dead_at = date_bin('1 min', b.created_at, 'epoch'))
         );
     END IF;
+    -- The rows are read before the size. Otherwise a concurrent first message would look like a loss.
     SELECT ids || array_agg(c.batch_id) INTO ids
     FROM vtq._batch_count AS c
     WHERE c.is_pending AND c.queue = queue AND (batch_id IS NULL OR c.batch_id = batch_id)
@@ -74,12 +72,38 @@ $$;
 
 -- vtq._has_never_had_rows: whether a table is as it was created.
 -- Vacuum does not shrink the tables of a queue. TRUNCATE and VACUUM FULL do, but they give the table a new file.
+-- A subscriber's table does not count: it is empty because the publisher's is, and its batches belong to the publisher.
 CREATE OR REPLACE FUNCTION vtq._has_never_had_rows(relation regclass)
 RETURNS boolean
 LANGUAGE sql
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT CASE WHEN pg_relation_filenode($1) = $1::oid THEN pg_relation_size($1) = 0 ELSE false END
+    SELECT CASE
+        WHEN pg_relation_filenode($1) = $1::oid AND pg_relation_size($1) = 0
+            THEN NOT EXISTS (SELECT FROM pg_catalog.pg_subscription_rel AS s WHERE s.srrelid = $1)
+        ELSE false
+    END
+$$;
+
+-- vtq._last_lost_dead_letter: when a queue last had a dead letter, if its table for them has never had a row.
+--   returns  null otherwise, and if the role may not read vtq._dead_letter_count
+--   index    _dead_letter_count_pk
+CREATE OR REPLACE FUNCTION vtq._last_lost_dead_letter(queue text)
+RETURNS timestamptz
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    at timestamptz;
+BEGIN
+    IF has_table_privilege(to_regclass('vtq._dead_letter_count'), 'SELECT') THEN
+        SELECT max(d.counted_at) INTO at FROM vtq._dead_letter_count AS d WHERE d.queue = _last_lost_dead_letter.queue;
+    END IF;
+    -- The rows are read before the size. Otherwise a concurrent first dead letter would look like a loss.
+    RETURN CASE WHEN at IS NOT NULL AND vtq._has_never_had_rows(to_regclass(format('vtq.%I', queue || '_dlq'))) THEN at END;
+END;
 $$;
 
 -- vtq._count_missing_members: counts the members that are not queued, dead, dropped or archived as completed.
@@ -116,7 +140,7 @@ BEGIN
 END;
 $$;
 
--- vtq._may_have_lost_members: whether a queue's name is all that is left of it, or its table has never had a message.
+-- vtq._may_have_lost_members: whether a queue's name is all that is left of it, or one of its tables is empty since a restore.
 -- A queue in the catalog that lacks a table does not count, because that table may return.
 CREATE OR REPLACE FUNCTION vtq._may_have_lost_members(queue text)
 RETURNS boolean
@@ -130,6 +154,6 @@ BEGIN
     IF num_nonnulls(live, letters) = 0 THEN
         RETURN NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _may_have_lost_members.queue);
     END IF;
-    RETURN num_nonnulls(live, letters) = 2 AND vtq._has_never_had_rows(live);
+    RETURN num_nonnulls(live, letters) = 2 AND (vtq._has_never_had_rows(live) OR vtq._last_lost_dead_letter(queue) IS NOT NULL);
 END;
 $$;

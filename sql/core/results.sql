@@ -373,7 +373,7 @@ $$;
 
 -- vtq._drop_results: deletes the results of a queue that is being dropped, and notifies their waiters.
 --   queue    queue name. The caller has locked its tables, so no ack is waiting for a result's row
---   returns  whether there were any
+--   returns  whether a session is watching any of them
 --   writes   vtq._result
 CREATE OR REPLACE FUNCTION vtq._drop_results(queue text)
 RETURNS boolean
@@ -382,14 +382,14 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
-    dropped record;
+    watched_ids bigint[];
 BEGIN
     WITH removed AS (
         DELETE FROM vtq._writable_result AS r WHERE r.queue = _drop_results.queue RETURNING r.msg_id, r.watched_until
     )
-    SELECT count(*) AS ct, array_agg(r.msg_id) FILTER (WHERE r.watched_until > at) AS watched_ids INTO dropped FROM removed AS r;
-    PERFORM vtq._notify_waiters(queue, dropped.watched_ids);
-    RETURN dropped.ct > 0;
+    SELECT array_agg(r.msg_id) INTO watched_ids FROM removed AS r WHERE r.watched_until > at;
+    PERFORM vtq._notify_waiters(queue, watched_ids);
+    RETURN watched_ids IS NOT NULL;
 END;
 $$;
 

@@ -247,11 +247,11 @@ def test_a_validator_of_a_parameter_runs_once():
     assert testing.run(job, 5) == 500
 
 
-def test_a_payload_is_what_it_was_at_the_call(app, db):
+def test_a_payload_is_what_it_was_at_the_call(app, db, url):
     job, numbers = job_for(app, list[int]), []
 
     async def main():
-        async with await psycopg.AsyncConnection.connect(db.info.dsn, autocommit=True) as conn:
+        async with await psycopg.AsyncConnection.connect(url, autocommit=True) as conn:
             calls = [(numbers.append(number), job.aenqueue(conn, numbers))[1] for number in range(3)]
             await asyncio.gather(*calls)
 

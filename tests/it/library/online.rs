@@ -91,6 +91,29 @@ async fn upgrade_fails_after_its_timeout_and_continues_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repair_that_meets_a_lock_is_not_skipped() {
+    let s = Session::empty().await;
+    Upgrade::start(&s, LIMIT).await.finish(&s).await;
+    // The ID and the member remain after the queue's table and its sequence were restored without their data.
+    s.run(
+        "SELECT vtq.create_queue('q'), vtq.create_queue('ids'), vtq.batch_create(), vtq.send('ids', '1');
+        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending) VALUES (1, 'q', 1, 0, true);
+        ALTER SEQUENCE vtq._ids_seq RESTART",
+    )
+    .await;
+    let (holder, pid) = holding(&s, "LOCK vtq.ids_attempts; SELECT FROM vtq._batch FOR KEY SHARE").await;
+
+    let upgrade = Upgrade::start(&s, LIMIT).await;
+
+    upgrade.is_blocked("repair queue q", pid).await;
+    holder.run("COMMIT").await;
+    let remarks = upgrade.task.await.unwrap().unwrap().remarks.join("\n");
+    assert!(remarks.contains(r#"queue "q" may have lost members of batch 1"#), "{remarks}");
+    assert_eq!(s.value::<i64>("SELECT dropped FROM vtq.batch_status(1)").await, 1);
+    assert_eq!(s.value::<i64>("SELECT vtq.send('ids', '1')").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_index_is_built_without_blocking_sends_and_again_after_an_interruption() {
     let s = Session::with_queue("{}").await;
     s.run(
@@ -157,9 +180,11 @@ async fn calls_that_began_before_the_upgrade_succeed_after_it() {
     let waiting = "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
     wait_until(LIMIT, "the calls to wait", async || s.count(waiting).await == calls.len() as i64).await;
 
-    Upgrade::start(&s, LIMIT).await.finish(&s).await;
+    let upgrade = Upgrade::start(&s, LIMIT).await;
+    wait_until(LIMIT, "the new functions", async || state(&s).await == SchemaState::Current).await;
     holder.run("COMMIT").await;
 
+    upgrade.finish(&s).await;
     for (call, task) in calls.iter().zip(running) {
         task.await.unwrap().unwrap_or_else(|error| panic!("{call}: {error:?}"));
     }

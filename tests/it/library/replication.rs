@@ -108,6 +108,22 @@ async fn subscription_continues_after_both_sides_are_upgraded() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn migrating_a_subscriber_does_not_take_an_empty_table_for_a_loss() {
+    let pair = Pair::start().await;
+    for (name, client) in [("old", &pair.old), ("new", &pair.new)] {
+        pair.vtq(name).await.migrate().await.unwrap();
+        run(client, "SELECT vtq.create_queue('q')").await;
+    }
+    // The initial copy has the count of an acknowledged member, but not its row.
+    run(&pair.new, "INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending) VALUES (vtq.batch_create(), 'q', 1, 0, true)").await;
+    pair.subscribe().await;
+
+    pair.vtq("new").await.migrate().await.unwrap();
+
+    assert_eq!(number(&pair.new, "SELECT succeeded FROM vtq.batch_status(1)").await, 1);
+}
+
 /// Each queue's highest ID is stored in a different way.
 const QUEUES: [&str; 9] =
     ["queued", "dead", "archived", "taken", "result", "removed", "followed", "scheduled", "legacy"];

@@ -219,7 +219,7 @@ CREATE VIEW model.dead AS SELECT * FROM model.dead_rows();
 CREATE VIEW model.archived AS SELECT * FROM model.archived_rows();
 
 -- The messages whose results were requested, under the names that their queues had then. results.sql uses it.
-CREATE TABLE model.request (queue text, msg_id bigint, enqueued_at timestamptz);
+CREATE TABLE model.request (queue text, msg_id bigint, enqueued_at timestamptz, watched_until timestamptz);
 
 -- model.next_batch: sets the ID of the next batch, and returns it as a name.
 CREATE FUNCTION model.next_batch(batch_id bigint) RETURNS text LANGUAGE sql

@@ -12,7 +12,7 @@ BEGIN
         IF m.is_awaited IS NULL AND (m.message ->> 'n')::integer % 3 <> 0 AND (m.headers ?| '{vtq_redrives,vtq_moved_from}') IS NOT TRUE THEN
             PERFORM vtq.request_result(m.queue, m.msg_id, '365 days');
             RESET ROLE;
-            INSERT INTO model.request VALUES (m.queue, m.msg_id, m.enqueued_at);
+            INSERT INTO model.request VALUES (m.queue, m.msg_id, m.enqueued_at, model.last_time() + '1 min');
             SET LOCAL ROLE send_unique;
         END IF;
         PERFORM vtq.watch_results(m.queue, ARRAY[m.msg_id], '1 min');
@@ -54,5 +54,5 @@ AS $$
     SELECT format('%s/%s: its sender sees the result of another message', q.queue, q.msg_id)
     FROM model.request AS q
     JOIN model.queued AS m ON (m.queue, m.msg_id) = (q.queue, q.msg_id) AND m.enqueued_at <> q.enqueued_at
-    WHERE (SELECT r.state FROM vtq.results(m.queue, ARRAY[q.msg_id]) AS r) <> 'unknown'
+    WHERE q.watched_until > model.last_time() AND (SELECT r.state FROM vtq.results(m.queue, ARRAY[q.msg_id]) AS r) <> 'unknown'
 $$;

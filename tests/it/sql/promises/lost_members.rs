@@ -62,6 +62,7 @@ async fn members_that_a_restore_has_omitted_are_dropped() {
         ("vtq.q, vtq.q_dlq", "vtq.maintain('q')", "ended 0 1 0 3"),
         ("vtq.q", "vtq.create_queue('q'), vtq.send('q', '1')", "ended 0 1 1 2"),
         ("vtq.q_dlq", "vtq.create_queue('q')", "ended 0 3 0 1"),
+        ("vtq.q_dlq", "", "ended 0 3 0 1"),
     ] {
         let batch = running_batch(&s).await;
         restore_without(&s, tables).await;
@@ -71,7 +72,7 @@ async fn members_that_a_restore_has_omitted_are_dropped() {
         work(&s, "q").await;
         assert_eq!(status(&s, batch).await, expected, "{check} without {tables}");
     }
-    assert_eq!(follow_ups(&s).await, ["end"; 4]);
+    assert_eq!(follow_ups(&s).await, ["end"; 5]);
 }
 
 #[tokio::test]

@@ -317,6 +317,7 @@ async fn next_queue_of_a_name_does_not_reuse_the_ids_of_awaited_messages() {
         "vtq.rename_queue('q', 'e'); DELETE FROM vtq._taken; SELECT vtq.create_queue('q')",
     ] {
         let awaited = request(&s, "").await;
+        s.run(&format!("SELECT vtq.watch_results('q', '{{{awaited}}}', '1 h')")).await;
 
         s.run(&format!("SELECT {change}")).await;
 
@@ -329,9 +330,9 @@ async fn next_queue_of_a_name_does_not_reuse_the_ids_of_awaited_messages() {
 }
 
 #[tokio::test]
-async fn queue_without_results_starts_again_at_one_after_a_drop() {
+async fn queue_that_no_session_watches_starts_again_at_one_after_a_drop() {
     let s = Session::with_queue("{}").await;
-    s.send().await;
+    request(&s, "").await;
 
     s.run("SELECT vtq.drop_queue('q'), vtq.create_queue('q')").await;
 

@@ -87,7 +87,7 @@ async fn operation_fails_if_its_snapshot_hides_what_it_must_account_for() {
         (rename, "vtq.schedule_add('nightly', '0 0 * * *', 'r', '1')"),
         (
             "vtq.create_queue('n')",
-            "vtq.create_queue('n'), vtq.request_result('n', vtq.send('n', '1')), vtq.drop_queue('n')",
+            "vtq.create_queue('n'), vtq.request_result('n', vtq.send('n', '1')), vtq.rename_queue('n', 'm')",
         ),
     ] {
         old.run(SNAPSHOT).await;
