@@ -26,8 +26,12 @@ AS $$
             -- The IDs of earlier queues of this name: see vtq._release_name.
             ('_taken', 'msg_id', '%s WHERE queue = '''' AND unique_key = %L'),
             ('_result', 'msg_id', '%s WHERE queue = %L'),
-            ('_follow_up', 'msg_id', '%s WHERE queue = %L'),
-            ('_tick', 'msg_id', '%s WHERE queue = %L'),
+            -- These rows outlast a dropped queue, and the next queue of its name starts again at 1.
+            ('_follow_up', 'msg_id', '(
+                SELECT f.msg_id FROM %s AS f JOIN vtq._batch AS b USING (batch_id) JOIN vtq._queue AS q USING (queue)
+                WHERE q.queue = %L AND greatest(b.ended_at, b.succeeded_at) >= q.created_at
+            ) AS f'),
+            ('_tick', 'msg_id', '(SELECT t.msg_id FROM %s AS t JOIN vtq._queue AS q USING (queue) WHERE q.queue = %L AND t.sent_at >= q.created_at) AS t'),
             ('_low_water', 'settled_id', '%s WHERE queue = %L'),
             ('_low_water', 'pending_id', '%s WHERE queue = %L'),
             ('_rate', 'leased_ids', '(SELECT unnest(leased_ids) AS leased_ids FROM %s WHERE queue = %L) AS r'),

@@ -333,6 +333,11 @@ async fn next_queue_of_a_name_does_not_reuse_the_ids_of_awaited_messages() {
 async fn queue_that_no_session_watches_starts_again_at_one_after_a_drop() {
     let s = Session::with_queue("{}").await;
     request(&s, "").await;
+    s.run(
+        r#"SELECT vtq.batch_seal(vtq.batch_create(on_end => '{"queue": "q", "message": 1}'));
+        INSERT INTO vtq._tick VALUES ('nightly', now(), 'q', 2, clock_timestamp())"#,
+    )
+    .await;
 
     s.run("SELECT vtq.drop_queue('q'), vtq.create_queue('q')").await;
 
