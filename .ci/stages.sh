@@ -9,7 +9,7 @@ workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
 threads=RUST_TEST_THREADS=$(($(nproc) + 1))
 
 # The SQL tests that depend on plans, locks and errors, which can differ between PostgreSQL releases.
-core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique} sql::internals::plans)
+core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
 
 # packages GROUP...  installs the missing system packages of these groups: see .ci/install-packages.
 packages() {
@@ -71,11 +71,11 @@ stage_test() {
     cargo_test 'sqlx transactions' 12m cargo test --workspace --no-default-features --test transactions
 }
 
-# stage_postgres VERSION [required]  runs all SQL tests on the oldest and the newest release, and the core ones on the
-# others. A release that cannot be installed fails the stage only if it was requested by number.
+# stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
+# newest release. A release that cannot be installed fails the stage only if it was requested by number.
 stage_postgres() {
     local version=$1 filters=("${core_sql_tests[@]}") bin=$cache/postgresql-$1/bin
-    [[ $version != "${versions[0]}" && $version != "${versions[-1]}" ]] || filters=(sql:: pgmq:: model::combined::random)
+    [[ -n $is_full || $version != "${versions[0]}" && $version != "${versions[-1]}" ]] || filters=(sql:: pgmq:: model::combined::random)
     packages base
     step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
     if [[ -e $bin ]]; then
@@ -96,6 +96,11 @@ stage_clients() {
     cargo_test 'conformance of the Rust, Python and TypeScript workers' 10m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
     step 'web UI in Chromium' 8m env VTQ_CLIENTS="$cache/clients" tests/browser/run
+}
+
+stage_pgmq() {
+    packages base python clients
+    build_program
     step "PGMQ's clients" 15m env VTQ_CLIENTS="$cache/clients" tests/pgmq/run
 }
 
