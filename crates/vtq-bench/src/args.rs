@@ -24,7 +24,7 @@ pub(crate) struct Args {
     /// Runs once, for about a second each, with small backlogs: shows that everything still works
     #[arg(long, conflicts_with_all = ["runs", "seconds"])]
     pub(crate) quick: bool,
-    /// Runs the workloads of the manual's benchmark page, which take about 25 minutes
+    /// Runs the workloads of RESULTS.md, which take about 25 minutes
     #[arg(long, conflicts_with_all = [
         "workloads", "runs", "seconds", "quick", "peers", "plot", "producers", "pollers", "rate", "long_seconds", "backlog",
     ])]

@@ -1,4 +1,4 @@
-//! The report in Markdown, and the runs that make the manual's benchmark page.
+//! The report in Markdown, and the runs that make `RESULTS.md`.
 
 use std::fs;
 use std::io::Write;

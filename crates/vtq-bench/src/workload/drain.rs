@@ -76,8 +76,8 @@ pub(super) fn section(_args: &Args) -> Section {
         about: format!(
             "`vtq start --once --pipe` drains a backlog with {} slots and handlers that reply immediately. Acknowledged \
              messages are archived. In the cases with failures or dead letters, every message has that outcome, and the \
-             circuit breaker is off. Neither `max_in_flight` limits the handlers, but 100 limits prefetching. The rate is \
-             measured from the first recorded outcome to the last.",
+             circuit breaker is off. Both `max_in_flight` limits exceed the number of handlers. The limit of 100 \
+             reduces prefetching. The rate is measured from the first recorded outcome to the last.",
             ACKS.slots
         ),
         ratios: ratios.collect(),
