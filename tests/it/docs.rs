@@ -13,6 +13,7 @@ macro_rules! page {
     };
 }
 
+mod arguments;
 mod clock;
 mod developing;
 mod guarantees;

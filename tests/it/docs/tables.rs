@@ -1,7 +1,7 @@
 //! The manual's tables that are generated from the database.
 
 use super::psql::Session;
-use super::{clock, options};
+use super::{arguments, clock, options};
 
 /// The public functions, grouped by task. A function that is missing here fails the test.
 const GROUPS: [(&str, &[&str]); 11] = [
@@ -131,12 +131,14 @@ pub(super) async fn generated(name: &str, session: &Session) -> String {
         "herd" => herd(session).await.trim_end().to_owned(),
         "jitter" => jitter(session).await.trim_end().to_owned(),
         "options" => options::table(session).await,
+        "send options" => arguments::send_options(session).await,
+        "filters" => arguments::filters(session).await,
         "clock changes" => clock::changes(session).await,
         other => panic!("unknown generated table `{other}`"),
     }
 }
 
-/// One table per group of public functions, from the system catalog.
+/// One section per public function, from the system catalog.
 async fn functions(session: &Session) -> String {
     // The argument list omits OUT arguments, and the trailing arguments that only vtq's worker uses.
     let sql = "
@@ -155,23 +157,23 @@ async fn functions(session: &Session) -> String {
         WHERE p.pronamespace = 'vtq'::regnamespace AND left(p.proname, 1) <> '_'
         ORDER BY p.proname, p.pronargs DESC, p.pronargdefaults DESC, pg_get_function_arguments(p.oid) COLLATE \"C\"";
     let rows = session.client.query(sql, &[]).await.unwrap();
-    let mut left: Vec<(String, String)> = rows.iter().map(|row| (row.get(0), line(row))).collect();
+    let mut left: Vec<(String, String)> = rows.iter().map(|row| (row.get(0), overload(row))).collect();
     let mut text = String::new();
     for (title, names) in GROUPS {
-        text.push_str(&format!("### {title}\n\n| Function | Returns | Description |\n|---|---|---|\n"));
+        text.push_str(&format!("### {title}\n\n"));
         for name in names {
             let overloads: String =
-                left.extract_if(.., |(found, _)| found == name).map(|(_, line)| line).collect();
+                left.extract_if(.., |(found, _)| found == name).map(|(_, text)| text).collect();
             assert!(!overloads.is_empty(), "no function vtq.{name}");
-            text.push_str(&overloads);
+            text.push_str(&format!("#### `vtq.{name}`\n\n{overloads}"));
         }
-        text.push('\n');
     }
     assert!(left.is_empty(), "functions in no group of tests/it/docs/tables.rs: {left:#?}");
     text
 }
 
-fn line(row: &tokio_postgres::Row) -> String {
+/// The description and the signature of one overload.
+fn overload(row: &tokio_postgres::Row) -> String {
     let [name, arguments, result, comment] =
         [0, 1, 2, 3].map(|i| row.get::<_, Option<String>>(i).unwrap_or_default());
     assert!(!comment.is_empty(), "vtq.{name} has no COMMENT");
@@ -181,8 +183,22 @@ fn line(row: &tokio_postgres::Row) -> String {
         result.strip_prefix("TABLE").map_or_else(|| result.clone(), |columns| format!("rows of {columns}"));
     let result = result.replace("SETOF bigint", "rows of msg_id bigint");
     // Markdown would take a placeholder such as <queue> for an HTML tag.
-    let comment = comment.replace('|', "\\|").replace('<', "\\<");
-    format!("| `vtq.{name}({arguments})` | `{result}` | {comment} |\n")
+    let comment = comment.replace('<', "\\<");
+    let call = wrapped(&format!("vtq.{name}({arguments})"));
+    format!("{comment}\n\n```text\n{call}\n{}\n```\n\n", wrapped(&format!("returns {result}")))
+}
+
+/// Breaks a list after its commas, so that it fits a code block without scrolling.
+fn wrapped(list: &str) -> String {
+    const WIDTH: usize = 84;
+    let mut lines = vec![String::new()];
+    for item in list.split_inclusive(", ") {
+        match lines.last_mut() {
+            Some(line) if line.is_empty() || line.len() + item.len() <= WIDTH => line.push_str(item),
+            _ => lines.push(format!("    {item}")),
+        }
+    }
+    lines.iter().map(|line| line.trim_end()).collect::<Vec<_>>().join("\n")
 }
 
 /// Shortens type names, and removes the casts from default values.
