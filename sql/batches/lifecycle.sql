@@ -140,6 +140,7 @@ BEGIN
         RAISE EXCEPTION 'batch % may have gained members since this transaction began', batch_id
             USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
     ELSIF batch.cancelled_at IS NULL THEN
+        PERFORM vtq._invalidate_batch_row(batch_id);
         UPDATE vtq._batch AS b SET cancelled_at = clock_timestamp() WHERE b.batch_id = batch.batch_id;
     END IF;
     -- A follow-up whose queue was dropped would keep the batch from ending.

@@ -267,6 +267,7 @@ BEGIN
     IF has_succeeded THEN
         PERFORM vtq._send_follow_up(batch_id, 'on_success', summary);
     END IF;
+    PERFORM vtq._invalidate_batch_row(batch_id);
     UPDATE vtq._batch AS b
     SET state = CASE WHEN has_succeeded THEN 'succeeded' ELSE 'ended' END, ended_at = coalesce(b.ended_at, at),
         succeeded_at = CASE WHEN has_succeeded THEN at END, kept_until = at + vtq._batch_retention(), error = NULL

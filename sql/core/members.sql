@@ -115,6 +115,21 @@ BEGIN
 END;
 $$;
 
+-- vtq._invalidate_batch_row: makes senders that see an older version of a batch's row read it again, or fail with 40001.
+--   batch_id  the caller has locked its row FOR UPDATE, and is ending or cancelling the batch
+-- FOR KEY SHARE returns the old version after an update that changed no key. A preceding FOR UPDATE usually makes the update
+-- count as a key change, but not if another subtransaction has also locked the row. So this really changes the key.
+CREATE OR REPLACE FUNCTION vtq._invalidate_batch_row(batch_id bigint)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    UPDATE vtq._batch AS b SET batch_id = -b.batch_id WHERE b.batch_id = _invalidate_batch_row.batch_id;
+    UPDATE vtq._batch AS b SET batch_id = -b.batch_id WHERE b.batch_id = -_invalidate_batch_row.batch_id;
+END;
+$$;
+
 -- vtq._batch_lock: the key of a batch's advisory lock.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._batch_lock(batch_id bigint)

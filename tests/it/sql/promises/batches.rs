@@ -522,3 +522,25 @@ async fn cancel_fails_if_its_snapshot_hides_a_member() {
     assert_eq!(old.value::<i64>(&format!("SELECT vtq.batch_cancel({unchanged})")).await, 1);
     assert_eq!(old.code(&format!("SELECT vtq.batch_cancel({batch})")).await, "40001");
 }
+
+/// The earlier send and the savepoint leave several locks on the batch's row, which hid the later update from senders.
+#[tokio::test]
+async fn a_batch_rejects_members_after_a_transaction_that_has_sent_one_closes_it() {
+    let s = session("{}").await;
+    for closing in ["batch_seal", "batch_cancel"] {
+        let batch = create(&s).await;
+        let old = s.another().await;
+        old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await;
+        s.run(&format!("BEGIN; {}", add(batch, ""))).await;
+        s.run("SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q'); SAVEPOINT nested").await;
+        s.run(&format!("SELECT vtq.{closing}({batch})")).await;
+        let send = async move |s: Session| s.code(&add(batch, "")).await;
+        let sender = spawn_blocked_in(s.another().await, send).await;
+
+        s.run("COMMIT").await;
+
+        assert_eq!(sender.await.unwrap(), "VT005", "{closing}");
+        assert_eq!(old.code(&add(batch, "")).await, "40001", "{closing}");
+        assert_eq!(s.count("vtq.q").await, 0, "{closing}");
+    }
+}
