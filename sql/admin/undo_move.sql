@@ -94,6 +94,7 @@ DECLARE
             ELSE m.headers ?| '{vtq_redrives,vtq_moved_from}' AND m.message = r.content -> 'message'
         END$sql$;
     sent_to text;
+    target_names text[];
 BEGIN
     SELECT t.sent_to, t.target INTO sent_to, target FROM vtq._undo_target(queue, act) AS t;
     -- The target queue may have been dropped with its messages, and this queue may even have taken its name.
@@ -101,6 +102,12 @@ BEGIN
         OR sent_to IS NOT NULL AND target = queue
     THEN
         RETURN;
+    END IF;
+    -- The target may have been renamed between two calls of the operation.
+    IF sent_to IS NOT NULL THEN
+        target_names := target || ARRAY(
+            SELECT f.name FROM vtq._former AS f WHERE f.queue = target AND NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = f.name)
+        );
     END IF;
     EXECUTE format($sql$
         SELECT array_agg(f.msg_id), array_agg(f.new_id), array_agg(f.read_ct)
@@ -111,7 +118,8 @@ BEGIN
                 SELECT m.msg_id, m.read_ct FROM vtq.%2$I AS m WHERE %4$s AND NOT vtq._is_leased(m) FOR UPDATE SKIP LOCKED
             ) AS live ON true
             LEFT JOIN LATERAL (SELECT m.msg_id, m.read_ct FROM vtq.%3$I AS m WHERE %4$s FOR UPDATE SKIP LOCKED) AS dead ON true
-            WHERE r.act = $1 AND r.verb = $3 AND r.content #>> '{sent_to,queue}' IS NOT DISTINCT FROM $4
+            WHERE r.act = $1 AND r.verb = $3
+                AND coalesce(r.content #>> '{sent_to,queue}' = ANY ($4), $4 IS NULL AND r.content #>> '{sent_to,queue}' IS NULL)
                 AND CASE
                     WHEN live.msg_id IS NULL AND dead.msg_id IS NULL THEN false
                     -- After ids have restarted, a queued message and a dead letter may have the same id.
@@ -127,7 +135,7 @@ BEGIN
         ) AS f
     $sql$, store, target, target || '_dlq', is_same,
         vtq._saved_from(queue, verb), CASE verb WHEN 'move' THEN 'ASC' ELSE 'DESC' END)
-    INTO msg_ids, new_ids, read_cts USING act, qty, verb, sent_to, queue;
+    INTO msg_ids, new_ids, read_cts USING act, qty, verb, target_names, queue;
 END;
 $$;
 

@@ -95,6 +95,19 @@ async fn undo_restores_only_queued_and_dead_lettered_messages_even_after_a_renam
 }
 
 #[tokio::test]
+async fn undo_restores_a_move_whose_target_was_renamed_between_its_calls() {
+    let s = with_two("{}").await;
+    s.run("SELECT vtq.send('q', to_jsonb(n)) FROM generate_series(1, 3) AS n").await;
+    s.run("SELECT vtq.move_all('q', 'slow', '{}', 1)").await;
+    s.run("SELECT vtq.read('slow'); SELECT vtq.rename_queue('slow', 'late')").await;
+    s.run("SELECT vtq.move_all('q', 'late', '{}', act => (SELECT max(act) FROM vtq.acts('q')))").await;
+
+    assert_eq!(undo(&s).await, [2, 1]);
+
+    assert_eq!((bodies(&s, "q").await, bodies(&s, "late").await), (json!([2, 3]), json!([1])));
+}
+
+#[tokio::test]
 async fn undo_leaves_the_message_of_a_new_queue_that_has_the_same_name_and_id() {
     let s = with_two("{}").await;
     s.send().await;
