@@ -44,6 +44,8 @@ DECLARE
     purposes CONSTANT text[] := '{send,send_unique,work,fire,plan,operate,read,batch,serve}';
 BEGIN
     PERFORM vtq._select_queues(queues);
+    -- The command line spells it with a hyphen.
+    purpose := CASE purpose WHEN 'send-unique' THEN 'send_unique' ELSE purpose END;
     IF purpose IS NULL OR purpose <> ALL (purposes) THEN
         RAISE EXCEPTION 'purpose % is not known: it must be one of %', coalesce(quote_ident(purpose), 'null'),
             array_to_string(purposes, ', ') USING ERRCODE = '22023';

@@ -54,6 +54,7 @@ pub(crate) enum Purpose {
     /// Send messages, without access to other messages
     Send,
     /// Also send with a unique key, group or exclusive key, which lets the role read and change other messages
+    #[value(alias = "send_unique")]
     SendUnique,
     /// Run a worker: read messages, record outcomes, maintain the queue and run its schedules
     Work,

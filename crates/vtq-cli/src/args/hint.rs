@@ -16,11 +16,8 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["work", "worker", "run", "consume", "queue:work", "queue:listen"],
         "`vtq start --queues QUEUE --exec COMMAND`",
     ),
-    (
-        "vtq",
-        &["enqueue", "push", "publish", "insert", "produce", "add", "send-message"],
-        "`vtq send QUEUE MESSAGE`",
-    ),
+    ("vtq", &["enqueue", "push", "insert", "produce", "add", "send-message"], "`vtq send QUEUE MESSAGE`"),
+    ("vtq", &["publish"], "`vtq topic publish TOPIC MESSAGE`, or `vtq send QUEUE MESSAGE` for one queue"),
     ("vtq", &["receive", "dequeue", "fetch", "get", "poll", "receive-message"], "`vtq read QUEUE`"),
     ("vtq", &["pop"], "`vtq read QUEUE`, then `vtq ack QUEUE/ID:READ_CT`"),
     ("vtq", &["archive", "complete", "done", "delete-message"], "`vtq ack QUEUE/ID:READ_CT`"),
@@ -296,6 +293,7 @@ mod tests {
                 assert!(!command.has_subcommands(), "{line}");
             }
         }
+        assert!(said("vtq publish orders").unwrap().contains("use `vtq topic publish"));
         assert_eq!(said("vtq nonsense"), None);
     }
 

@@ -57,3 +57,13 @@ async fn grant_rejects_unknown_arguments_in_one_sentence() {
     }
     assert!(cli.run(&["grant", "postgres", "--to", "work"]).failed().contains("--queue <QUEUE,...>"));
 }
+
+#[tokio::test]
+async fn grant_accepts_the_sql_spelling_of_a_purpose() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    let statements =
+        |purpose| cli.run(&["grant", "pg_monitor", "--to", purpose, "--all", "--dry-run"]).done();
+
+    assert!(statements("send_unique").contains("GRANT"));
+    assert_eq!(statements("send_unique"), statements("send-unique"));
+}

@@ -25,8 +25,9 @@ async fn a_sender_with_keys_needs_send_unique() {
     }
     s.run("RESET SESSION AUTHORIZATION").await;
 
-    granted(&s, &role, "send_unique").await;
+    granted(&s, &role, "send-unique").await;
 
+    assert_eq!(granted(&s, &role, "send_unique").await, [""; 0]);
     s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
     for send in sends {
         s.run(send).await;
