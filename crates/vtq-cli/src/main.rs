@@ -10,6 +10,8 @@ mod input;
 mod interrupt;
 mod log;
 mod manifest;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+mod name_service;
 mod output;
 mod report;
 mod runner;
@@ -27,6 +29,8 @@ use crate::exit::Exit;
 use crate::output::{BrokenPipe, clean_lines, print, print_error};
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+    name_service::use_built_in_sources();
     panic::set_hook(Box::new(|panic| {
         // Omit the panic's text, because it may quote a payload.
         let location =

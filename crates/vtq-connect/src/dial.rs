@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use rand::seq::SliceRandom;
 use tokio_postgres::{CancelToken, Client, NoTls};
 
@@ -73,22 +74,25 @@ impl Dialer {
     }
 }
 
-async fn choose_server(settings: &Arc<Settings>) -> Result<Dialed> {
-    if !settings.follows_primary() {
-        return in_turn(settings, &[]).await;
-    }
-    let servers = &settings.servers;
-    monitor::start(settings);
-    let _ = tokio::time::timeout(DISCOVERY_TIMEOUT, servers.until_all_asked()).await;
-    loop {
-        let primaries = servers.primaries();
-        tokio::select! {
-            biased;
-            dialed = in_turn(settings, &primaries) => return dialed,
-            // Start over when a new primary appears: the current server may hang for all of `connect_timeout`.
-            () = servers.until_other_than(&primaries) => {}
+/// Returns a boxed future, so that the state machines of the login are compiled once, and not in each calling crate.
+fn choose_server(settings: &Arc<Settings>) -> BoxFuture<'_, Result<Dialed>> {
+    Box::pin(async move {
+        if !settings.follows_primary() {
+            return in_turn(settings, &[]).await;
         }
-    }
+        let servers = &settings.servers;
+        monitor::start(settings);
+        let _ = tokio::time::timeout(DISCOVERY_TIMEOUT, servers.until_all_asked()).await;
+        loop {
+            let primaries = servers.primaries();
+            tokio::select! {
+                biased;
+                dialed = in_turn(settings, &primaries) => return dialed,
+                // Start over when a new primary appears: the current server may hang for all of `connect_timeout`.
+                () = servers.until_other_than(&primaries) => {}
+            }
+        }
+    })
 }
 
 /// Tries the servers in order, as libpq does, beginning with those whose indexes are in `first`.

@@ -42,6 +42,7 @@ impl Migration {
     }
 }
 
+/// A list of files. Keep it in a `static`: the text of a `const` is copied into every codegen unit that uses it.
 macro_rules! files {
     ($($name:literal),* $(,)? $(; $generated:expr)?) => {
         &[$(File { name: $name, text: include_str!(concat!("../sql/", $name, ".sql")) },)* $($generated)?]
@@ -77,7 +78,7 @@ macro_rules! per_queue {
 }
 
 /// The migrations, in order. The first creates the catalogue from its schema files.
-pub(crate) const MIGRATIONS: &[Migration] = &[
+pub(crate) static MIGRATIONS: &[Migration] = &[
     Migration {
         version: 1,
         name: "create_catalogue",
@@ -186,10 +187,10 @@ pub(crate) const BASELINE_VERSION: i32 = 7;
 pub(crate) const LAST_OFFLINE_VERSION: i32 = 9;
 
 /// The file that creates the schema.
-pub(crate) const SCHEMA_FILE: &File = &MIGRATIONS[0].files[0];
+pub(crate) static SCHEMA_FILE: &File = &MIGRATIONS[0].files[0];
 
 /// The files that are reinstalled whenever they change. They define functions, and nothing that stores data.
-pub(crate) const FUNCTIONS: &[File] = files!(
+pub(crate) static FUNCTIONS: &[File] = files!(
     "core/ack",
     "core/archive",
     "core/attempts",
@@ -294,7 +295,7 @@ pub(crate) const FUNCTIONS: &[File] = files!(
 );
 
 /// The PGMQ-compatible functions in schema `pgmq`. They are installed on request, and reinstalled whenever they change.
-pub(crate) const PGMQ: &[File] = files!(
+pub(crate) static PGMQ: &[File] = files!(
     "pgmq/tables",
     "pgmq/name",
     "pgmq/bindings",
@@ -314,7 +315,7 @@ pub(crate) const PGMQ: &[File] = files!(
 );
 
 /// The functions that import a PGMQ installation. They are temporary functions of the importing session.
-pub(crate) const IMPORT: &[File] =
+pub(crate) static IMPORT: &[File] =
     files!("pgmq/import/queue", "pgmq/import/rights", "pgmq/import/schema", "pgmq/import/back");
 
 pub(crate) const SEND: &str = "\

@@ -14,7 +14,7 @@ use deadpool_postgres::{
     Client, ClientWrapper, Hook, HookError, Manager, ManagerConfig, Metrics, Pool, PoolConfig, PoolError,
     QueueMode, RecyclingMethod, Runtime, Timeouts,
 };
-
+use futures_util::future::BoxFuture;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_postgres::types::FromSqlOwned;
@@ -217,9 +217,19 @@ impl Vtq {
     }
 
     /// Runs one statement on a pooled connection, within the statement limit. `what` names the step in an error.
-    pub(crate) async fn rows(&self, what: &str, statement: &str, params: Params<'_>) -> Result<Vec<Row>> {
-        let client = self.client().await?;
-        client.bounded(what, call::rows(&*client, what, statement, params)).await
+    ///
+    /// Nearly every method awaits this one or [`take`](Self::take). Their futures are boxed, so that their code and their
+    /// destructors are compiled once, and not into each caller.
+    pub(crate) fn rows<'a>(
+        &'a self,
+        what: &'a str,
+        statement: &'a str,
+        params: Params<'a>,
+    ) -> BoxFuture<'a, Result<Vec<Row>>> {
+        Box::pin(async move {
+            let client = self.client().await?;
+            client.bounded(what, call::rows(&*client, what, statement, params)).await
+        })
     }
 
     /// Like [`rows`](Self::rows), for a statement that returns one column.
@@ -268,13 +278,15 @@ impl Vtq {
         self.shared.reached.notify_waiters();
     }
 
-    async fn take(&self, pool: &Pool) -> Result<CachingClient> {
-        self.refuse_several()?;
-        // The monitors may have ended with a worker's runtime. A full pool never dials, so they are restarted here too.
-        if !pool.is_closed() {
-            self.dialer().start_monitors();
-        }
-        self.taken(pool.get().await, pool).map_err(Error::without_effect)
+    fn take<'a>(&'a self, pool: &'a Pool) -> BoxFuture<'a, Result<CachingClient>> {
+        Box::pin(async move {
+            self.refuse_several()?;
+            // The monitors may have ended with a worker's runtime. A full pool never dials, so they are restarted here too.
+            if !pool.is_closed() {
+                self.dialer().start_monitors();
+            }
+            self.taken(pool.get().await, pool).map_err(Error::without_effect)
+        })
     }
 
     fn taken(&self, taken: Result<Client, PoolError>, pool: &Pool) -> Result<CachingClient> {
