@@ -9,9 +9,9 @@ export default defineConfig(
   globalIgnores(['**/dist']),
   js.configs.recommended,
   { languageOptions: { globals: globals.node } },
-  { files: ['**/*.ts'], extends: [typescript.configs.strict] },
+  { files: ['**/*.{ts,cts}'], extends: [typescript.configs.strict] },
   {
-    files: ['**/src/*.ts'],
+    files: ['**/src/*.{ts,cts}'],
     extends: [typescript.configs.strictTypeChecked],
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
     rules: {

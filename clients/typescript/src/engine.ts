@@ -1,12 +1,11 @@
-// Finds and starts the engine, which is the `vtq` program.
+// Starts the engine, which is the `vtq` program.
 
 import { type ChildProcess, spawn, type SpawnOptions, type StdioOptions } from 'node:child_process';
-import { createRequire } from 'node:module';
 import { text } from 'node:stream/consumers';
 
 import { EngineError } from './errors.js';
+import { binary, explainFailedStart } from './program.js';
 
-const PLATFORM_PACKAGE = `vtq-postgres-${process.platform}-${process.arch}`;
 const DATABASE_VARIABLES = ['DATABASE_URL', 'VTQ_SHARD_URLS', 'PGHOST', 'PGHOSTADDR', 'PGPORT', 'PGDATABASE', 'PGSERVICE'];
 const URL_FLAG = /^--(database-url|shard-urls)/;
 
@@ -19,15 +18,6 @@ export interface Engine {
   child: ChildProcess;
   /** Rejects if the program cannot be started. */
   exit: Promise<Exit>;
-}
-
-export function binary(): string {
-  if (process.env.VTQ_BINARY) return process.env.VTQ_BINARY;
-  try {
-    return createRequire(import.meta.url).resolve(`${PLATFORM_PACKAGE}/bin/vtq`);
-  } catch {
-    return 'vtq';
-  }
 }
 
 export function environmentOf(databaseUrl: string | undefined): NodeJS.ProcessEnv {
@@ -53,8 +43,7 @@ export function startProgram(path: string, args: string[], options: SpawnOptions
       resolve({ code, signal });
     });
     child.on('error', (cause) => {
-      const advice = `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
-      reject(new EngineError(`could not start ${path} (${cause.message}): ${advice}`, { cause }));
+      reject(new EngineError(`could not start ${path} (${cause.message}): ${explainFailedStart(path, cause)}`, { cause }));
     });
   });
   return { child, exit };

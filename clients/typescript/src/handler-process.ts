@@ -5,8 +5,9 @@ import { Socket } from 'node:net';
 
 import { Channel } from './channel.js';
 import { Dispatcher, loadIntegrations } from './dispatcher.js';
-import { binary, environmentOf, warnWithoutDatabase } from './engine.js';
+import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
+import { binary } from './program.js';
 import { onStopRequest } from './signals.js';
 import { type Application, argumentsOf, workerManifest, type WorkerOptions } from './worker.js';
 

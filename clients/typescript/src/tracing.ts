@@ -9,7 +9,16 @@ export type Tracing = typeof OpenTelemetry | undefined;
 let loading: Promise<Tracing> | undefined;
 
 export function loadTracing(): Promise<Tracing> {
-  return (loading ??= import('@opentelemetry/api').catch(() => undefined));
+  return (loading ??= importApi());
+}
+
+async function importApi(): Promise<Tracing> {
+  // webpack accepts a missing package only inside a try block.
+  try {
+    return await import('@opentelemetry/api');
+  } catch {
+    return undefined;
+  }
 }
 
 /** Adds the active trace to the JSON text of headers. PostgreSQL keeps the last of two equal keys, which is the caller's. */

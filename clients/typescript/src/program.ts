@@ -1,0 +1,44 @@
+// Finds the `vtq` program, and explains why it did not start.
+
+import { existsSync, realpathSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+
+import location from './location.cjs';
+
+const PLATFORM_PACKAGE = `vtq-postgres-${process.platform}-${process.arch}`;
+
+/** Returns VTQ_BINARY, or else the program of the platform's package, or else a name to look up in the PATH. */
+export function binary(): string {
+  if (process.env.VTQ_BINARY) return process.env.VTQ_BINARY;
+  // In a bundle, the location may be missing or invented, but the main script is usually near node_modules.
+  for (const file of [location, process.argv[1]]) {
+    const path = file && programNear(file);
+    if (path) return path;
+  }
+  return 'vtq';
+}
+
+function programNear(file: string): string | undefined {
+  const program = `${PLATFORM_PACKAGE}/bin/vtq`;
+  // pnpm lets only this package see its dependencies.
+  return resolveFrom(file, program) ?? resolveFrom(resolveFrom(file, 'vtq-postgres') ?? file, program);
+}
+
+function resolveFrom(file: string, request: string): string | undefined {
+  try {
+    // Bundlers would rewrite an imported createRequire.
+    return process.getBuiltinModule('node:module').createRequire(realpathSync(file)).resolve(request);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the cause of a failed spawn, and its remedy. */
+export function explainFailedStart(path: string, error: NodeJS.ErrnoException): string {
+  if (error.code === 'EACCES') return 'make the file executable, and keep it on a file system that allows execution';
+  if (error.code !== 'ENOENT') return 'the operating system refused to start the process';
+  const candidates = path.includes('/') ? [path] : (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, path));
+  return candidates.some((candidate) => existsSync(candidate))
+    ? 'the file exists, but its dynamic loader does not, so it was built for a different C library or distribution'
+    : `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
+}
