@@ -3,46 +3,34 @@
 import atexit
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from importlib import metadata
 from typing import NoReturn
 
 from ._channel import Channel
 from ._errors import EngineError
 from ._log import logger
+from ._program import find_binary, starting
+from ._signals import available
 
 PROTOCOL = 2
 
-_APPLICATION_SIGNALS = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+_APPLICATION_SIGNALS = available("SIGHUP", "SIGUSR1", "SIGUSR2")
 _URL_FLAGS = ("--database-url", "--shard-urls")
 _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
 
-def find_binary() -> str:
-    if path := os.environ.get("VTQ_BINARY"):
-        if shutil.which(path) is None:
-            raise EngineError(f"VTQ_BINARY is {path!r}, which is not an executable file")
-        return path
-    with suppress(metadata.PackageNotFoundError):
-        for file in metadata.files("vtq-postgres") or ():
-            if file.name == "vtq" and (path := shutil.which(str(file.locate()))):
-                return path
-    if path := shutil.which("vtq"):
-        return path
-    raise EngineError("the vtq program was not found: install the wheel of vtq-postgres, or set VTQ_BINARY")
-
-
 def migrate(database_url: str | None, manifest: str) -> None:
+    environment = _environment(database_url)
     command = [find_binary(), "migrate", "--manifest", "-"]
-    result = subprocess.run(
-        command, input=manifest, env=_environment(database_url), capture_output=True, encoding="utf-8", check=False
-    )
+    with starting(command[0]):
+        result = subprocess.run(
+            command, input=manifest, env=environment, capture_output=True, encoding="utf-8", check=False
+        )
     if result.returncode != 0:
         raise EngineError(result.stderr.strip() or f"vtq migrate {describe_exit(result.returncode)}")
 
@@ -60,13 +48,14 @@ class Engine:
         ours, theirs = socket.socketpair()
         with theirs:
             try:
-                self._process = subprocess.Popen(
-                    [find_binary(), "start", "--socket-fd", str(theirs.fileno()), *arguments],
-                    env=environment,
-                    stdin=subprocess.DEVNULL,
-                    stdout=subprocess.DEVNULL,
-                    pass_fds=[theirs.fileno()],
-                )
+                with starting(binary := find_binary()):
+                    self._process = subprocess.Popen(
+                        [binary, "start", "--socket-fd", str(theirs.fileno()), *arguments],
+                        env=environment,
+                        stdin=subprocess.DEVNULL,
+                        stdout=subprocess.DEVNULL,
+                        pass_fds=[theirs.fileno()],
+                    )
             except BaseException:
                 ours.close()
                 raise
@@ -99,10 +88,8 @@ def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoRetur
     atexit._run_exitfuncs()
     sys.stdout.flush()
     sys.stderr.flush()
-    try:
+    with starting(binary):
         os.execvpe(binary, [binary, "start", *arguments, "--spawn", sys.executable, *sys.orig_argv[1:]], environment)
-    except OSError as error:
-        raise EngineError(f"could not start {binary}: {error}") from error
 
 
 def _initial_environment() -> dict[str, str]:

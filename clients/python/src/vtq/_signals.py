@@ -8,7 +8,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
-SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2)
+
+def available(*names: str) -> tuple[signal.Signals, ...]:
+    """Omits the signals that the system lacks, so that the package can be imported on Windows."""
+    return tuple(signal.Signals[name] for name in names if hasattr(signal, name))
+
+
+SIGNALS = available("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2")
 # Signals within this many seconds are one request, because launchers repeat the signals of the terminal.
 _RELAY_SECONDS = 0.5
 
@@ -21,7 +27,8 @@ def _restore_after_fork() -> None:
         _restorers.pop()()
 
 
-os.register_at_fork(after_in_child=_restore_after_fork)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_restore_after_fork)
 
 
 class _Counter:

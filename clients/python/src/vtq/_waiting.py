@@ -230,4 +230,6 @@ def _forget_pollers() -> None:
     _pollers.clear()
 
 
-os.register_at_fork(after_in_child=_forget_pollers)
+# Windows has no fork.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_pollers)
