@@ -192,6 +192,17 @@ stage_upgrade() {
         env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$cache/vtq-trial" tests/drills/upgrade
 }
 
+stage_release() {
+    local tools=(env PATH="$cache/release-tools/bin:$PATH" VTQ_CLIENTS="$cache/clients")
+    packages base python node release
+    step 'create the environment for the release tools' 1m python3 -m venv "$cache/release-tools"
+    step 'install the release tools' 5m "${tools[@]}" pip install --quiet --requirement .ci/release-requirements.txt
+    step 'build the archive and the wheel' 30m "${tools[@]}" bash .ci/release program "$scratch/release"
+    step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"
+    step 'install them, and run the examples' 10m "${tools[@]}" \
+        pg_virtualenv -t -o listen_addresses=127.0.0.1 bash .ci/check-release "$scratch/release"
+}
+
 stage_bench() {
     packages base
     step 'vtq-bench with its peers' 30m cargo clippy --locked -p vtq-bench -- -D warnings

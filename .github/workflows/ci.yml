@@ -24,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, clients, pgmq, api, chaos, package, upgrade, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test, clients, pgmq, api, chaos, package, python, upgrade, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v4
       - name: Trust the checkout, and add the linters
@@ -32,7 +32,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
-        if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint'
+        if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint' || matrix.stage == 'python'
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -40,3 +40,31 @@ jobs:
         with:
           key: ${{ matrix.stage }}
       - run: bash .ci/run ${{ matrix.stage }}
+
+  oldest-rust:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.88 --profile minimal
+      - run: cargo +1.88 check --locked -p vtq-cli
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: brew install postgresql@17
+      - uses: Swatinem/rust-cache@v2
+      - name: Run the core tests
+        run: |
+          VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --test it -- \
+            sql::promises::{dead_letter,fail,fence,read,send}:: worker::{job,outcomes,shutdown}::
+
+  audit:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          arguments: --exclude vtq-bench --exclude vtq-sqlx-tests
+          command: check advisories licenses sources

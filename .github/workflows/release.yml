@@ -15,37 +15,73 @@ jobs:
       - name: Check that the tag matches Cargo.toml
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
-  binary:
+  program:
     needs: version
     strategy:
       matrix:
-        # The oldest Ubuntu runners, so that the binaries need an older glibc.
-        include:
-          - { runner: ubuntu-22.04, target: x86_64-unknown-linux-gnu }
-          - { runner: ubuntu-22.04-arm, target: aarch64-unknown-linux-gnu }
-          - { runner: macos-latest, target: aarch64-apple-darwin }
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v4
-      - run: cargo build --release --locked -p vtq-cli
-      - name: Pack
-        run: |
-          target/release/vtq --version
-          cp target/release/vtq .
-          tar -czf "vtq-$GITHUB_REF_NAME-${{ matrix.target }}.tar.gz" vtq README.md LICENSE-APACHE LICENSE-MIT
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: pip install --requirement .ci/release-requirements.txt
+      - run: bash .ci/release program dist
       - uses: actions/upload-artifact@v4
         with:
-          name: binary-${{ matrix.target }}
-          path: vtq-*.tar.gz
+          name: program-${{ matrix.runner }}
+          path: dist
+
+  packages:
+    needs: program
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: program-*
+          path: dist
+          merge-multiple: true
+      - run: pip install --requirement .ci/release-requirements.txt
+      - run: bash .ci/release packages dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist
+
+  github:
+    needs: packages
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes ./*.tar.gz ./*.whl ./*.tgz SHA256SUMS
 
   image:
-    needs: version
+    needs: packages
     runs-on: ubuntu-latest
     permissions:
       contents: read
       packages: write
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: dist
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
       - name: Build and push
         env:
           # The repository variable IMAGE is the image's full name, including its registry.
@@ -54,25 +90,56 @@ jobs:
           USERNAME: ${{ vars.IMAGE_USERNAME || github.actor }}
         run: |
           tag="${IMAGE:?set the repository variable IMAGE}:${GITHUB_REF_NAME#v}"
-          docker build --tag "$tag" .
+          build=(docker buildx build --build-context build=dist/image --tag "$tag")
+          "${build[@]}" --load .
           docker run --rm "$tag" --version
           docker login --username "$USERNAME" --password-stdin "${IMAGE%%/*}" <<<"$PASSWORD"
-          docker push "$tag"
+          "${build[@]}" --platform linux/amd64,linux/arm64 --push .
 
-  publish:
-    needs: [binary, image]
+  # The owner switches on each of these jobs with a repository variable. CONTRIBUTING.md has the steps.
+  pypi:
+    needs: github
+    if: vars.PUBLISH_PYPI == 'true'
     runs-on: ubuntu-latest
+    environment: release
     permissions:
-      contents: write
+      id-token: write
     steps:
       - uses: actions/download-artifact@v4
         with:
-          pattern: binary-*
-          merge-multiple: true
-      - name: Create the release
+          name: release
+      - run: mkdir dist && mv ./*.whl dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  npm:
+    needs: github
+    if: vars.PUBLISH_NPM == 'true'
+    runs-on: ubuntu-latest
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - name: Publish the programs, and then the package that depends on them
+        run: for tarball in ./vtq-postgres-[a-z]*.tgz ./vtq-postgres-[0-9]*.tgz; do npm publish "$tarball"; done
+
+  crates:
+    needs: github
+    if: vars.PUBLISH_CRATES == 'true'
+    runs-on: ubuntu-latest
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v4
+      - uses: rust-lang/crates-io-auth-action@v1
+        id: auth
+      - run: cargo publish --locked -p vtq-connect -p vtq -p vtq-dev -p vtq-web -p vtq-cli
         env:
-          GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
-        run: |
-          sha256sum vtq-*.tar.gz >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes vtq-*.tar.gz SHA256SUMS
+          CARGO_REGISTRY_TOKEN: ${{ steps.auth.outputs.token }}
