@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const INSTALL_PAGE: &str = include_str!("../../../docs/manual/quick-start.md");
+const INSTALL_PAGE: &str = include_str!("../../../docs/manual/installation.md");
 const RUST_GUIDE: &str = include_str!("../../../docs/manual/rust.md");
 
 /// Returns the path and the text of every source file of these crates.
@@ -82,7 +82,7 @@ fn documented_rust_versions_are_those_that_the_dependencies_need() {
     let with_sqlx = needed("-p vtq --features sqlx-0_9");
 
     let statement = format!("Rust {default} or newer");
-    assert!(INSTALL_PAGE.contains(&statement), "docs/manual/quick-start.md must state: {statement}");
+    assert!(INSTALL_PAGE.contains(&statement), "docs/manual/installation.md must state: {statement}");
     let statement = format!("needs Rust {with_sqlx}");
     assert!(RUST_GUIDE.contains(&statement), "docs/manual/rust.md must state that sqlx-0_9 {statement}");
 }
