@@ -208,6 +208,8 @@ pub(super) struct Options {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyEvent {
+    /// A send inserted this copy.
+    Sent(i64),
     /// This copy succeeded or was moved away.
     Finished(i64),
     /// This copy succeeded, and reserves the key until that time.
@@ -332,7 +334,9 @@ impl World {
     /// Whether a newer copy is queued, or has finished since the key's last redrive.
     pub(super) fn has_newer_copy(&self, message: &Message) -> bool {
         let Id(queue, msg_id) = message.id;
-        let mut events = self.events(queue, message.key).take_while(|event| *event != KeyEvent::Redriven);
+        // A send takes its ID before it waits for the key, so a higher ID may have finished before it got the key.
+        let start = [KeyEvent::Redriven, KeyEvent::Sent(msg_id)];
+        let mut events = self.events(queue, message.key).take_while(|event| !start.contains(event));
         self.copies(queue, message.key).any(|copy| copy.id > message.id)
             || events.any(|event| matches!(event, KeyEvent::Finished(newer) if newer > msg_id))
     }

@@ -1,7 +1,7 @@
 //! The rules of a send: its outcome, and the effect of a delay on a queued message.
 
 use super::super::step::{Item, MAX_WAIT, Send};
-use super::super::world::{BatchEvent, Id, Message, Observed, Payload, Span, Stage};
+use super::super::world::{BatchEvent, Id, KeyEvent, Message, Observed, Payload, Span, Stage};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -34,6 +34,7 @@ impl Check<'_> {
                     self.message_mut(holder).observed.holds_key = false;
                 }
                 let message = self.new_message(send, item, id);
+                self.record_key_event(&message, KeyEvent::Sent(id.1));
                 self.enqueue(message, &sent);
                 sent.push(id);
                 continue;
