@@ -31,6 +31,10 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
+      # Debian's Node.js is older than the package requires.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
       - uses: mamba-org/setup-micromamba@v2
         if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint' || matrix.stage == 'python'
         with:

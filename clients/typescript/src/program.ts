@@ -1,6 +1,7 @@
 // Finds the `vtq` program, and explains why it did not start.
 
 import { existsSync, realpathSync } from 'node:fs';
+import Module from 'node:module';
 import { delimiter, join } from 'node:path';
 
 import location from './location.cjs';
@@ -26,8 +27,8 @@ function programNear(file: string): string | undefined {
 
 function resolveFrom(file: string, request: string): string | undefined {
   try {
-    // Bundlers would rewrite an imported createRequire.
-    return process.getBuiltinModule('node:module').createRequire(realpathSync(file)).resolve(request);
+    // Bundlers would rewrite a plain call of createRequire.
+    return Reflect.get(Module, 'createRequire')(realpathSync(file)).resolve(request);
   } catch {
     return undefined;
   }
