@@ -200,7 +200,7 @@ stage_release() {
     step 'build the archive and the wheel' 30m "${tools[@]}" bash .ci/release program "$scratch/release"
     step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"
     step 'install them, and run the examples' 10m "${tools[@]}" \
-        pg_virtualenv -t -o listen_addresses=127.0.0.1 bash .ci/check-release "$scratch/release"
+        pg_virtualenv -t bash .ci/check-release "$scratch/release"
 }
 
 stage_bench() {
