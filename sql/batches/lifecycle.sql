@@ -42,8 +42,8 @@ COMMENT ON FUNCTION vtq.fan_out(text, jsonb[], jsonb[], text, jsonb, jsonb, inte
 
 -- vtq.batch_create: creates an open batch. A message joins it when it is sent with the header vtq_batch_id.
 --   name        a label of 1 to 200 characters, which need not be unique
---   on_end      the follow-up that is sent when the batch is sealed and no member is queued:
---               {"queue", "message"}, and optionally "headers", "priority", "max_attempts" and "policy" as in vtq.send
+--   on_end      the follow-up that is sent when the batch is sealed and no member is queued: a description as in vtq.enqueue,
+--               with the keys queue and payload, and optionally kind, headers, priority, max_attempts, backoff and timeout
 --   on_success  the follow-up that is sent when the batch is sealed and all members have succeeded
 --   returns  the batch_id
 --   writes   vtq._batch, vtq._follow_up
@@ -221,30 +221,29 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    keys CONSTANT text[] := '{queue,message,headers,priority,max_attempts,policy}';
+    keys CONSTANT text[] := '{queue,payload,kind,headers,priority,max_attempts,backoff,timeout}';
     name text := follow_up ->> 'queue';
-    key text;
+    -- The keys message and policy are the arguments of vtq.send, and predate descriptions.
+    payload jsonb := coalesce(follow_up -> 'payload', follow_up -> 'message');
+    fields jsonb;
+    o record;
     due record;
 BEGIN
-    IF jsonb_typeof(follow_up -> 'queue') IS DISTINCT FROM 'string' OR follow_up -> 'message' IS NULL THEN
-        RAISE EXCEPTION '% must be an object with a queue name and a message, such as {"queue": "reports", "message": {"id": 7}}', event
+    IF jsonb_typeof(follow_up -> 'queue') IS DISTINCT FROM 'string' OR payload IS NULL THEN
+        RAISE EXCEPTION '% must be an object with a queue name and a payload, such as {"queue": "reports", "payload": {"id": 7}}', event
             USING ERRCODE = '22023';
     END IF;
-    SELECT k INTO key FROM jsonb_object_keys(follow_up - keys) AS k LIMIT 1;
-    IF FOUND THEN
-        RAISE EXCEPTION 'key "%" of % is not known: the valid keys are %', left(key, 80), event, array_to_string(keys, ', ')
-            USING ERRCODE = '22023';
+    fields := follow_up - CASE WHEN follow_up ? 'payload' THEN 'payload' ELSE 'message' END;
+    IF NOT fields ?| '{backoff,timeout}' THEN
+        fields := fields - 'policy';
     END IF;
-    FOREACH key IN ARRAY '{priority,max_attempts}'::text[] LOOP
-        IF follow_up -> key <> 'null' AND vtq._is_integer(follow_up -> key, -2147483648, 2147483647) IS NOT TRUE THEN
-            RAISE EXCEPTION 'key "%" of % is %, but must be an integer', key, event, left((follow_up -> key)::text, 80) USING ERRCODE = '22023';
-        END IF;
-    END LOOP;
-    due := vtq._check_send(
-        name, NULL, NULL, (follow_up ->> 'priority')::numeric::integer, (follow_up ->> 'max_attempts')::numeric::integer,
-        nullif(follow_up -> 'policy', 'null'), NULL
-    );
-    PERFORM vtq._check_headers(nullif(follow_up -> 'headers', 'null'));
+    -- A default value of another key, such as "keep_result": false, asks for nothing.
+    fields := fields - ARRAY(SELECT k FROM unnest(vtq._description_keys()) AS k WHERE fields -> k = 'null' OR (k, fields -> k) = ('keep_result', 'false'));
+    PERFORM vtq._check_description_keys(fields, keys, event);
+    o := vtq._described_options(fields, event);
+    o.policy := coalesce(o.policy, nullif(follow_up -> 'policy', 'null'));
+    due := vtq._check_send(name, NULL, NULL, o.priority, o.max_attempts, o.policy, NULL);
+    PERFORM vtq._check_headers(vtq._described_headers(fields, event));
     IF NOT has_table_privilege(to_regclass(format('vtq.%I', name)), 'INSERT') THEN
         RAISE EXCEPTION 'role "%" may not send % to queue "%"', current_user, event, name
             USING ERRCODE = '42501', HINT = format('Grant it: SELECT vtq.grant(%L, %L, ''batch'');', name, current_user);
@@ -254,8 +253,7 @@ BEGIN
     PERFORM vtq._require_same_queue(name);
     INSERT INTO vtq._follow_up (batch_id, event, queue, priority, max_attempts, policy, headers, message)
     VALUES (
-        _add_follow_up.batch_id, _add_follow_up.event, name, due.level, (follow_up ->> 'max_attempts')::numeric,
-        nullif(follow_up -> 'policy', 'null'), nullif(follow_up -> 'headers', 'null'), follow_up -> 'message'
+        _add_follow_up.batch_id, _add_follow_up.event, name, due.level, o.max_attempts, o.policy, vtq._described_headers(fields, event), payload
     );
 END;
 $$;

@@ -23,7 +23,7 @@ BEGIN
     END IF;
     SELECT h.position, left((h.headers -> 'vtq_batch_id')::text, 80) AS value INTO invalid
     FROM unnest(headers) WITH ORDINALITY AS h (headers, position)
-    WHERE h.headers -> 'vtq_batch_id' IS NOT NULL AND (h.headers ->> 'vtq_batch_id' ~ '^[1-9][0-9]{0,15}$') IS NOT TRUE
+    WHERE h.headers -> 'vtq_batch_id' IS NOT NULL AND NOT vtq._is_batch_id(h.headers -> 'vtq_batch_id')
     LIMIT 1;
     IF FOUND THEN
         RAISE EXCEPTION 'header "vtq_batch_id"% is %, but must be the ID of a batch',
@@ -34,6 +34,12 @@ BEGIN
     RETURN ids;
 END;
 $$;
+
+-- vtq._is_batch_id: whether a JSON number or string can be the ID of a batch.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_batch_id(value jsonb)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT (value #>> '{}' ~ '^[1-9][0-9]{0,15}$') IS TRUE $$;
 
 -- vtq._member_headers: headers with vtq_batch_id set to batch_id, or without that header if batch_id is null.
 -- A plain SQL expression without SET, so that the planner inlines it.

@@ -109,10 +109,7 @@ BEGIN
             SELECT t.msg_id, t.outcome INTO taken
             FROM vtq._take_unique(queue, m.unique_key, conflict_action, m.message, m.headers, delay, max_wait) AS t;
             IF conflict_action = 'error' AND taken.outcome = 'skipped' THEN
-                RAISE EXCEPTION '%unique_key "%" of queue "%" is taken by message %',
-                    CASE WHEN cardinality(messages) > 1 THEN format('message %s: ', place) ELSE '' END,
-                    m.unique_key, queue, taken.msg_id
-                    USING ERRCODE = 'VT007', COLUMN = format('messages[%s]', place);
+                PERFORM vtq._key_taken(queue, m.unique_key, taken.msg_id, place, cardinality(messages) > 1);
             END IF;
             outcome := coalesce(taken.outcome, 'sent');
             IF outcome IN ('skipped', 'replaced') THEN
@@ -161,6 +158,23 @@ COMMENT ON FUNCTION vtq.send_batch_report(
     text, interval, text[], text[]
 )
     IS 'Like vtq.send_batch, but also returns each message''s outcome: sent, superseded, skipped or replaced.';
+
+-- vtq._key_taken: raises the error of a send with on_conflict error.
+--   holder_id   the message that has the key
+--   place       the position of the rejected message
+--   is_bulk     whether the send has other messages
+--   raises   VT007
+CREATE OR REPLACE FUNCTION vtq._key_taken(queue text, unique_key text, holder_id bigint, place bigint, is_bulk boolean)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RAISE EXCEPTION '%unique_key "%" of queue "%" is taken by message %',
+        CASE WHEN is_bulk THEN format('message %s: ', place) ELSE '' END, unique_key, queue, holder_id
+        USING ERRCODE = 'VT007', COLUMN = format('messages[%s]', place);
+END;
+$$;
 
 -- vtq._free_keys: makes the messages that have run or expired release the unique keys of a batch, where they must.
 --   queue .. max_wait   as in vtq._take_unique, for each message of the batch

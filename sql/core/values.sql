@@ -215,9 +215,7 @@ BEGIN
             duration := CASE WHEN seconds IS NULL THEN value_text::interval END;
         END IF;
         IF seconds IS NOT NULL THEN
-            -- The duration is capped at about 3000 years, which is beyond every range. PostgreSQL 14 lets a longer one
-            -- overflow, and cannot print it then.
-            duration := make_interval(secs => greatest(-1e11, least(1e11, seconds))::double precision);
+            duration := vtq._interval(seconds);
         END IF;
     EXCEPTION WHEN data_exception THEN
         duration := NULL;
@@ -230,6 +228,13 @@ BEGIN
     RETURN vtq._check_duration(name, duration, lowest, highest);
 END;
 $$;
+
+-- vtq._interval: converts seconds to an interval, up to about 3000 years.
+-- That is beyond every range. PostgreSQL 14 lets a longer interval overflow, and cannot print it then.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._interval(seconds numeric)
+RETURNS interval LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT make_interval(secs => CASE WHEN abs(seconds) > 1e11 THEN sign(seconds) * 1e11 ELSE round(seconds, 7) END::double precision) $$;
 
 -- vtq._check_instant: rejects a timestamp outside the years 1 to 9999.
 --   name     the argument's name, for the error message

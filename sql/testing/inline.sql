@@ -1,0 +1,218 @@
+-- Running jobs in the caller's transaction, for the test helpers of the language packages.
+--
+-- These functions take the engine's place in docs/internals/protocol.md, and exchange its frames. The conformance suite
+-- checks that both give the same outcomes.
+
+-- vtq.inline_read: leases the next job of an application for 12 hours.
+--   queues       the queues of a manifest: an array of objects with a name, which may be a pattern, and kinds
+--   skip_delays  if no job is ready, makes the earliest delayed or retrying job due
+--   returns  an array of frames, empty if nothing can run: an outcome frame for each message that was dead-lettered
+--            without running, and then at most one job frame. Both have the key payload, and a job also has timeout
+--   writes   as vtq.read, vtq.sweep, vtq.defer and vtq.run_now
+--   raises   VT001, 22023
+CREATE OR REPLACE FUNCTION vtq.inline_read(queues jsonb, skip_delays boolean DEFAULT false)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    started timestamptz := clock_timestamp();
+    served record;
+    job jsonb;
+    delayed record;
+    frames jsonb := '[]';
+BEGIN
+    IF jsonb_typeof(queues) IS DISTINCT FROM 'array' THEN
+        RAISE EXCEPTION 'queues must be an array, such as [{"name": "orders", "kinds": ["charge"]}]' USING ERRCODE = '22023';
+    END IF;
+    LOOP
+        FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
+            job := vtq._inline_job(served.queue, served.kinds);
+            EXIT WHEN job IS NOT NULL;
+        END LOOP;
+        IF job IS NULL THEN
+            PERFORM vtq.sweep(q.queue) FROM vtq._inline_queues(queues) AS q;
+            CONTINUE WHEN EXISTS (SELECT FROM vtq.batch_finish());
+        END IF;
+        EXIT WHEN job IS NOT NULL OR skip_delays IS NOT TRUE;
+        SELECT q.queue, d.msg_id INTO delayed
+        FROM vtq._inline_queues(queues) AS q CROSS JOIN LATERAL vtq._inline_delayed(q.queue, q.kinds) AS d
+        WHERE d.msg_id IS NOT NULL
+        ORDER BY d.due_at
+        LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        PERFORM vtq.run_now(delayed.queue, delayed.msg_id);
+    END LOOP;
+    FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
+        frames := frames || vtq._inline_dead_letters(served.queue, served.kinds, started);
+    END LOOP;
+    RETURN frames || coalesce(job, '[]');
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.inline_read(jsonb, boolean)
+    IS 'Leases the next job for a test helper that runs jobs in its own transaction. Returns frames of the worker protocol.';
+
+-- vtq.inline_settle: records the outcome of a job that vtq.inline_read has returned.
+--   job      its frame, or at least its keys queue, msg_id, read_ct, wants_result and timeout
+--   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout
+--   returns  {"outcome", "error"}, as in an outcome frame
+--   writes   as vtq.ack, vtq.fail, vtq.defer and vtq.dead_letter
+--   raises   VT001, VT004, 22023
+CREATE OR REPLACE FUNCTION vtq.inline_settle(job jsonb, result jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    queue text := job ->> 'queue';
+    id bigint := job ->> 'msg_id';
+    lease integer := job ->> 'read_ct';
+    requested text := result ->> 'outcome';
+    error jsonb := nullif(result -> 'error', 'null');
+    wait interval := vtq._interval(coalesce(result ->> 'retry_after', result ->> 'delay')::numeric);
+    outcome text;
+BEGIN
+    IF wait > interval '36500 days' THEN
+        wait := interval '36500 days';
+    END IF;
+    IF result -> 'timed_out' = 'true' THEN
+        requested := 'retry';
+        wait := NULL;
+        error := jsonb_build_object(
+            'outcome', 'timed_out', 'class', 'timed_out', 'detail', error ->> 'message',
+            'message', 'the attempt exceeded its timeout of ' || vtq._span(vtq._interval((job ->> 'timeout')::numeric))
+        );
+    END IF;
+    CASE requested
+        WHEN 'done' THEN
+            outcome := CASE WHEN id = ANY (vtq._ack_results(
+                queue, ARRAY[id], ARRAY[lease], NULL, ARRAY[CASE WHEN job -> 'wants_result' = 'true' THEN (result -> 'result')::text END], '{NULL}'
+            )) THEN 'done' ELSE 'stale' END;
+        WHEN 'retry' THEN
+            outcome := (vtq.fail(queue, id, lease, error, wait)).outcome;
+        WHEN 'defer' THEN
+            outcome := (vtq.defer(queue, id, lease, coalesce(wait, interval '30 seconds'), result ->> 'reason')).outcome;
+            error := CASE WHEN outcome = 'dead' THEN '{"class": "expired", "message": "the job was deferred past its deadline"}' END;
+        WHEN 'permanent', 'undecodable' THEN
+            outcome := vtq.dead_letter(queue, id, lease, CASE requested WHEN 'permanent' THEN 'permanent_failure' ELSE requested END, error);
+        ELSE
+            RAISE EXCEPTION 'outcome % is not known: it must be done, retry, defer, permanent or undecodable', coalesce(result -> 'outcome', 'null')
+                USING ERRCODE = '22023';
+    END CASE;
+    IF outcome = 'stale' THEN
+        -- The handler may have recorded the outcome itself.
+        outcome := coalesce((SELECT e.ending FROM vtq._endings(queue, ARRAY[id], ARRAY[lease]) AS e), 'lease_lost');
+    END IF;
+    RETURN jsonb_build_object(
+        'outcome', CASE outcome WHEN 'deferred' THEN 'released' ELSE outcome END,
+        'error', CASE WHEN outcome <> 'done' AND error IS NOT NULL THEN
+            jsonb_build_object('class', coalesce(error ->> 'class', 'failed'), 'message', coalesce(error ->> 'message', ''))
+        END
+    );
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.inline_settle(jsonb, jsonb)
+    IS 'Records the outcome of a job that vtq.inline_read has returned, from a result frame of the worker protocol.';
+
+-- vtq._inline_queues: the queues that have job kinds in a manifest, in the order of the manifest.
+--   queues   as in vtq.inline_read
+--   returns  queue · kinds: those of all entries that match it. A name that is not a pattern is returned even if it does not exist
+CREATE OR REPLACE FUNCTION vtq._inline_queues(queues jsonb)
+RETURNS TABLE (queue text, kinds text[])
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT coalesce(q.queue, e.entry ->> 'name'), array_agg(DISTINCT k.kind)
+    FROM jsonb_array_elements($1) WITH ORDINALITY AS e (entry, place)
+    CROSS JOIN LATERAL jsonb_array_elements_text(nullif(e.entry -> 'kinds', 'null')) AS k (kind)
+    LEFT JOIN vtq._queue AS q ON q.queue LIKE replace(replace(e.entry ->> 'name', '_', '#_'), '*', '%') ESCAPE '#'
+    WHERE q.queue IS NOT NULL OR strpos(e.entry ->> 'name', '*') = 0
+    GROUP BY 1
+    ORDER BY min(e.place), 1
+$$;
+
+-- vtq._inline_kind: the kind whose handler runs a message; null if there is none.
+-- A message without a kind goes to the only handler, as in crates/vtq/src/worker/handler/kind.rs.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._inline_kind(headers jsonb, kinds text[])
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN headers ->> 'vtq_kind' = ANY (kinds) THEN headers ->> 'vtq_kind'
+        WHEN headers ->> 'vtq_kind' IS NULL AND cardinality(kinds) = 1 THEN kinds[1]
+    END
+$$;
+
+-- vtq._inline_job: leases the next message of a queue that has one of these kinds, and defers those before it.
+--   returns  a job frame; null if no message is ready
+CREATE OR REPLACE FUNCTION vtq._inline_job(queue text, kinds text[])
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    m record;
+    max_attempts integer;
+BEGIN
+    LOOP
+        SELECT r.*, vtq._inline_kind(r.headers, kinds) AS kind INTO m FROM vtq.read(queue, interval '12 hours') AS r;
+        IF NOT FOUND THEN
+            RETURN NULL;
+        END IF;
+        EXIT WHEN m.kind IS NOT NULL;
+        PERFORM vtq.defer(queue, m.msg_id, m.read_ct, interval '1 minute', 'this test has no handler for the kind of the message');
+    END LOOP;
+    EXECUTE format('SELECT m.max_attempts FROM vtq.%I AS m WHERE m.msg_id = $1', queue) INTO max_attempts USING m.msg_id;
+    RETURN jsonb_build_object(
+        'type', 'job', 'queue', queue, 'kind', m.kind, 'msg_id', m.msg_id::text, 'read_ct', m.read_ct, 'attempt', m.attempt,
+        'max_attempts', coalesce(max_attempts, (vtq._setting(queue)).max_attempts), 'holder', NULL, 'shard', 0,
+        'wants_result', m.headers -> 'vtq_result' IS NOT NULL, 'enqueued_at', vtq._iso(m.enqueued_at), 'headers', m.headers::text,
+        'payload', coalesce(m.message::text, 'null'), 'timeout', extract(epoch FROM m.timeout)
+    );
+END;
+$$;
+
+-- vtq._inline_delayed: the delayed or retrying message of a queue that is due first, among those with one of these kinds.
+--   returns  msg_id, due_at; null if there is none
+CREATE OR REPLACE FUNCTION vtq._inline_delayed(queue text, kinds text[], OUT msg_id bigint, OUT due_at timestamptz)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    EXECUTE format($sql$
+        SELECT m.msg_id, vtq._due_at(m) FROM vtq.%I AS m
+        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL
+        ORDER BY 2, 1
+        LIMIT 1
+    $sql$, queue) INTO msg_id, due_at USING clock_timestamp(), kinds;
+END;
+$$;
+
+-- vtq._inline_dead_letters: an outcome frame for each message of a queue that was dead-lettered after a time.
+--   index    _<queue>_dlq_age
+CREATE OR REPLACE FUNCTION vtq._inline_dead_letters(queue text, kinds text[], since timestamptz)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    frames jsonb;
+BEGIN
+    EXECUTE format($sql$
+        SELECT jsonb_agg(jsonb_build_object(
+            'type', 'outcome', 'queue', $1, 'kind', coalesce(vtq._inline_kind(d.headers, $2), d.headers ->> 'vtq_kind', ''),
+            'msg_id', d.msg_id::text, 'read_ct', d.read_ct, 'attempt', b.block -> 'attempts', 'max_attempts', b.block -> 'max_attempts',
+            'holder', NULL, 'shard', 0, 'wants_result', false, 'enqueued_at', vtq._iso(d.enqueued_at), 'headers', d.headers::text,
+            'payload', d.message::text, 'job_id', NULL, 'outcome', 'dead',
+            'error', jsonb_build_object('class', b.block -> 'reason', 'message', 'the job was dead-lettered with the reason ' || (b.block ->> 'reason'))
+        ) ORDER BY d.msg_id)
+        FROM vtq.%I AS d CROSS JOIN LATERAL (SELECT d.headers -> 'vtq_dead_letter') AS b (block)
+        WHERE d.dead_lettered_at >= $3
+    $sql$, queue || '_dlq') INTO frames USING queue, kinds, since;
+    RETURN coalesce(frames, '[]');
+END;
+$$;
