@@ -1,6 +1,6 @@
 // Finds the `vtq` program, and explains why it did not start.
 
-import { existsSync, realpathSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import Module from 'node:module';
 import { delimiter, join } from 'node:path';
 
@@ -36,10 +36,18 @@ function resolveFrom(file: string, request: string): string | undefined {
 
 /** Returns the cause of a failed spawn, and its remedy. */
 export function explainFailedStart(path: string, error: NodeJS.ErrnoException): string {
-  if (error.code === 'EACCES') return 'make the file executable, and keep it on a file system that allows execution';
-  if (error.code !== 'ENOENT') return 'the operating system refused to start the process';
+  if (error.code !== 'ENOENT' && error.code !== 'EACCES') return 'the operating system refused to start the process';
   const candidates = path.includes('/') ? [path] : (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, path));
-  return candidates.some((candidate) => existsSync(candidate))
-    ? 'the file exists, but its dynamic loader does not, so it was built for a different C library or distribution'
-    : `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
+  if (!candidates.some(isFile)) return `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
+  return error.code === 'EACCES'
+    ? 'make the file executable, and keep it on a file system that allows execution'
+    : 'the file exists, but its dynamic loader does not, so it was built for a different C library or distribution';
+}
+
+function isFile(path: string): boolean {
+  try {
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
 }

@@ -1,10 +1,11 @@
 // Installs the tarballs into a CommonJS project, and uses them with the tools of such projects.
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, delimiter, join } from 'node:path';
 import { after, test } from 'node:test';
 
 import { command } from './support.js';
@@ -103,6 +104,37 @@ test('a program that does not start is reported with the cause', async () => {
   for (const [name, cause] of Object.entries(causes)) {
     assert.match(await node(['migrate.mjs'], { VTQ_BINARY: join(cwd, name) }), cause);
   }
+});
+
+test('a directory named vtq is not reported as a program', async () => {
+  const bare = join(directory, 'bare');
+  await mkdir(join(bare, 'vtq'), { recursive: true });
+  await require('esbuild').build({ absWorkingDir: cwd, entryPoints: ['migrate.mjs'], bundle: true, platform: 'node', outdir: bare });
+
+  for (const env of [{ PATH: bare }, { VTQ_BINARY: join(bare, 'vtq') }]) {
+    assert.match(await node([join(bare, 'migrate.js')], env), /install the package/);
+  }
+});
+
+test('build and pack need only the programs and the Bash builtins of macOS', async () => {
+  const [PATH, VTQ_CLIENTS, BASH_ENV, output] = ['bin', 'clients', 'bashrc', 'output'].map((name) => join(directory, 'macos', name));
+  await mkdir(PATH, { recursive: true });
+  // Add a program to this list only if macOS has it.
+  for (const name of 'bash cat cksum cp cut dirname find install ln mkdir mktemp node npm rm sh sort tar touch'.split(' ')) {
+    const paths = process.env.PATH.split(delimiter).map((folder) => join(folder, name));
+    await symlink(paths.find(existsSync), join(PATH, name));
+  }
+  // The handler also detects a missing command whose exit status the script ignores.
+  await writeFile(BASH_ENV, `((BASH_VERSINFO < 4)) || enable -n compopt mapfile readarray
+    command_not_found_handle() { echo "$1" >>'${output}/missing'; return 127; }`);
+  // A cache that has only the dependencies makes the script compile the package.
+  const installed = join(import.meta.dirname, '../../../..');
+  await mkdir(join(VTQ_CLIENTS, basename(installed)), { recursive: true });
+  for (const name of ['installed', 'node_modules']) await symlink(join(installed, name), join(VTQ_CLIENTS, basename(installed), name));
+
+  await command(join(import.meta.dirname, '../scripts/pack'), [output, program], { env: { ...process.env, PATH, VTQ_CLIENTS, BASH_ENV } });
+
+  assert.deepEqual((await readdir(output)).map((name) => dependency(name)[0]), ['vtq-postgres', `vtq-postgres-${process.platform}-${process.arch}`]);
 });
 
 test('publint and attw accept the package', async () => {
