@@ -93,6 +93,7 @@ jobs:
           build=(docker buildx build --build-context build=dist/image --tag "$tag")
           "${build[@]}" --load .
           docker run --rm "$tag" --version
+          docker run --rm --workdir /usr/share/doc/vtq --entrypoint head "$tag" LICENSE-DEPENDENCIES LICENSE-GLIBC
           docker login --username "$USERNAME" --password-stdin "${IMAGE%%/*}" <<<"$PASSWORD"
           "${build[@]}" --platform linux/amd64,linux/arm64 --push .
 
