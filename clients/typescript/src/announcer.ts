@@ -2,16 +2,16 @@
 
 import { closeSync, openSync, writeSync } from 'node:fs';
 
-import type { Channel } from './channel.js';
+import type { Link } from './channel.js';
 
 export class Announcer {
-  readonly #channel: Channel;
+  readonly #channel: Link;
   readonly #word = Buffer.alloc(8);
   /** The engine's marker, which is much cheaper to write than the socket. */
   #marker: number | undefined;
   #lastId = 0;
 
-  constructor(channel: Channel) {
+  constructor(channel: Link) {
     this.#channel = channel;
   }
 

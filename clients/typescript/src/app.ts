@@ -2,21 +2,36 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import type { DeclaredJob } from './declaration.js';
 import { migrate } from './engine.js';
 import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
-import { Definition, type Handler, type Job, type JobOptions, type Middleware } from './job.js';
+import { Definition, type Handler, type Job, type JobOptions, type Middleware, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
 import { checkOptions, type QueueOptions, toSql } from './options.js';
+import type { SurvivesJson } from './payload.js';
 import { PROTOCOL } from './protocol.js';
-import { type Application, runWorker, type Summary, type WorkerOptions } from './worker.js';
+import { databaseOf, type DatabaseSettings } from './settings.js';
+import { APPLICATION, type Application, runWorker, type Summary, type WorkerOptions } from './worker.js';
 
 export interface AppOptions extends Hooks {
   /** The database for `migrate` and `run`. The default is the environment variable `DATABASE_URL`. */
   databaseUrl?: string;
+  /**
+   * Replaces `databaseUrl` with the settings that you pass to node-postgres or postgres.js. `ssl: true` verifies the
+   * server's certificate, and `ssl.ca`, `ssl.cert` and `ssl.key` are PEM text. A password cannot be a function.
+   */
+  database?: string | DatabaseSettings;
   /** Options by queue name. `migrate` and `run` apply them. */
   queues?: Record<string, QueueOptions>;
 }
+
+/**
+ * The payload's type in options. The compiler checks them before a handler that has an unannotated parameter, so the
+ * payload is not yet known then.
+ */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-invalid-void-type -- `void` is the default payload.
+type SoFar<Payload> = [Payload] extends [void] ? any : Payload;
 
 /** A set of jobs. */
 export class App {
@@ -27,27 +42,49 @@ export class App {
 
   constructor(options: AppOptions = {}) {
     if (typeof options !== 'object') throw new TypeError('App takes an object, such as { databaseUrl }');
-    this.#options = checkOptions('App', options, ['databaseUrl', 'queues', ...HOOK_OPTIONS]);
+    this.#options = checkOptions('App', options, ['databaseUrl', 'database', 'queues', ...HOOK_OPTIONS]);
+    if ('database' in this.#options && 'databaseUrl' in this.#options) throw new TypeError('App takes database or databaseUrl, not both');
     this.#hooks = hooksOf(this.#options);
   }
 
   /** Defines a job whose payload is validated by a Standard Schema, such as one from Zod or Valibot. */
   job<Schema extends StandardSchemaV1, Result = unknown>(
     kind: string,
-    options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>> & { schema: Schema },
+    options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>> &
+      ScheduleFor<StandardSchemaV1.InferInput<Schema>> & { schema: Schema },
     handler: Handler<StandardSchemaV1.InferOutput<Schema>, Result>,
   ): Job<StandardSchemaV1.InferInput<Schema>, Awaited<Result>>;
   /** Defines a job whose payload has the type of the handler's first parameter. */
-  job<Payload = void, Result = unknown>(
-    kind: string,
-    options: JobOptions<NoInfer<Payload>>,
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- `Known` keeps options from fixing `Payload`.
+  job<Payload = void, Result = unknown, Known = SoFar<Payload>>(
+    kind: string & NoInfer<SurvivesJson<Payload>>,
+    options: JobOptions<NoInfer<Known>> & NoInfer<ScheduleFor<Payload>>,
     handler: Handler<Payload, Result>,
   ): Job<Payload, Awaited<Result>>;
-  job<Payload = void, Result = unknown>(kind: string, handler: Handler<Payload, Result>): Job<Payload, Awaited<Result>>;
+  job<Payload = void, Result = unknown>(
+    kind: string & NoInfer<SurvivesJson<Payload>>,
+    handler: Handler<Payload, Result>,
+  ): Job<Payload, Awaited<Result>>;
   job(kind: string, second: JobOptions | Handler<unknown>, third?: Handler<unknown>): Job {
     if (typeof second === 'function' && third) throw new TypeError(`job ${inspect(kind)} takes its handler last`);
     const [options, handler] = typeof second === 'function' ? [{}, second] : [second, third];
-    const job = new Definition(kind, options, handler, this.#middleware);
+    return this.#add(new Definition(kind, options, checkHandler(kind, handler), this.#middleware));
+  }
+
+  /** Attaches the handler of a declared job. The returned job also works with the test helper `run`. */
+  handle<Payload, Result, Decoded, Received>(
+    declared: DeclaredJob<Payload, Result, Decoded, Received>,
+    handler: NoInfer<Handler<Decoded, Result | PromiseLike<Result>>>,
+    options: NoInfer<Pick<JobOptions<Payload, Decoded>, 'onDeadLetter'>> = {},
+  ): Job<Payload, Result, Received> {
+    const job: unknown = declared;
+    if (!(job instanceof Definition)) throw new TypeError('the first argument of app.handle must be a job that declareJob has returned');
+    const checked = checkOptions('app.handle', options, ['onDeadLetter']) as JobOptions;
+    return this.#add(job.withHandler(checkHandler(job.kind, handler), checked, this.#middleware)) as Job<Payload, Result, Received>;
+  }
+
+  #add(job: Definition): Job {
+    const { kind } = job;
     const kinds = this.#jobs.get(job.queue) ?? new Map<string, Definition>();
     if (kinds.has(kind)) throw new TypeError(`queue ${inspect(job.queue)} already has a job of the kind ${inspect(kind)}`);
     this.#jobs.set(job.queue, kinds.set(kind, job));
@@ -61,21 +98,23 @@ export class App {
 
   /** Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions. */
   async migrate(): Promise<void> {
-    await migrate(this.#options.databaseUrl, stringify(await this.#manifest(), 'the option', true));
+    await migrate(databaseOf(this.#options.database ?? this.#options.databaseUrl), stringify(await this.#manifest(), 'the option', true));
   }
 
   /** Runs a worker in this process until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
   async run(options: WorkerOptions = {}): Promise<Summary> {
-    return runWorker(await this.#application(), options);
+    return runWorker(await this[APPLICATION](), options);
   }
 
   /** @internal */
   async [TAKE_PART](part: Part): Promise<void> {
-    await takePart(await this.#application(), part);
+    await takePart(await this[APPLICATION](), part);
   }
 
-  async #application(): Promise<Application> {
-    return { databaseUrl: this.#options.databaseUrl, manifest: await this.#manifest(), jobs: this.#jobs, hooks: this.#hooks };
+  /** @internal */
+  async [APPLICATION](): Promise<Application> {
+    const database = databaseOf(this.#options.database ?? this.#options.databaseUrl);
+    return { database, manifest: await this.#manifest(), jobs: this.#jobs, hooks: this.#hooks };
   }
 
   async #manifest(): Promise<object> {
@@ -99,4 +138,9 @@ export class App {
     const manifest = { protocol: PROTOCOL, queues, schedules: [...schedules.values()] };
     return subscriptions.length > 0 ? { ...manifest, subscriptions } : manifest;
   }
+}
+
+function checkHandler(kind: string, handler: unknown): Handler<unknown> {
+  if (typeof handler !== 'function') throw new TypeError(`job ${inspect(kind)} needs a handler function as its last argument`);
+  return handler as Handler<unknown>;
 }

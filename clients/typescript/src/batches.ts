@@ -6,8 +6,7 @@ import { type Connection, executorOf, query } from './connection.js';
 import { checkId } from './id.js';
 import { type Message, Prepared } from './job.js';
 import { checkOptions } from './options.js';
-import { BATCH_HEADER } from './protocol.js';
-import { type Encoded, idColumn, OPTION_COLUMNS, recordOf, SHARED_ARGUMENTS } from './send.js';
+import { describe, type Encoded } from './send.js';
 
 export interface BatchOptions {
   /** A label for people. It need not be unique. */
@@ -53,26 +52,22 @@ const STATUS = `SELECT json_build_object('batchId', s.batch_id::text, 'name', s.
 FROM vtq.batch_status($1::text::bigint) AS s`;
 
 /** The seal reads the result of the sends, so it runs after them. */
-const fanOutSql = (id: string): string => `WITH batch AS MATERIALIZED (SELECT ${NEW_BATCH} AS id),
-sent AS MATERIALIZED (
-  SELECT count(${id}) AS members
-  FROM batch, jsonb_to_recordset($4::text::jsonb) AS o (${OPTION_COLUMNS}, messages text[], headers text),
-  vtq.send_batch_report(o.queue, o.messages::jsonb[],
-    array_fill(o.headers::jsonb || jsonb_build_object('${BATCH_HEADER}', batch.id), ARRAY[cardinality(o.messages)]),
-    ${SHARED_ARGUMENTS}, unique_keys => o.unique_key, group_keys => o.group_key, exclusive_keys => o.exclusive_key) AS s
-)
-SELECT batch.id::text AS value FROM batch, sent WHERE vtq.batch_seal(batch.id + 0 * sent.members) IS NOT NULL`;
+const FAN_OUT = `WITH b AS MATERIALIZED (SELECT ${NEW_BATCH} AS id)
+SELECT b.id::text AS value FROM b
+WHERE vtq.batch_seal(b.id + 0 * (SELECT count(*) FROM vtq.enqueue($4::text::jsonb, jsonb_build_object('batch_id', b.id)))) IS NOT NULL`;
 
 /** Atomically creates a batch, enqueues the results of `job.prepare` as its members, and seals it. Returns its ID. */
 export async function fanOut(connection: Connection, members: Iterable<Message>, options: BatchOptions = {}): Promise<string> {
   executorOf(connection);
-  const sends = await combine(members);
-  const records = sends.map((send) => ({
-    ...recordOf(send),
-    messages: send.messages.map(({ json }) => json),
-    headers: send.headers,
-  }));
-  return value(connection, fanOutSql(idColumn(sends)), [...(await argumentsOf(options)), JSON.stringify(records)]);
+  const descriptions: string[] = [];
+  for (const member of members) {
+    const send = await encode('a member', member);
+    if (send.options.batchId !== undefined) {
+      throw new TypeError(`fanOut creates a new batch, so job ${inspect(member.kind)} cannot have the option batchId`);
+    }
+    descriptions.push(describe(send));
+  }
+  return value(connection, FAN_OUT, [...(await argumentsOf(options)), `[${descriptions.join()}]`]);
 }
 
 /** Creates an open batch, and returns its ID. Add members with the send option `batchId`, and then seal it. */
@@ -101,23 +96,6 @@ async function value(connection: Connection, sql: string, values: (string | null
   return row.value;
 }
 
-/** Combines consecutive members into one bulk send if they have the same queue, headers and options. */
-async function combine(members: Iterable<Message>): Promise<Encoded[]> {
-  const sends: Encoded[] = [];
-  let previous: string | undefined;
-  for (const member of members) {
-    const send = await encode('a member', member);
-    if (send.options.batchId !== undefined) {
-      throw new TypeError(`fanOut creates a new batch, so job ${inspect(member.kind)} cannot have the option batchId`);
-    }
-    const shared = JSON.stringify([recordOf({ ...send, messages: [] }), send.headers]);
-    if (shared === previous) sends.at(-1)?.messages.push(...send.messages);
-    else sends.push(send);
-    previous = shared;
-  }
-  return sends;
-}
-
 async function argumentsOf(options: BatchOptions): Promise<(string | null)[]> {
   const { name = null, onEnd, onSuccess } = checkOptions('a batch', options, ['name', 'onEnd', 'onSuccess']);
   if (name !== null && typeof name !== 'string') throw new TypeError(`name is ${inspect(name)}: it must be a string`);
@@ -130,9 +108,7 @@ async function followUp(name: string, message: Message | undefined): Promise<str
   const options = Object.entries({ ...send.options, ...send.messages[0]?.keys });
   const other = options.find(([option, setting]) => setting !== false && !FOLLOW_UP_OPTIONS.includes(option));
   if (other) throw new TypeError(`job ${inspect(message.kind)} is a follow-up, which does not support the option ${other[0]}`);
-  // The payload and the headers are already JSON text, and parsing them could round their numbers.
-  const payload = send.messages.map(({ json }) => json).join();
-  return `${JSON.stringify(recordOf(send)).slice(0, -1)},"message":${payload},"headers":${send.headers}}`;
+  return describe(send);
 }
 
 function encode(what: string, message: Message): Promise<Encoded> {

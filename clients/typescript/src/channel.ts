@@ -5,6 +5,9 @@ import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
 // Fake timers in an application's tests replace the global function.
 const nextTurn = setImmediate;
 
+/** What a dispatcher needs to exchange frames. */
+export type Link = Pick<Channel, 'listen' | 'send' | 'sendNow'>;
+
 /** The socket to the engine. A line has a JSON object, and can continue with a tab and a payload. */
 export class Channel {
   readonly #socket: Duplex;

@@ -16,7 +16,7 @@ import { describeExit, startProgram } from './engine.js';
 import { EngineError } from './errors.js';
 import { type Description, type Part, TAKE_PART } from './handler-process.js';
 import { SIGNALS } from './signals.js';
-import type { WorkerOptions } from './worker.js';
+import { APPLICATION, type Application, type WorkerOptions } from './worker.js';
 
 const USAGE = `Usage: vtq-postgres migrate FILE[:EXPORT]
        vtq-postgres start FILE[:EXPORT] [OPTIONS]
@@ -33,6 +33,7 @@ Options:
   --processes N      Handler processes, which share the concurrency (default: 1)
   --max-jobs N       Replace a handler process after this many jobs
   --max-memory-mb N  Replace a handler process whose resident memory exceeds this many mebibytes
+  --reload           Restart when a source file under the current directory changes
 
 Other options are passed to \`vtq start\`.`;
 
@@ -40,6 +41,7 @@ class UsageError extends Error {}
 
 interface LoadedApp {
   migrate(): Promise<void>;
+  [APPLICATION]?(): Promise<Application>;
   [TAKE_PART](part: Part): Promise<void>;
 }
 
@@ -76,12 +78,14 @@ async function launch(): Promise<number> {
   if (answer === '' && code === 0 && !child.killed) throw new UsageError('the module has exited the process while it was loaded');
   if (answer === '' || child.killed) return child.killed ? 0 : (code ?? 2);
 
-  const { binary, args, env: environment } = JSON.parse(answer) as Description;
+  const { binary, args, env: environment, certificates = {} } = JSON.parse(answer) as Description;
   // A handler process loads the module again, so it gets the variables that the first load has seen.
-  const changed = Object.keys({ ...process.env, ...environment }).filter((name) => environment[name] !== process.env[name]);
+  const changed = Object.keys({ ...process.env, ...environment, ...certificates }).filter(
+    (name) => name in certificates || environment[name] !== process.env[name],
+  );
   environment.VTQ_HANDLER_ENV = JSON.stringify(Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null])));
   const words = ['start', '--exit-with-parent', ...args, '--spawn', process.execPath, ...commandLine];
-  const engine = startProgram(binary, words, { env: environment, stdio: 'inherit' });
+  const engine = startProgram(binary, words, { env: environment, stdio: 'inherit' }, certificates);
   child = engine.child;
   const exit = await engine.exit;
   // A signal can reach the engine before it has installed its handlers.
@@ -111,6 +115,9 @@ async function load(path: string): Promise<LoadedApp> {
   const candidates = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
   const app = candidates.find((candidate) => TAKE_PART in Object(candidate));
   if (!app) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
+  if ((await (app as LoadedApp)[APPLICATION]?.())?.jobs.size === 0) {
+    throw new UsageError(`the App in ${file} has no job: that file must import every module that calls app.job or app.handle`);
+  }
   return app as LoadedApp;
 }
 

@@ -8,7 +8,7 @@ interface PostgresJs {
   unsafe(sql: string, values: any[]): PromiseLike<any>;
 }
 interface Drizzle {
-  _: { session: { prepareQuery(...args: any[]): { execute(): Promise<any> } } };
+  execute(query: any): PromiseLike<any>;
 }
 interface Kysely {
   executeQuery(query: any): Promise<{ rows: any[] }>;
@@ -16,55 +16,114 @@ interface Kysely {
 interface Prisma {
   $queryRawUnsafe(sql: string, ...values: any[]): PromiseLike<any>;
 }
+interface Knex {
+  raw(sql: string, values: any): PromiseLike<any>;
+}
+interface Sequelize {
+  getQueryInterface(): unknown;
+  query(sql: string, options: any): Promise<any>;
+}
+interface SequelizeTransaction {
+  afterCommit(hook: any): unknown;
+}
 /* eslint-enable @typescript-eslint/no-explicit-any */
 
-/** A client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely or Prisma. */
-export type Connection = NodePostgres | PostgresJs | Drizzle | Kysely | Prisma;
+/** A client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM. */
+export type Connection = NodePostgres | PostgresJs | Drizzle | Kysely | Prisma | Knex | Sequelize | SequelizeTransaction;
 
-const INVALID_SCHEMA_NAME = '3F000';
+type Values = (string | null)[];
+type Executor = (sql: string, values: Values) => PromiseLike<unknown>;
+
+const MARKER = 'vtq-rows:';
+const ADVICE: Record<string, string> = {
+  '3F000': 'vtq is not installed in this database: call app.migrate() first',
+  '42883': "this database's vtq schema may be older than the package: call app.migrate() first",
+};
 
 /**
- * Drivers convert types differently, and ORMs may rename columns. Statements therefore take and return only text,
- * and their column names are single words.
+ * Runs a SELECT, whose parameters are text. Drivers and plugins rename columns, convert values and reshape results.
+ * The rows therefore travel as one string, which is found by its prefix and which no plugin takes for JSON.
  */
-export async function query<Row>(connection: Connection, sql: string, values: (string | null)[]): Promise<Row[]> {
+export async function query<Row>(connection: Connection, sql: string, values: Values): Promise<Row[]> {
+  let result: unknown;
   try {
-    const result = (await executorOf(connection)(sql, values)) as Row[] | { rows: Row[] };
-    return Array.isArray(result) ? result : result.rows;
+    result = await executorOf(connection)(`SELECT '${MARKER}' || coalesce(json_agg(r.*), '[]')::text AS vtq FROM (${sql}) AS r`, values);
   } catch (error) {
     explainMissingSchema(error);
     throw error;
   }
+  const found = new Set([result]);
+  for (const item of found) {
+    const value: unknown = Buffer.isBuffer(item) ? item.toString() : item;
+    if (typeof value === 'string' && value.startsWith(MARKER)) return JSON.parse(value.slice(MARKER.length)) as Row[];
+    if (typeof value !== 'object' || value === null) continue;
+    for (const child of value instanceof Map ? value.values() : Object.values(value)) found.add(child);
+  }
+  throw new TypeError("the statement has run, but the connection's result transform has removed its only column");
 }
 
 /** Returns a function that runs a statement on the connection. Throws `TypeError` for any other value. */
-export function executorOf(connection: unknown): (sql: string, values: (string | null)[]) => PromiseLike<unknown> {
-  const db = Object(connection) as NodePostgres & PostgresJs & Drizzle & Kysely & Prisma;
-  const candidate: Partial<typeof db> = db;
-  if (typeof candidate.$queryRawUnsafe === 'function') return (sql, values) => db.$queryRawUnsafe(sql, ...values);
-  if (typeof candidate.unsafe === 'function') return (sql, values) => db.unsafe(sql, values);
-  if (typeof candidate.query === 'function') return (sql, values) => db.query(sql, values);
-  if (typeof candidate.executeQuery === 'function') {
-    return (sql, values) => {
-      const node = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
-      return db.executeQuery({ sql, parameters: values, query: node, queryId: { queryId: 'vtq' } });
-    };
+export function executorOf(connection: unknown): Executor {
+  const db = Object(connection) as NodePostgres & PostgresJs & Drizzle & Kysely & Prisma & Knex;
+  if (hasMethod(db, '$queryRawUnsafe')) return (sql, values) => db.$queryRawUnsafe(sql, ...values);
+  if (hasMethod(db, 'unsafe')) return onPostgresJs(db);
+  if (hasMethod(db, 'getQueryInterface')) return onSequelize(connection as Sequelize);
+  if (hasMethod(db, 'afterCommit') && 'sequelize' in db) return onSequelize(db.sequelize as Sequelize, db);
+  if (hasMethod(db, 'raw') && hasMethod(db, 'queryBuilder')) return onKnex(db);
+  if (hasMethod(db, 'query')) return (sql, values) => db.query(sql, values);
+  if (hasMethod(db, 'executeQuery')) return onKysely(db);
+  if (hasMethod(db, 'execute') && hasMethod(db, 'select')) {
+    // `execute` takes an `SQLWrapper`, and compiles it with `toQuery`.
+    return (sql, params) => db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) });
   }
-  if (candidate._?.session) return (sql, values) => db._.session.prepareQuery({ sql, params: values }).execute();
   throw new TypeError(
-    'the first argument must be a client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely or Prisma',
+    'the first argument must be a client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM',
   );
 }
 
-/** Adds the remedy to the driver's error if the schema `vtq` does not exist. */
+export function hasMethod(object: object, name: string): boolean {
+  return typeof Reflect.get(object, name) === 'function';
+}
+
+function onPostgresJs(db: PostgresJs): Executor {
+  return (sql, values) => {
+    const pending: PromiseLike<unknown> & { raw?(): PromiseLike<unknown> } = db.unsafe(sql, values);
+    // `raw` bypasses the parsers and the value transform.
+    return pending.raw?.() ?? pending;
+  };
+}
+
+function onSequelize(db: Sequelize, transaction?: object): Executor {
+  // Without the key `transaction`, Sequelize uses the one in the asynchronous context.
+  return (sql, bind) => db.query(sql, { bind, raw: true, useMaster: true, ...(transaction && { transaction }) });
+}
+
+function onKnex(db: Knex): Executor {
+  return (sql, values) => {
+    const bindings = Array.from(sql.matchAll(/\$(\d+)/g), (match) => values[Number(match[1]) - 1]);
+    return db.raw(sql.replace(/\$\d+/g, '?'), bindings);
+  };
+}
+
+function onKysely(db: Kysely & { withoutPlugins?(): Kysely }): Executor {
+  return (sql, parameters) => {
+    // This is the value of `CompiledQuery.raw`.
+    const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+    return (db.withoutPlugins?.() ?? db).executeQuery({ sql, parameters, query, queryId: { queryId: 'vtq' } });
+  };
+}
+
+/** Adds the remedy to the driver's error if the schema `vtq`, or one of its functions, does not exist. */
 function explainMissingSchema(error: unknown): void {
-  if (!(error instanceof Error)) return;
-  const { code, cause, message, stack } = error as Error & { code?: unknown; cause?: { code?: unknown } };
-  // Drizzle wraps the driver's error, and Prisma quotes the SQLSTATE in its message.
-  const isPrisma = code === 'P2010' && message.includes(`\`${INVALID_SCHEMA_NAME}\``);
-  if (!isPrisma && code !== INVALID_SCHEMA_NAME && cause?.code !== INVALID_SCHEMA_NAME) return;
-  const explained = `${message}\nvtq is not installed in this database: call app.migrate() first`;
-  Reflect.set(error, 'message', explained);
-  // Node.js prints the stack, which has its own copy of the message.
-  Reflect.set(error, 'stack', stack?.replace(message, () => explained));
+  // In Jest, a driver's error can belong to another realm.
+  const { code, cause, original, message, stack } = Object(error) as Error & Record<'code' | 'cause' | 'original', { code?: unknown } | undefined>;
+  if (typeof message !== 'string') return;
+  // Drizzle and Sequelize wrap the driver's error, and Prisma quotes the SQLSTATE in its message.
+  const codes = [code, cause?.code, original?.code, /Code: `(\w{5})`/.exec(message)?.[1]];
+  const advice = Object.entries(ADVICE).find(([state]) => codes.includes(state))?.[1];
+  if (!advice) return;
+  const explained = `${message}\n${advice}`;
+  Reflect.set(error as object, 'message', explained);
+  // Node.js prints the stack, which usually has its own copy of the message.
+  Reflect.set(error as object, 'stack', stack?.includes(message) ? stack.replace(message, () => explained) : `${explained}\n${stack ?? ''}`);
 }

@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 
 import { Announcer } from './announcer.js';
-import type { Channel } from './channel.js';
+import type { Link } from './channel.js';
 import { Attempt } from './context.js';
 import { AttemptError, PayloadError, PermanentError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
@@ -42,10 +42,10 @@ export class Dispatcher {
   readonly #runs = new Map<number, Run>();
   readonly #jobs: Jobs;
   readonly #integrations: Integrations;
-  readonly #channel: Channel;
+  readonly #channel: Link;
   readonly #announcer: Announcer;
 
-  constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Channel) {
+  constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Link) {
     this.reporter = new Reporter(hooks, integrations.sentry);
     this.#jobs = jobs;
     this.#integrations = integrations;

@@ -1,10 +1,14 @@
 // Starts the engine, which is the `vtq` program.
 
 import { type ChildProcess, spawn, type SpawnOptions, type StdioOptions } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 
 import { EngineError } from './errors.js';
 import { binary, explainFailedStart } from './program.js';
+import type { Certificates, Database } from './settings.js';
 
 const DATABASE_VARIABLES = ['DATABASE_URL', 'VTQ_SHARD_URLS', 'PGHOST', 'PGHOSTADDR', 'PGPORT', 'PGDATABASE', 'PGSERVICE'];
 const URL_FLAG = /^--(database-url|shard-urls)/;
@@ -20,24 +24,24 @@ export interface Engine {
   exit: Promise<Exit>;
 }
 
-export function environmentOf(databaseUrl: string | undefined): NodeJS.ProcessEnv {
+export function environmentOf({ url, isExplicit }: Database): NodeJS.ProcessEnv {
   // The URL is not an argument, because `ps` shows arguments. VTQ_SHARD_URLS would override it.
-  const database = databaseUrl === undefined ? {} : { DATABASE_URL: databaseUrl, VTQ_SHARD_URLS: undefined };
-  return { ...process.env, ...database, VTQ_URL: undefined };
+  return { ...process.env, DATABASE_URL: url, ...(isExplicit && { VTQ_SHARD_URLS: undefined }), VTQ_URL: undefined };
 }
 
-export function warnWithoutDatabase(databaseUrl: string | undefined, args: string[]): void {
-  const env = environmentOf(databaseUrl);
+export function warnWithoutDatabase(database: Database, args: string[]): void {
+  const env = environmentOf(database);
   if (DATABASE_VARIABLES.some((name) => env[name]) || args.some((arg) => URL_FLAG.test(arg))) return;
   console.warn("vtq: no database URL is set, so the worker uses libpq's defaults: set DATABASE_URL, or pass databaseUrl to App");
 }
 
-export function startEngine(databaseUrl: string | undefined, args: string[], stdio: StdioOptions): Engine {
-  return startProgram(binary(), args, { stdio, env: environmentOf(databaseUrl) });
+export function startEngine(database: Database, args: string[], stdio: StdioOptions): Engine {
+  return startProgram(binary(), args, { stdio, env: environmentOf(database) }, database.certificates);
 }
 
-export function startProgram(path: string, args: string[], options: SpawnOptions): Engine {
-  const child = spawn(path, args, options);
+export function startProgram(path: string, args: string[], options: SpawnOptions, certificates: Certificates): Engine {
+  const files = writeCertificates(certificates);
+  const child = spawn(path, args, { ...options, env: { ...options.env, ...files.env } });
   const exit = new Promise<Exit>((resolve, reject) => {
     child.on('close', (code, signal) => {
       resolve({ code, signal });
@@ -46,15 +50,30 @@ export function startProgram(path: string, args: string[], options: SpawnOptions
       reject(new EngineError(`could not start ${path} (${cause.message}): ${explainFailedStart(path, cause)}`, { cause }));
     });
   });
-  return { child, exit };
+  return { child, exit: exit.finally(files.remove) };
+}
+
+/** The engine reads certificates from files, again for each connection. Only this user can read them. */
+function writeCertificates(certificates: Certificates): { env: NodeJS.ProcessEnv; remove: () => void } {
+  const entries = Object.entries(certificates).filter(([, pem]) => pem);
+  if (entries.length === 0) return { env: {}, remove: () => undefined };
+  // A private key stays in memory if the system has a file system there.
+  const directory = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'vtq-'));
+  const remove = (): void => {
+    process.off('exit', remove);
+    rmSync(directory, { recursive: true, force: true });
+  };
+  process.on('exit', remove);
+  for (const [name, pem] of entries) writeFileSync(join(directory, name), pem, { mode: 0o600 });
+  return { env: Object.fromEntries(entries.map(([name]) => [name, join(directory, name)])), remove };
 }
 
 export function describeExit({ code, signal }: Exit): string {
   return signal ? `vtq was killed by ${signal}` : `vtq exited with code ${String(code)}`;
 }
 
-export async function migrate(databaseUrl: string | undefined, manifest: string): Promise<void> {
-  const { child, exit } = startEngine(databaseUrl, ['migrate', '--manifest', '-'], ['pipe', 'ignore', 'pipe']);
+export async function migrate(database: Database, manifest: string): Promise<void> {
+  const { child, exit } = startEngine(database, ['migrate', '--manifest', '-'], ['pipe', 'ignore', 'pipe']);
   // If the program exits without reading its input, the exit status reports why.
   child.stdin?.on('error', () => undefined).end(manifest);
   const [status, errors] = await Promise.all([exit, child.stderr ? text(child.stderr) : '']);

@@ -7,7 +7,9 @@ import { Channel } from './channel.js';
 import { Dispatcher, loadIntegrations } from './dispatcher.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
+import { startUp } from './hooks.js';
 import { binary } from './program.js';
+import type { Certificates } from './settings.js';
 import { onStopRequest } from './signals.js';
 import { type Application, argumentsOf, workerManifest, type WorkerOptions } from './worker.js';
 
@@ -26,6 +28,7 @@ export interface Description {
   binary: string;
   args: string[];
   env: NodeJS.ProcessEnv;
+  certificates?: Certificates;
 }
 
 /** How long open handles, such as an error tracker's last request, may delay the exit. */
@@ -37,6 +40,8 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
     process.exit(0);
   }
   const integrations = await loadIntegrations();
+  // The engine sends no job before it has the manifest.
+  await startUp(app.hooks);
   const socket = new Socket({ fd });
   const channel = new Channel(socket);
   const dispatcher = new Dispatcher(app.jobs, app.hooks, integrations, channel);
@@ -46,13 +51,17 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
   });
   socket.on('close', () => {
     void dispatcher.close(new EngineError('this handler process is stopping'));
-    void dispatcher.reporter.flush().then(() => setTimeout(() => process.exit(0), EXIT_MS).unref());
+    const { reporter } = dispatcher;
+    void reporter
+      .shutDown()
+      .then(() => reporter.flush())
+      .then(() => setTimeout(() => process.exit(0), EXIT_MS).unref());
   });
   channel.send(workerManifest(app));
 }
 
 function describe(app: Application, options: WorkerOptions): Description {
   const args = argumentsOf(options, app.jobs);
-  warnWithoutDatabase(app.databaseUrl, args);
-  return { binary: binary(), args, env: environmentOf(app.databaseUrl) };
+  warnWithoutDatabase(app.database, args);
+  return { binary: binary(), args, env: environmentOf(app.database), certificates: app.database.certificates };
 }

@@ -12,7 +12,13 @@ type LogMethod = (fields: Record<string, unknown>, message: string) => unknown;
 /** A logger with the methods of pino. */
 export type Logger = Record<LogFrame['level'], LogMethod>;
 
+type ProcessHooks = (() => unknown) | readonly (() => unknown)[];
+
 export interface Hooks {
+  /** Awaited in each process that runs handlers, before its first job. An error stops the worker. */
+  onStartup?: ProcessHooks;
+  /** Awaited in each process that runs handlers, after its last job. Several hooks run in reverse order. */
+  onShutdown?: ProcessHooks;
   /** Receives the worker's log and each failed attempt. The default prints them on standard error. */
   logger?: Logger;
   /** Called once, when the worker has connected to the database. */
@@ -33,7 +39,8 @@ export interface Failure {
 
 const FLUSH_MS = 10_000;
 const FUNCTIONS = ['onReady', 'onError', 'onDeadLetter'] as const;
-export const HOOK_OPTIONS = ['logger', ...FUNCTIONS];
+const PROCESS_HOOKS = ['onStartup', 'onShutdown'] as const;
+export const HOOK_OPTIONS = ['logger', ...FUNCTIONS, ...PROCESS_HOOKS];
 
 /** Returns the hooks among the options. */
 export function hooksOf(options: Hooks): Hooks {
@@ -41,11 +48,23 @@ export function hooksOf(options: Hooks): Hooks {
     const hook: unknown = options[name];
     if (hook !== undefined && typeof hook !== 'function') throw new TypeError(`${name} is ${inspect(hook)}: it must be a function`);
   }
+  for (const name of PROCESS_HOOKS) {
+    if (listOf(options[name]).every((hook: unknown) => typeof hook === 'function')) continue;
+    throw new TypeError(`${name} is ${inspect(options[name])}: it must be a function, or an array of functions`);
+  }
   const logger = options.logger as Partial<Logger> | null | undefined;
   if (logger !== undefined && (['debug', 'info', 'warn', 'error'] as const).some((level) => typeof logger?.[level] !== 'function')) {
     throw new TypeError('logger must have the methods debug, info, warn and error, as a pino logger does');
   }
   return Object.fromEntries(Object.entries(options).filter(([name]) => HOOK_OPTIONS.includes(name)));
+}
+
+export async function startUp(hooks: Hooks): Promise<void> {
+  for (const hook of listOf(hooks.onStartup)) await hook();
+}
+
+function listOf(hooks: ProcessHooks = []): (() => unknown)[] {
+  return [hooks].flat();
 }
 
 /** None of its methods throws or rejects. */
@@ -68,6 +87,10 @@ export class Reporter {
 
   async ready(): Promise<void> {
     await this.#call('onReady', () => this.#hooks.onReady?.());
+  }
+
+  async shutDown(): Promise<void> {
+    for (const hook of listOf(this.#hooks.onShutdown).reverse()) await this.#call('onShutdown', hook);
   }
 
   async failed({ error, ctx, outcome, callJobHook }: Failure): Promise<void> {

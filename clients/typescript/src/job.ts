@@ -19,10 +19,11 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
+import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type Scope } from './operations.js';
 import { isPattern, matches } from './patterns.js';
-import { Codec, decodeResult, type Json } from './payload.js';
+import { Codec, decodeResult, type Json, MISSING } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
-import { BATCH_HEADER, KIND_HEADER } from './protocol.js';
+import { KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
 import { withTraceHeaders } from './tracing.js';
 import { waitForResult } from './waiting.js';
@@ -45,6 +46,13 @@ export interface JobOptions<Payload = unknown, Decoded = Payload>
   onDeadLetter?: (payload: Decoded, error: unknown, ctx: Context) => unknown;
 }
 
+/** Requires a schedule to have a payload, unless the job can run without one. */
+export type ScheduleFor<Payload> = undefined extends Payload
+  ? unknown
+  : Record<string, never> extends Payload
+    ? unknown
+    : { schedule?: { payload: Payload } };
+
 export interface WaitOptions {
   /** With a timeout of 0, the result is checked once. */
   timeout: Duration;
@@ -60,8 +68,8 @@ export interface Message {
   readonly payload: unknown;
 }
 
-/** A kind of job, as defined by `App.job`. */
-export interface Job<Payload = unknown, Result = unknown> {
+/** A kind of job, as defined by `App.job` or `declareJob`. */
+export interface Job<Payload = unknown, Result = unknown, Received = Json<Result>> {
   readonly kind: string;
   readonly queue: string;
   /** Enqueues one job. If `connection` has an open transaction, the job commits or rolls back with it. */
@@ -74,16 +82,26 @@ export interface Job<Payload = unknown, Result = unknown> {
    * Waits for a job that was enqueued with `keepResult`, and returns the handler's return value. Rejects with
    * `ResultError` if the job has ended without a result, and with an error named `TimeoutError` if it has not ended in time.
    */
-  result(connection: Connection, msgId: string, options: WaitOptions): Promise<Json<Result>>;
+  result(connection: Connection, msgId: string, options: WaitOptions): Promise<Received>;
   /** Returns the latest progress, or `undefined` unless a running attempt has reported some. */
   progress(connection: Connection, msgId: string): Promise<Progress | undefined>;
   /** Returns a copy of a job that is defined on a queue pattern, for one of the matching queues. */
-  inQueue(queue: string): Job<Payload, Result>;
+  inQueue(queue: string): Job<Payload, Result, Received>;
+  /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
+  lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
+  /** Removes a queued or running job of this kind. Returns whether there was one. */
+  cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean>;
+  /** Returns a page of this kind's dead letters, newest first. */
+  deadLetters(connection: Connection, options?: DeadLetterOptions): Promise<JobInfo[]>;
+  /** Retries the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
+  retryDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number>;
+  /** Deletes the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
+  purgeDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number>;
 }
 
 const DEFAULT_OPTIONS = [...MESSAGE_OPTIONS, ...KEY_OPTIONS, ...UNIQUE_OPTIONS, 'keepResult'];
 const SEND_OPTIONS = [...DEFAULT_OPTIONS, ...TIME_OPTIONS, 'batchId'];
-const JOB_OPTIONS = ['queue', 'schema', 'schedule', 'subscribe', 'onDeadLetter', ...DEFAULT_OPTIONS];
+const JOB_OPTIONS = ['queue', 'schema', 'resultSchema', 'schedule', 'subscribe', 'onDeadLetter', ...DEFAULT_OPTIONS];
 /** The send options that a schedule or a subscription can store. */
 const STORED_OPTIONS: Record<'schedule' | 'subscribe', readonly string[]> = {
   schedule: [...MESSAGE_OPTIONS, ...KEY_OPTIONS],
@@ -110,6 +128,8 @@ export class Prepared implements Message {
   }
 }
 
+type DefinitionOptions = JobOptions & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
+
 export class Definition implements Job {
   readonly kind: string;
   readonly queue: string;
@@ -118,29 +138,33 @@ export class Definition implements Job {
   readonly schedule: Schedule | undefined;
   readonly #topics: readonly string[];
   readonly #schema: StandardSchemaV1 | undefined;
-  readonly #handler: Handler<unknown>;
+  readonly #options: DefinitionOptions;
+  readonly #handler: Handler<unknown> | undefined;
   readonly #onDeadLetter: JobOptions['onDeadLetter'];
   readonly #middleware: readonly Middleware[];
 
   constructor(
     kind: string,
-    options: JobOptions & { schema?: StandardSchemaV1 },
+    options: DefinitionOptions,
     handler: Handler<unknown> | undefined,
     middleware: readonly Middleware[],
   ) {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
-    if (typeof handler !== 'function') throw new TypeError(`${what} needs a handler function as its last argument`);
-    const { queue = 'default', schema, schedule, subscribe, onDeadLetter, ...defaults } = checkOptions(what, options, JOB_OPTIONS);
+    this.#options = checkOptions(what, options, JOB_OPTIONS);
+    const { queue = 'default', schema, resultSchema, schedule, subscribe, onDeadLetter, ...defaults } = this.#options;
     if (onDeadLetter !== undefined && typeof onDeadLetter !== 'function') throw new TypeError(`onDeadLetter of ${what} must be a function`);
-    if (schema && !('~standard' in schema)) throw new TypeError(`the schema of ${what} must implement Standard Schema`);
+    if ([schema, resultSchema].some((each) => each && !('~standard' in each))) {
+      throw new TypeError(`the schema of ${what} must implement Standard Schema`);
+    }
     for (const feature of ['schedule', 'subscribe'] as const) {
       if (options[feature] === undefined) continue;
       const other = isPattern(queue) ? 'a queue pattern' : Object.keys(defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
       if (other) throw new TypeError(`${what} cannot have both ${feature} and ${other}`);
     }
     // Reports an invalid duration now, instead of at the first send.
-    messageToSql({ ...defaults, headers: undefined });
+    toSql({ ...defaults, headers: undefined });
+    if (typeof defaults.keepResult !== 'boolean') seconds('keepResult', defaults.keepResult ?? 0);
 
     this.kind = kind;
     this.queue = queue;
@@ -181,7 +205,38 @@ export class Definition implements Job {
     if (options?.timeout === undefined) throw new TypeError("result needs a timeout, such as { timeout: '30s' }");
     const { timeout, signal } = checkOptions('result', options, ['timeout', 'signal']);
     const id = checkId('msgId', msgId);
-    return decodeResult(this.kind, await waitForResult(connection, this.queueName(), id, seconds('timeout', timeout), signal));
+    const text = await waitForResult(connection, this.queueName(), id, seconds('timeout', timeout), signal);
+    const { resultSchema } = this.#options;
+    return resultSchema ? new Codec(this.kind, resultSchema, 'result').decode(text ?? MISSING) : decodeResult(this.kind, text);
+  }
+
+  async lookup(connection: Connection, msgId: string): Promise<JobInfo | null> {
+    return lookup(connection, this.#scope(), msgId);
+  }
+
+  async cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean> {
+    return cancel(connection, this.#scope(), target);
+  }
+
+  async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {
+    return deadLetters(connection, this.#scope(), options);
+  }
+
+  async retryDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
+    return changeDeadLetters(connection, this.#scope(), 'retry', msgIds);
+  }
+
+  async purgeDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
+    return changeDeadLetters(connection, this.#scope(), 'purge', msgIds);
+  }
+
+  #scope(): Scope {
+    return { queue: this.queueName(), kind: this.kind };
+  }
+
+  /** Returns a copy of a declared job that has a handler. */
+  withHandler(handler: Handler<unknown>, options: Pick<JobOptions, 'onDeadLetter'>, middleware: readonly Middleware[]): Definition {
+    return new Definition(this.kind, { ...this.#options, ...options }, handler, middleware);
   }
 
   async progress(connection: Connection, msgId: string): Promise<Progress | undefined> {
@@ -192,7 +247,7 @@ export class Definition implements Job {
     if (typeof queue !== 'string' || isPattern(queue) || !matches(this.queue, queue)) {
       throw new TypeError(`job ${inspect(this.kind)} needs the name of a queue that matches ${inspect(this.queue)}, not ${inspect(queue)}`);
     }
-    return new Definition(this.kind, { ...this.defaults, queue, schema: this.#schema }, this.#handler, this.#middleware);
+    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#middleware);
   }
 
   /** Returns the job's queue, which must not be a pattern. */
@@ -209,14 +264,13 @@ export class Definition implements Job {
       if (options.visibleAt) merged.delay = options.delay;
       const headers: Record<string, unknown> = { ...this.defaults.headers, ...given };
       if (KIND_HEADER in headers) throw new TypeError(`the header ${KIND_HEADER} is reserved for the job's kind`);
-      headers[KIND_HEADER] = this.kind;
-      if (merged.batchId !== undefined) headers[BATCH_HEADER] = checkId('batchId', merged.batchId);
+      if (merged.batchId !== undefined) merged.batchId = checkId('batchId', merged.batchId);
       const keys = { uniqueKey, groupKey, exclusiveKey };
       const messages = Array.from(payloads, (payload) => {
         texts.push(this.codec.serialize(payload));
         return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload) };
       });
-      return { queue: this.queueName(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, texts };
+      return { ...this.#scope(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, texts };
     } catch (error) {
       return { error, texts };
     }
@@ -232,6 +286,7 @@ export class Definition implements Job {
 
   /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */
   run(payload: unknown, ctx: Context, saveContext?: () => void, index = 0): unknown {
+    if (!this.#handler) throw new TypeError(`job ${inspect(this.kind)} is only declared: use the job that app.handle returns`);
     const middleware = this.#middleware[index];
     if (middleware) {
       saveContext?.();

@@ -126,11 +126,9 @@ export function toSql(options: object): Record<string, unknown> {
   return Object.fromEntries(entries.map(([name, value]) => [snakeCase(name), valueToSql(name, value)]));
 }
 
-/** Like `toSql`, for the options of a message. SQL takes its backoff and timeout in the argument `policy`. */
-export function messageToSql({ backoff, timeout, keepResult, ...options }: SendOptions<never>): Record<string, unknown> {
-  const policy = backoff === undefined && timeout === undefined ? undefined : { backoff, timeout };
-  const keep = keepResult === undefined || typeof keepResult === 'boolean' ? undefined : seconds('keepResult', keepResult);
-  return toSql({ ...options, policy, keep, wantsResult: keepResult === true || keep !== undefined || undefined });
+/** Like `toSql`, for a schedule or a subscription. The manifest has their backoff and timeout in `policy`. */
+export function messageToSql({ backoff, timeout, ...options }: SendOptions<never>): Record<string, unknown> {
+  return toSql({ ...options, policy: backoff === undefined && timeout === undefined ? undefined : { backoff, timeout } });
 }
 
 function snakeCase(name: string): string {

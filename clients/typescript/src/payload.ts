@@ -10,6 +10,24 @@ export type Json<Value> = Value extends { toJSON(): infer Converted }
     ? { [Key in keyof Value]: Json<Value[Key]> }
     : Value;
 
+/** Rejects a payload type that JSON does not preserve. The compiler's error shows the text. */
+export type SurvivesJson<Payload> = [Arrived<Payload>] extends [Payload]
+  ? unknown
+  : { 'the payload arrives as JSON, so a Date is a string: use JSON types, or give the job a schema': never };
+
+/** Like `Json`, but also removes the values that a send rejects. The depth is limited for recursive types. */
+type Arrived<Value, Depth extends unknown[] = []> = Depth['length'] extends 8
+  ? Value
+  : Value extends { toJSON(): infer Converted }
+    ? Converted
+    : Value extends bigint | symbol | ((...args: never[]) => unknown)
+      ? null
+      : Value extends string | number | boolean
+        ? Value
+        : Value extends object
+          ? { [Key in keyof Value]: Arrived<Value[Key], [...Depth, unknown]> }
+          : Value;
+
 export function encodeResult(kind: string, result: unknown): string {
   return stringify(result, `the result of job ${JSON.stringify(kind)}`, false);
 }
@@ -24,13 +42,16 @@ export function decodeResult(kind: string, text: string | null): unknown {
   });
 }
 
+/** The stored form of a missing payload. A schema that rejects it is asked about `undefined`. */
+export const MISSING = '{}';
+
 /** Converts the payloads of one job to and from JSON text. */
 export class Codec {
   readonly #what: string;
   readonly #schema: StandardSchemaV1 | undefined;
 
-  constructor(kind: string, schema: StandardSchemaV1 | undefined) {
-    this.#what = `the payload of job ${JSON.stringify(kind)}`;
+  constructor(kind: string, schema: StandardSchemaV1 | undefined, part: 'payload' | 'result' = 'payload') {
+    this.#what = `the ${part} of job ${JSON.stringify(kind)}`;
     this.#schema = schema;
   }
 
@@ -48,8 +69,11 @@ export class Codec {
   /** Returns the payload, or a promise of it if the job's schema is asynchronous. */
   decode(text: string): unknown {
     if (!this.#schema) return parse(text, this.#rejectInexact);
-    const result = this.#schema['~standard'].validate(parse(text));
-    return 'then' in result ? Promise.resolve(result).then(this.#valueOf) : this.#valueOf(result);
+    const standard = this.#schema['~standard'];
+    return andThen(standard.validate(parse(text)), (result) => {
+      if (!result.issues || text !== MISSING) return this.#valueOf(result);
+      return andThen(standard.validate(undefined), (second) => this.#valueOf(second.issues ? result : second));
+    });
   }
 
   readonly #rejectInexact = (digits: string): never => {
@@ -63,6 +87,12 @@ export class Codec {
     if (!result.issues) return result.value;
     throw new PayloadError(`${this.#what} does not match its schema: ${result.issues.map(describe).join('; ')}`);
   };
+}
+
+type Validation = StandardSchemaV1.Result<unknown>;
+
+function andThen(result: Validation | Promise<Validation>, next: (result: Validation) => unknown): unknown {
+  return 'then' in result ? Promise.resolve(result).then(next) : next(result);
 }
 
 function describe({ path = [], message }: StandardSchemaV1.Issue): string {

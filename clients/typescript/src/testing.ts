@@ -13,6 +13,9 @@ import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
+export { runJobs, type RunJobsOptions } from './inline.js';
+export { type TransactionOf, withRollback } from './rollback.js';
+
 const PAGE = 1000;
 const FIND = `SELECT f.msg_id::text AS id, f.message::text AS payload
 FROM vtq.find($1::text, $2::text::jsonb, ${PAGE}, $3::text::bigint) AS f ORDER BY f.msg_id DESC`;
@@ -27,7 +30,7 @@ export async function run<Payload>(
   payload: NoInfer<Payload>,
   overrides: Partial<Context> = {},
 ): Promise<unknown> {
-  if (!(job instanceof Definition)) throw new TypeError('the first argument must be a job that App.job has returned');
+  if (!(job instanceof Definition)) throw new TypeError('the first argument must be a job that App.job or App.handle has returned');
   const { codec, defaults, kind, queue } = job;
   const result = await job.run(await codec.decode(await codec.encode(payload)), {
     queue,

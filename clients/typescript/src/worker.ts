@@ -4,20 +4,25 @@ import type { Duplex } from 'node:stream';
 import { inspect } from 'node:util';
 
 import { Channel } from './channel.js';
-import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
+import { declarations } from './declaration.js';
+import { Dispatcher, type Integrations, type Jobs, loadIntegrations } from './dispatcher.js';
 import { type Duration, seconds } from './duration.js';
 import { describeExit, type Exit, startEngine, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
-import { HOOK_OPTIONS, type Hooks, hooksOf, Reporter } from './hooks.js';
+import { HOOK_OPTIONS, type Hooks, hooksOf, Reporter, startUp } from './hooks.js';
 import { stringify } from './json.js';
 import { checkOptions } from './options.js';
 import { matches } from './patterns.js';
 import type { StateFrame } from './protocol.js';
+import type { Database } from './settings.js';
 import { onStopRequest, SIGNALS } from './signals.js';
+
+/** The key of the `App` method that returns its `Application`. */
+export const APPLICATION = Symbol.for('vtq.application');
 
 /** What a worker needs to know about its app. */
 export interface Application {
-  databaseUrl: string | undefined;
+  database: Database;
   manifest: object;
   jobs: Jobs;
   hooks: Hooks;
@@ -70,19 +75,28 @@ export async function runWorker(app: Application, options: WorkerOptions): Promi
 
 async function work(app: Application, options: WorkerOptions): Promise<Summary> {
   const args = ['start', `--socket-fd=${SOCKET_FD}`, ...argumentsOf(options, app.jobs)];
-  const manifest = workerManifest(app, { ownsProcess: !options.signal });
   const integrations = await loadIntegrations();
   if (options.signal?.aborted) return { ...NO_OUTCOMES };
 
-  warnWithoutDatabase(app.databaseUrl, args);
-  const { child, exit } = startEngine(app.databaseUrl, args, ['ignore', 'ignore', 'inherit', 'pipe']);
+  warnWithoutDatabase(app.database, args);
+  await startUp(app.hooks);
+  try {
+    return options.signal?.aborted ? { ...NO_OUTCOMES } : await serve(app, args, integrations, options.signal);
+  } finally {
+    await new Reporter(app.hooks, undefined).shutDown();
+  }
+}
+
+async function serve(app: Application, args: string[], integrations: Integrations, signal: AbortSignal | undefined): Promise<Summary> {
+  const manifest = workerManifest(app, { ownsProcess: !signal });
+  const { child, exit } = startEngine(app.database, args, ['ignore', 'ignore', 'inherit', 'pipe']);
   // Without a process ID the start has failed, and `exit` rejects.
   if (child.pid === undefined) await exit;
   const channel = new Channel(child.stdio[SOCKET_FD] as Duplex);
   const dispatcher = new Dispatcher(app.jobs, app.hooks, integrations, channel);
   channel.send(manifest);
 
-  const stopListening = onShutdown(options.signal, channel);
+  const stopListening = onShutdown(signal, channel);
   try {
     const status = await exit;
     return summaryOf(status, dispatcher.state);
@@ -100,11 +114,34 @@ export function workerManifest({ manifest, hooks }: Application, { ownsProcess =
 /** Returns the flags of `vtq start`. */
 export function argumentsOf(options: WorkerOptions, jobs: Jobs): string[] {
   const { queues = [...jobs.keys()], concurrency = 10, once, drainTimeout, grace, flags = [] } = options;
-  const args = [`--queues=${poolsOf(queues, concurrency, jobs)}`];
+  checkHasJobs(jobs);
+  const pools = poolsOf(queues, concurrency, jobs);
+  checkDeclarations(pools, jobs);
+  const args = [`--queues=${pools}`];
   if (once) args.push('--once');
   if (drainTimeout !== undefined) args.push(`--drain-timeout=${milliseconds('drainTimeout', drainTimeout)}`);
   if (grace !== undefined) args.push(`--grace=${milliseconds('grace', grace)}`);
   return [...args, ...flags];
+}
+
+export function checkHasJobs(jobs: Jobs): void {
+  if (jobs.size > 0) return;
+  const names = Array.from(declarations.values(), ({ kind }) => inspect(kind)).join(', ');
+  const declared = names && `. These jobs are only declared: ${names}`;
+  throw new TypeError(`the app has no job: define a job with app.job or app.handle, and import every module that does so${declared}`);
+}
+
+/** Rejects a worker that would serve the queue of a declared job without having its handler. */
+function checkDeclarations(pools: string, jobs: Jobs): void {
+  const served = pools.replace(/:[^;]*/g, '').match(/[\w*.-]+/g) ?? [];
+  for (const { queue, kind } of declarations.values()) {
+    if (!served.some((name) => matches(name, queue) || matches(queue, name))) continue;
+    if ([...jobs].some(([defined, kinds]) => kinds.has(kind) && matches(defined, queue))) continue;
+    throw new TypeError(
+      `job ${inspect(kind)} is declared in the queue ${inspect(queue)}, but has no handler: ` +
+        'import the module that calls app.handle for it, or give the job a queue that this worker does not process',
+    );
+  }
 }
 
 function milliseconds(name: string, duration: Duration): string {

@@ -3,12 +3,17 @@ import { test } from 'node:test';
 
 import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
+import { drizzle as drizzle1OnPg } from 'drizzle-1/node-postgres';
+import { drizzle as drizzle1OnPostgresJs } from 'drizzle-1/postgres-js';
 import { drizzle as drizzleOnPg } from 'drizzle-orm/node-postgres';
 import { drizzle as drizzleOnPostgresJs } from 'drizzle-orm/postgres-js';
-import { CamelCasePlugin, Kysely, PostgresDialect } from 'kysely';
+import knex from 'knex';
+import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
 import postgres from 'postgres';
+import { Sequelize } from 'sequelize';
+import { DataSource } from 'typeorm';
 import { App, batchStatus, cancelBatch, createBatch, fanOut, publish, sealBatch } from 'vtq-postgres';
-import { drain, enqueued } from 'vtq-postgres/testing';
+import { drain, enqueued, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
 import { database } from './support.js';
@@ -31,10 +36,33 @@ async function pgTransaction(pool, work) {
   }
 }
 
+const shout = (text) => (typeof text === 'string' ? text.toUpperCase() : text);
+
 const libraries = {
+  'drizzle1-pg': ({ pool }) => {
+    const db = drizzle1OnPg({ client: pool });
+    return { db, transaction: (work) => db.transaction(work) };
+  },
+  'drizzle1-postgres': ({ databaseUrl }) => {
+    const db = drizzle1OnPostgresJs({ client: postgres(databaseUrl, { transform: postgres.pascal }) });
+    return { db, transaction: (work) => db.transaction(work), close: () => db.$client.end() };
+  },
+  knex: ({ databaseUrl }) => {
+    const postProcessResponse = (result) => ({ data: result?.rows?.map(Object.values) });
+    const db = knex({ client: 'pg', connection: databaseUrl, postProcessResponse });
+    return { db, transaction: (work) => db.transaction(work), close: () => db.destroy() };
+  },
+  sequelize: ({ databaseUrl }) => {
+    const db = new Sequelize(databaseUrl, { logging: false });
+    return { db, transaction: (work) => db.transaction(work), close: () => db.close() };
+  },
+  typeorm: async ({ databaseUrl }) => {
+    const db = await new DataSource({ type: 'postgres', url: databaseUrl }).initialize();
+    return { db, transaction: (work) => db.transaction(work), close: () => db.destroy() };
+  },
   pg: ({ pool }) => ({ db: pool, transaction: (work) => pgTransaction(pool, work) }),
   postgres: ({ databaseUrl }) => {
-    const db = postgres(databaseUrl, { transform: postgres.camel });
+    const db = postgres(databaseUrl, { transform: { column: { from: shout }, value: { from: shout } } });
     return { db, transaction: (work) => db.begin(work), close: () => db.end() };
   },
   'drizzle-pg': ({ pool }) => {
@@ -46,7 +74,7 @@ const libraries = {
     return { db, transaction: (work) => db.transaction(work), close: () => db.$client.end() };
   },
   kysely: ({ pool }) => {
-    const db = new Kysely({ dialect: new PostgresDialect({ pool }), plugins: [new CamelCasePlugin()] });
+    const db = new Kysely({ dialect: new PostgresDialect({ pool }), plugins: [new CamelCasePlugin({ upperCase: true }), new ParseJSONResultsPlugin()] });
     return { db, transaction: (work) => db.transaction().execute(work) };
   },
   prisma: ({ databaseUrl }) => {
@@ -58,7 +86,7 @@ const libraries = {
 
 for (const [queue, open] of Object.entries(libraries)) {
   test(`${queue} enqueues and completes jobs in its transactions`, async (t) => {
-    const { db, transaction, close } = open(main);
+    const { db, transaction, close } = await open(main);
     t.after(() => close?.());
     const app = new App({ databaseUrl });
     const job = app.job('copy', { queue, maxAttempts: 1 }, (payload, { complete }) =>
@@ -90,7 +118,7 @@ for (const [queue, open] of Object.entries(libraries)) {
   });
 
   test(`${queue} supports batches, results and topics`, async (t) => {
-    const { db, transaction, close } = open(main);
+    const { db, transaction, close } = await open(main);
     t.after(() => close?.());
     const app = new App({ databaseUrl });
     const options = { queue: `${queue}-album` };
@@ -119,8 +147,34 @@ for (const [queue, open] of Object.entries(libraries)) {
     assert.equal((await batchStatus(db, opened)).name, payload.snake_case);
   });
 
+  test(`${queue} runs and operates on jobs in a transaction that is rolled back`, async (t) => {
+    const { db, close } = await open(main);
+    t.after(() => close?.());
+    const app = new App({ databaseUrl, onError: () => {} });
+    const options = { queue: `${queue}-inline`, maxAttempts: 2, keepResult: true };
+    // The queue does not exist, so this send aborts the transaction.
+    const missing = new App().job('missing', { queue: 'missing' }, () => {});
+    let current;
+    const job = app.job('double', options, (n) => (n === 0 ? missing.enqueue(current) : 2 * n));
+    await app.migrate();
+
+    await withRollback(db, async (tx) => {
+      current = tx;
+      const [bad, good, cancelled] = await job.enqueueBatch(tx, [0, 21, 1]);
+      assert.equal(await job.cancel(tx, cancelled.msgId), true);
+      assert.deepEqual(await runJobs(tx, app, { skipDelays: true }), { done: 1, retried: 1, dead: 1, released: 0 });
+      assert.equal(await job.result(tx, good.msgId, { timeout: 0 }), 42);
+      assert.equal((await job.lookup(tx, bad.msgId)).state, 'dead');
+      assert.equal(await job.retryDeadLetters(tx), 1);
+    });
+
+    assert.deepEqual(await enqueued(db, job), []);
+    await job.enqueue(db, 1);
+    assert.equal((await runJobs(db, app)).done, 1);
+  });
+
   test(`${queue} reports that the schema must be migrated`, async (t) => {
-    const { db, close } = open(unmigrated);
+    const { db, close } = await open(unmigrated);
     t.after(() => close?.());
 
     const error = await new App().job('copy', () => {}).enqueue(db).catch((error) => error);

@@ -3,11 +3,14 @@
 import type { PrismaClient } from '@prisma/client';
 import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
 import type { PostgresJsDatabase } from 'drizzle-orm/postgres-js';
+import type { Knex } from 'knex';
 import type { Kysely } from 'kysely';
 import type pg from 'pg';
 import type { Sql } from 'postgres';
-import { App, createBatch, fanOut } from 'vtq-postgres';
-import { assertEnqueued, run } from 'vtq-postgres/testing';
+import type { Sequelize } from 'sequelize';
+import type { DataSource } from 'typeorm';
+import { App, createBatch, declareJob, fanOut } from 'vtq-postgres';
+import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
 declare const pool: pg.Pool;
@@ -62,3 +65,61 @@ await charge.enqueue(pool, { id: 1 }, { delay: '5 fortnights' });
 await charge.enqueue({ id: 1 }, { id: 1 });
 // @ts-expect-error: The handler does not match the schema.
 app.job('mismatch', { schema }, (payload: { at: string }) => payload.at);
+
+declare const knex: Knex;
+declare const sequelize: Sequelize;
+declare const typeorm: DataSource;
+declare const settings: pg.PoolConfig;
+new App({ database: settings });
+await knex.transaction((tx) => charge.enqueue(tx, { id: 1 }));
+await sequelize.transaction((tx) => charge.enqueue(tx, { id: 1 }));
+await typeorm.transaction((tx) => charge.enqueue(tx, { id: 1 }));
+await withRollback(sequelize, (transaction) => sequelize.query('SELECT 1', { transaction }));
+await withRollback(typeorm, (manager) => runJobs(manager, app));
+
+interface Tree {
+  name: string & { brand: 'name' };
+  pair?: readonly [number, unknown];
+  children: Tree[];
+}
+app.job('tree', (tree: Tree) => tree.name);
+const mail = app.job('mail', { uniqueKey: (user) => user.email }, (user: { email: string }, ctx) => ctx.attempt);
+app.job('scheduled', { schedule: { cron: '@daily', payload: { id: 1 } } }, (order: { id: number }, ctx) => ctx.attempt);
+app.job('optional', { schedule: '@daily' }, (order: { id?: number }) => order.id);
+await app.job('void', { schema: z.void(), schedule: '@daily' }, () => 1).enqueue(pool);
+// @ts-expect-error: The key function has not changed the payload's type.
+await mail.enqueue(pool, { email: 1 });
+// @ts-expect-error: The payload has no such property.
+app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }) => user.email);
+// @ts-expect-error: The handler would receive a string.
+app.job('date', ({ at }: { at: Date }) => at.getTime());
+// @ts-expect-error: The handler would receive strings.
+app.job('dates', { queue: 'q' }, (payload: { at?: Date[] }, ctx) => ctx.attempt);
+// @ts-expect-error: JSON has no Map.
+app.job('map', (payload: Map<string, number>) => payload.size);
+// @ts-expect-error: A bigint needs a schema.
+app.job('bigint', (payload: { id: bigint }) => payload.id);
+// @ts-expect-error: The schedule lacks the payload.
+app.job('bare', { schedule: '@daily' }, (order: { id: number }) => order.id);
+// @ts-expect-error: The schedule lacks the payload.
+app.job('bare', { schedule: { cron: '@daily' } }, (order: { id: number }, ctx) => ctx.attempt);
+// @ts-expect-error: The schedule lacks the payload.
+app.job('bare', { schema, schedule: '@daily' }, () => 1);
+
+const ship = declareJob<{ id: number }, string>('ship', { uniqueKey: ({ id }) => String(id) });
+const dated = declareJob('dated', { schema, resultSchema: schema });
+await run(app.handle(ship, async ({ id }, ctx) => `${id}/${ctx.attempt}`, { onDeadLetter: ({ id }) => id }), { id: 1 });
+app.handle(dated, ({ at }) => ({ at: at.toISOString() }));
+app.handle(declareJob('tick', { schedule: '@daily' }), () => 1);
+(await ship.result(pool, '1', wait)) satisfies string;
+(await dated.result(pool, '1', wait)) satisfies { at: Date };
+// @ts-expect-error: The handler's payload differs from the declaration.
+app.handle(ship, (order: { id: string }) => order.id);
+// @ts-expect-error: The handler needs more than the declaration has.
+app.handle(ship, (order: { id: number; name: string }) => order.name);
+// @ts-expect-error: The handler's result differs from the declaration.
+app.handle(ship, ({ id }) => id);
+// @ts-expect-error: The handler would receive a string.
+declareJob<{ at: Date }>('date');
+// @ts-expect-error: The schedule lacks the payload.
+declareJob<{ id: number }>('bare', { schedule: '@daily' });

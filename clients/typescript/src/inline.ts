@@ -1,0 +1,178 @@
+// Runs jobs on the caller's connection. SQL takes the place of the engine, and the worker's dispatcher runs the handlers.
+
+import timers from 'node:timers';
+import { inspect } from 'node:util';
+
+import type { App } from './app.js';
+import type { Link } from './channel.js';
+import { type Connection, executorOf, query } from './connection.js';
+import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
+import { checkOptions } from './options.js';
+import { reportOf } from './outcome.js';
+import { matches } from './patterns.js';
+import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
+import { APPLICATION, checkHasJobs, type Summary } from './worker.js';
+
+export interface RunJobsOptions {
+  /** The queues or patterns to process. The default is every queue that has a job. */
+  queues?: readonly string[];
+  /** Also runs delayed jobs and retries, earliest first. Rate limits still apply, and no schedule fires. */
+  skipDelays?: boolean;
+  /** The number of attempts after which `runJobs` rejects. The default is 1,000. */
+  limit?: number;
+}
+
+type Leased = JobFrame & { timeout: number | null };
+type Settled = Pick<OutcomeFrame, 'outcome' | 'error'>;
+
+// Fake timers in an application's tests replace these functions.
+const { setTimeout, clearTimeout } = timers;
+
+const MAX_TIMER_MS = 2 ** 31 - 1;
+/** How long a handler may ignore its signal before the next job starts. */
+const GRACE_MS = 1000;
+const COUNTS: Partial<Record<Settled['outcome'], keyof Summary>> = { done: 'done', retry: 'retried', dead: 'dead', released: 'released' };
+
+const READ = 'SELECT vtq.inline_read($1::text::jsonb, $2::text::boolean) AS frames';
+const SETTLE = 'SELECT vtq.inline_settle($1::text::jsonb, $2::text::jsonb) AS settled';
+
+/**
+ * Runs the queued jobs one at a time on `connection`, so it sees the jobs of an open transaction. Retries, batches,
+ * results, middleware and error hooks work as in a worker. `onStartup` and `onShutdown` do not run.
+ * If a handler's statement aborts the transaction, the attempt fails and its writes are rolled back.
+ */
+export async function runJobs(connection: Connection, app: App, options: RunJobsOptions = {}): Promise<Summary> {
+  executorOf(connection);
+  if (!(APPLICATION in Object(app))) throw new TypeError('the second argument of runJobs must be an App');
+  const { queues, skipDelays = false, limit = 1000 } = checkOptions('runJobs', options, ['queues', 'skipDelays', 'limit']);
+  if (!Number.isInteger(limit) || limit < 1) throw new TypeError(`limit is ${inspect(limit)}: it must be a positive integer`);
+  const { jobs, hooks } = await app[APPLICATION]();
+  const values = [JSON.stringify(selectQueues(jobs, queues)), String(skipDelays)];
+  const runner = new Runner(connection, await isInTransaction(connection));
+  new Dispatcher(jobs, hooks, await loadIntegrations(), runner);
+
+  for (let attempts = 0; ; ) {
+    const [{ frames }] = (await query(connection, READ, values)) as [{ frames: (Leased | OutcomeFrame)[] }];
+    if (frames.length === 0) return runner.summary;
+    for (const frame of frames) {
+      if (frame.type === 'outcome') await runner.report({ ...frame, job_id: null });
+      else if (++attempts <= limit) await runner.attempt(frame);
+      else await runner.giveUp(frame, limit);
+    }
+  }
+}
+
+function selectQueues(jobs: Jobs, queues: unknown = [...jobs.keys()]): { name: string; kinds: string[] }[] {
+  checkHasJobs(jobs);
+  if (!Array.isArray(queues) || queues.some((queue) => typeof queue !== 'string')) {
+    throw new TypeError(`queues is ${inspect(queues)}: it must be an array of names or patterns`);
+  }
+  return queues.flatMap((queue: string) => {
+    const found = [...jobs].filter(([defined]) => matches(defined, queue) || matches(queue, defined));
+    if (found.length === 0) throw new TypeError(`the app has no job in the queue ${inspect(queue)}`);
+    return found.map(([defined, kinds]) => ({ name: matches(defined, queue) ? queue : defined, kinds: [...kinds.keys()] }));
+  });
+}
+
+/** A local setting outlives its statement only in a transaction. */
+async function isInTransaction(connection: Connection): Promise<boolean> {
+  await query(connection, "SELECT set_config('vtq.in_test', 'on', true)", []);
+  const [row] = await query<{ value: string | null }>(connection, "SELECT current_setting('vtq.in_test', true) AS value", []);
+  return row?.value === 'on';
+}
+
+/** The engine's side of the protocol, for one call at a time. */
+class Runner implements Link {
+  readonly summary: Summary = { done: 0, retried: 0, dead: 0, released: 0 };
+  readonly #connection: Connection;
+  readonly #usesSavepoints: boolean;
+  #deliver: ((frames: Frame[]) => void) | undefined;
+  #resolve: ((line: string) => void) | undefined;
+  #id = 0;
+
+  constructor(connection: Connection, usesSavepoints: boolean) {
+    this.#connection = connection;
+    this.#usesSavepoints = usesSavepoints;
+  }
+
+  listen(onFrames: (frames: Frame[]) => void): void {
+    this.#deliver = onFrames;
+  }
+
+  readonly send = (line: string): void => {
+    if (line.startsWith(`{"type":"result","id":${this.#id},`)) this.#resolve?.(line);
+  };
+
+  readonly sendNow = this.send;
+
+  async attempt(job: Leased): Promise<void> {
+    const id = ++this.#id;
+    const { line, isAborted } = await this.#guard(() => this.#call({ ...job, id }, job.timeout));
+    const hasHiddenError = isAborted && ['done', 'defer'].includes((JSON.parse(line) as { outcome: string }).outcome);
+    const result = hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line;
+    await this.report({ ...job, ...(await this.#settle(job, result)), type: 'outcome', job_id: id });
+  }
+
+  /** Counts an outcome, and runs its hooks. */
+  async report(frame: OutcomeFrame): Promise<void> {
+    const count = COUNTS[frame.outcome];
+    if (count) this.summary[count]++;
+    if (frame.outcome !== 'done' || frame.error) await this.#guard(() => this.#call({ ...frame, id: ++this.#id }, null));
+  }
+
+  /** Returns the job to its queue, and throws. */
+  async giveUp(job: Leased, limit: number): Promise<never> {
+    await this.#settle(job, '{"type":"result","id":0,"outcome":"defer","delay":0}');
+    throw new Error(
+      `runJobs has reached its limit of ${limit} attempts, and job ${inspect(job.kind)} (${job.queue}/${job.msg_id}) is still ready: ` +
+        'look for a job that always defers or enqueues itself, or raise the option limit',
+    );
+  }
+
+  async #settle(job: Leased, result: string): Promise<Settled> {
+    // PostgreSQL rejects these characters in JSON, and an error's text can contain them.
+    const storable = result.replace(/\\\\|\\u(?:0000|d[89a-f]\w\w)/g, (escape) => (escape === '\\\\' ? escape : '\uFFFD'));
+    const values = [JSON.stringify({ ...job, payload: undefined, headers: undefined }), storable];
+    const [{ settled }] = (await query(this.#connection, SETTLE, values)) as [{ settled: Settled }];
+    return settled;
+  }
+
+  /** Delivers a frame, and returns the line of its result. */
+  #call(frame: JobFrame | OutcomeFrame, timeout: number | null): Promise<string> {
+    return new Promise((resolve) => {
+      let timer: NodeJS.Timeout | undefined;
+      let suffix = '}';
+      this.#resolve = (line) => {
+        clearTimeout(timer);
+        resolve(line.slice(0, -1) + suffix);
+      };
+      const cancel = (): void => {
+        suffix = ',"timed_out":true}';
+        timer = setTimeout(this.send, GRACE_MS, failureLine(frame.id, 'the handler ignored its signal'));
+        this.#deliver?.([{ type: 'cancel', id: frame.id, cause: 'timeout' }]);
+      };
+      if (timeout !== null) timer = setTimeout(cancel, Math.min(timeout * 1000, MAX_TIMER_MS));
+      this.#deliver?.([frame]);
+    });
+  }
+
+  /** Keeps the caller's transaction usable if `call` aborts it. */
+  async #guard(call: () => Promise<string>): Promise<{ line: string; isAborted: boolean }> {
+    if (!this.#usesSavepoints) return { line: await call(), isAborted: false };
+    const execute = executorOf(this.#connection);
+    await execute('SAVEPOINT vtq_attempt', []);
+    const line = await call();
+    try {
+      await execute('RELEASE SAVEPOINT vtq_attempt', []);
+      return { line, isAborted: false };
+    } catch {
+      await execute('ROLLBACK TO SAVEPOINT vtq_attempt', []);
+      await execute('RELEASE SAVEPOINT vtq_attempt', []);
+      return { line, isAborted: true };
+    }
+  }
+}
+
+function failureLine(id: number, message: string): string {
+  return JSON.stringify({ type: 'result', id, outcome: 'retry', error: reportOf(message) });
+}

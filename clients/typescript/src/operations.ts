@@ -1,0 +1,120 @@
+// Looks up and cancels jobs, and handles their dead letters. Each operation is one statement.
+
+import { inspect } from 'node:util';
+
+import { type Connection, query } from './connection.js';
+import { checkId } from './id.js';
+import { parse } from './json.js';
+import { checkOptions } from './options.js';
+import { KIND_HEADER } from './protocol.js';
+
+/** A queued, running, completed or dead job. */
+export interface JobInfo {
+  msgId: string;
+  /** A state of `vtq.find`, such as `ready`, `in_flight` or `done`, or `dead` for a dead letter. */
+  state: string;
+  attempts: number;
+  enqueuedAt: Date;
+  /** The stored JSON, without validation. A number that a double would change is a string. */
+  payload: unknown;
+  headers: Record<string, unknown>;
+  /** The latest error. */
+  error: { class: string | null; code: string | null; message: string | null } | null;
+  /** Why the job was dead-lettered. */
+  reason: string | null;
+  /** When the job was dead-lettered, in ISO 8601. It is a string, because paging needs its microseconds. */
+  deadLetteredAt: string | null;
+}
+
+export interface DeadLetterOptions {
+  /** The size of the page, from 1 to 10,000. The default is 100. */
+  limit?: number;
+  /** The last entry of the previous page. */
+  before?: JobInfo | undefined;
+}
+
+/** The queue and the kind to which an operation applies. */
+export interface Scope {
+  queue: string;
+  kind: string;
+}
+
+type Row = Omit<JobInfo, 'enqueuedAt' | 'payload' | 'headers'> & Record<'enqueuedAt' | 'payload' | 'headers', string>;
+
+const STATES = '{"state": ["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted", "expired", "superseded", "done"]}';
+
+const errorSql = (name: string, code: string, message: string): string =>
+  `CASE WHEN coalesce(${name}, ${message}) IS NOT NULL THEN json_build_object('class', ${name}, 'code', ${code}, 'message', ${message}) END`;
+
+const deadSql = (page: string): string => `SELECT d.msg_id::text AS "msgId", 'dead' AS state, d.attempts, d.enqueued_at AS "enqueuedAt",
+  s.message::text AS payload, coalesce(s.headers, '{}')::text AS headers,
+  ${errorSql('d.error_class', "s.headers #>> '{vtq_dead_letter,error_code}'", 'd.error_message')} AS error,
+  d.reason, d.dead_lettered_at AS "deadLetteredAt"
+FROM vtq.dlq_find($1::text, $2::text::jsonb, ${page}) AS d, vtq.dlq_show($1::text, d.msg_id) AS s
+ORDER BY d.dead_lettered_at DESC, d.msg_id DESC`;
+
+const LOOKUP = `(${deadSql('1')})
+UNION ALL
+SELECT f.msg_id::text, f.state, f.attempts, f.enqueued_at, f.message::text, coalesce(f.headers, '{}')::text,
+  ${errorSql('f.error_class', 'f.error_code', 'f.error_message')}, NULL, NULL
+FROM vtq.find($1::text, $2::text::jsonb || '${STATES}', 1) AS f`;
+
+const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text::bigint');
+
+// vtq.cancel_all would skip a message that a worker has locked for a moment.
+const CANCEL = 'SELECT vtq.cancel($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f';
+
+/** Repeats a call, which handles at most 10,000 dead letters, until none remains. */
+const repeatSql = (call: string): string => `WITH RECURSIVE repeated (n) AS (SELECT ${call} UNION ALL SELECT ${call} FROM repeated WHERE n > 0)
+SELECT sum(n) AS total FROM repeated`;
+
+const CHANGES = {
+  retry: repeatSql('vtq.redrive_all($1::text, 10000, $2::text::jsonb)'),
+  purge: repeatSql('vtq.dlq_purge_all($1::text, $2::text::jsonb, 10000)'),
+};
+
+export async function lookup(connection: Connection, scope: Scope, msgId: string): Promise<JobInfo | null> {
+  const [row] = await query<Row>(connection, LOOKUP, valuesOf(scope, `"msg_id":${checkId('msgId', msgId)}`));
+  return row ? infoOf(row) : null;
+}
+
+export async function cancel(connection: Connection, scope: Scope, target: unknown): Promise<boolean> {
+  const rows = await query<{ cancelled: boolean }>(connection, CANCEL, valuesOf(scope, conditionOf(target)));
+  return rows.some(({ cancelled }) => cancelled);
+}
+
+export async function deadLetters(connection: Connection, scope: Scope, options: DeadLetterOptions): Promise<JobInfo[]> {
+  const { limit = 100, before } = checkOptions('deadLetters', options, ['limit', 'before']);
+  if (!Number.isInteger(limit) || limit < 1 || limit > 10_000) {
+    throw new TypeError(`limit is ${inspect(limit)}: it must be an integer from 1 to 10000`);
+  }
+  if (before !== undefined && typeof (Object(before) as JobInfo).deadLetteredAt !== 'string') {
+    throw new TypeError(`before is ${inspect(before, { depth: 0 })}: it must be the last entry of the previous page`);
+  }
+  const page = [String(limit), before?.deadLetteredAt ?? null, before?.msgId ?? null];
+  return (await query<Row>(connection, DEAD_LETTERS, [...valuesOf(scope), ...page])).map(infoOf);
+}
+
+export async function changeDeadLetters(connection: Connection, scope: Scope, change: keyof typeof CHANGES, msgIds: unknown): Promise<number> {
+  if (msgIds !== undefined && !Array.isArray(msgIds)) throw new TypeError(`msgIds is ${inspect(msgIds, { depth: 0 })}: it must be an array of IDs`);
+  if (msgIds?.length === 0) return 0;
+  const condition = msgIds && `"msg_id":[${Array.from(msgIds, (id) => checkId('an element of msgIds', id)).join()}]`;
+  const [row] = await query<{ total: number }>(connection, CHANGES[change], valuesOf(scope, condition));
+  return row?.total ?? 0;
+}
+
+function conditionOf(target: unknown): string {
+  if (typeof target !== 'object' || target === null) return `"msg_id":${checkId('msgId', target)}`;
+  const { uniqueKey } = checkOptions<{ uniqueKey?: unknown }>('cancel', target, ['uniqueKey']);
+  if (typeof uniqueKey !== 'string') throw new TypeError(`uniqueKey is ${inspect(uniqueKey)}: it must be a string`);
+  return `"unique_key":${JSON.stringify(uniqueKey)}`;
+}
+
+/** Returns the queue and the filter. The condition is JSON text, because a double cannot hold every ID. */
+function valuesOf({ queue, kind }: Scope, condition?: string): string[] {
+  return [queue, `{"headers":${JSON.stringify({ [KIND_HEADER]: kind })}${condition ? `,${condition}` : ''}}`];
+}
+
+function infoOf(row: Row): JobInfo {
+  return { ...row, enqueuedAt: new Date(row.enqueuedAt), payload: parse(row.payload), headers: parse(row.headers) as JobInfo['headers'] };
+}

@@ -1,0 +1,125 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { test } from 'node:test';
+
+import { App, Defer, fanOut } from 'vtq-postgres';
+import { runJobs, withRollback } from 'vtq-postgres/testing';
+
+import { command, database } from './support.js';
+
+const { databaseUrl, pool } = await database();
+const require = createRequire(import.meta.url);
+
+/** Runs `check` in a transaction, with an app whose only job has this handler. */
+async function withJob(options, handler, check) {
+  const errors = [];
+  const onStartup = () => assert.fail('the test provides the resources');
+  const app = new App({ databaseUrl, onStartup, onError: (error, _, outcome) => errors.push(`${outcome}: ${error.name}`) });
+  let current;
+  const job = app.job('job', options, (payload, ctx) => handler(payload, ctx, current));
+  await app.migrate();
+  await withRollback(pool, (tx) => check({ app, job, errors, tx: (current = tx) }));
+}
+
+test('retries and delayed jobs run only with skipDelays', () =>
+  withJob({ maxAttempts: 3, backoff: { base: '1m' } }, () => Promise.reject(new RangeError('a \0 and a \ud800')), async ({ app, job, errors, tx }) => {
+    await job.enqueue(tx);
+
+    assert.deepEqual(await runJobs(tx, app), { done: 0, retried: 1, dead: 0, released: 0 });
+    assert.deepEqual(await runJobs(tx, app, { skipDelays: true }), { done: 0, retried: 1, dead: 1, released: 0 });
+    assert.deepEqual(errors, ['retry: RangeError', 'retry: RangeError', 'dead: RangeError']);
+  }));
+
+test('a follow-up runs after members that complete themselves', () =>
+  withJob({}, (_, ctx, tx) => ctx.complete(tx), async ({ app, job, tx }) => {
+    await fanOut(tx, [job.prepare(1), job.prepare(2)], { onSuccess: job.prepare(3) });
+
+    assert.equal((await runJobs(tx, app)).done, 3);
+  }));
+
+test('an aborted transaction fails the attempt even if the handler catches the error', () =>
+  withJob({ maxAttempts: 1 }, (_, __, tx) => tx.query('SELECT 1 / 0').catch(() => {}), async ({ app, job, tx }) => {
+    await job.enqueue(tx);
+    await runJobs(tx, app);
+
+    assert.match((await job.deadLetters(tx))[0].error.message, /aborted the transaction/);
+  }));
+
+test('a handler times out whether or not it observes its signal', () => {
+  const handler = (observes, { signal }) => (observes ? once(signal, 'abort').then(() => signal.throwIfAborted()) : new Promise(() => {}));
+  return withJob({ maxAttempts: 1, timeout: 1 }, handler, async ({ app, job, errors, tx }) => {
+    await job.enqueueBatch(tx, [true, false]);
+    await runJobs(tx, app);
+
+    assert.deepEqual(errors, ['dead: TimeoutError', 'dead: TimeoutError']);
+  });
+});
+
+test('an expired job is counted and reported without running', () =>
+  withJob({}, assert.fail, async ({ app, job, errors, tx }) => {
+    await job.enqueue(tx, 1, { expiresAt: new Date(Date.now() + 1000) });
+    await tx.query('SELECT pg_sleep(1.1)');
+
+    assert.equal((await runJobs(tx, app)).dead, 1);
+    assert.deepEqual(errors, ['dead: AttemptError']);
+  }));
+
+test('a job that always defers reaches the limit, and stays queued', () =>
+  withJob({}, () => Promise.reject(new Defer('1h')), async ({ app, job, tx }) => {
+    const { msgId } = await job.enqueue(tx);
+
+    await assert.rejects(runJobs(tx, app, { skipDelays: true, limit: 3 }), /limit of 3 attempts, and job 'job'/);
+    assert.notEqual((await job.lookup(tx, msgId)).state, 'in_flight');
+    await assert.rejects(runJobs(tx, app, { queues: ['other'] }), /no job in the queue 'other'/);
+  }));
+
+const SUITE = `
+  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
+  const app = new App({ onError: () => {} });
+  const job = app.job('slow', { queue: 'runners', maxAttempts: 2, timeout: 1 }, (_, { signal, attempt }) =>
+    attempt === 1 ? new Promise((_, reject) => (signal.onabort = () => reject(signal.reason))) : undefined);
+  beforeAll(() => app.migrate(), 60_000);
+  afterAll(() => pool.end());
+  async function check(tx) {
+    await job.enqueue(tx);
+    expect(await runJobs(tx, app, { skipDelays: true })).toMatchObject({ retried: 1, done: 1 });
+  }`;
+
+const RUNNERS = {
+  Jest: {
+    args: [require.resolve('jest/bin/jest'), '--json', '--no-cache', '--testTimeout=60000', '--config={"testRegex": "cjs$"}'],
+    file: 'jobs.test.cjs',
+    source: `const pg = require('pg');
+      const { App } = require('vtq-postgres');
+      const { runJobs, withRollback } = require('vtq-postgres/testing');
+      ${SUITE}
+      test('real timers', () => withRollback(pool, check));
+      test('fake timers', () => withRollback(pool, (tx) => (jest.useFakeTimers(), check(tx).finally(() => jest.useRealTimers()))));`,
+  },
+  Vitest: {
+    args: [join(require.resolve('vitest/package.json'), '../vitest.mjs'), 'run', '--globals', '--reporter=json', '--testTimeout=60000'],
+    file: 'jobs.test.mjs',
+    source: `import pg from 'pg';
+      import { App } from 'vtq-postgres';
+      import { runJobs, withRollback } from 'vtq-postgres/testing';
+      ${SUITE}
+      const it = test.extend({ tx: ({}, use) => withRollback(pool, use) });
+      it('real timers', ({ tx }) => check(tx));
+      it('fake timers', ({ tx }) => (vi.useFakeTimers(), check(tx).finally(() => vi.useRealTimers())));`,
+  },
+};
+
+for (const [name, { args, file, source }] of Object.entries(RUNNERS)) {
+  test(`${name} runs jobs in a transaction, with real and with fake timers`, async (t) => {
+    const cwd = await mkdtemp(join(import.meta.dirname, '../../../runner-'));
+    t.after(() => rm(cwd, { recursive: true }));
+    await writeFile(join(cwd, file), source);
+
+    const report = await command(process.execPath, args, { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
+
+    assert.equal(JSON.parse(report).numPassedTests, 2);
+  });
+}

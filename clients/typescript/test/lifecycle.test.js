@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+
+import { App } from 'vtq-postgres';
+import { drain } from 'vtq-postgres/testing';
+
+import { command, database } from './support.js';
+
+const { databaseUrl, pool } = await database();
+const cwd = await mkdtemp(join(import.meta.dirname, '../../../lifecycle-'));
+after(() => rm(cwd, { recursive: true }));
+const env = { ...process.env, DATABASE_URL: databaseUrl };
+const cli = (...args) => command(process.execPath, [join(import.meta.dirname, '../dist/command.js'), ...args], { cwd, env });
+const write = (name, text) => writeFile(join(cwd, name), `import { App } from 'vtq-postgres';\n${text}`);
+
+async function enqueue(queue, payloads, hooks, handler = () => {}) {
+  const app = new App({ databaseUrl, ...hooks });
+  const job = app.job('job', { queue }, handler);
+  await app.migrate();
+  await job.enqueueBatch(pool, payloads);
+  return { app, job };
+}
+
+test('app.run awaits startup hooks in order, and shutdown hooks in reverse', async () => {
+  const events = [];
+  const hook = (name) => async () => events.push(await pool.query('SELECT 1').then(() => name));
+  const { app } = await enqueue('order', [1], { onStartup: [hook('a'), hook('b')], onShutdown: [hook('A'), hook('B')] }, hook('job'));
+
+  await drain(app);
+
+  assert.deepEqual(events, ['a', 'b', 'job', 'B', 'A']);
+});
+
+test('each handler process runs the hooks, also a replacement', async () => {
+  await enqueue('replaced', [1, 2]);
+  await write('replaced.js', `import { appendFile } from 'node:fs/promises';
+    const note = (name) => () => appendFile('events', process.pid + ' ' + name + '\\n');
+    export const app = new App({ onStartup: note('up'), onShutdown: note('down') });
+    app.job('job', { queue: 'replaced' }, note('job'));`);
+
+  await cli('start', 'replaced.js', '--once', '--max-jobs=1', '--concurrency=1');
+
+  const events = {};
+  for (const [, pid, name] of (await readFile(join(cwd, 'events'), 'utf8')).matchAll(/(\d+) (\w+)/g)) (events[pid] ??= []).push(name);
+  assert.deepEqual(Object.values(events).filter((names) => names.includes('job')), Array(2).fill(['up', 'job', 'down']));
+});
+
+test('a startup hook that fails stops the worker, and uses no attempt', async () => {
+  const { app, job } = await enqueue('failing', [1], { onStartup: () => Promise.reject(new Error('no cache')) });
+  await write('failing.js', `export const app = new App({ onStartup: () => Promise.reject(new Error('no cache')) });
+    app.job('job', { queue: 'failing' }, () => {});`);
+
+  await assert.rejects(drain(app), /no cache/);
+  await assert.rejects(cli('start', 'failing.js'), /no cache/);
+
+  const { state, attempts } = await job.lookup(pool, '1');
+  assert.deepEqual([state, attempts], ['ready', 0]);
+});
+
+test('the commands reject an app without a job', async () => {
+  await write('empty.js', 'export const app = new App();');
+
+  for (const name of ['migrate', 'start']) await assert.rejects(cli(name, 'empty.js'), /error: the App in empty\.js has no job: .* import/);
+});

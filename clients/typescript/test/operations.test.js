@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { App, PermanentError } from 'vtq-postgres';
+import { drain } from 'vtq-postgres/testing';
+
+import { database } from './support.js';
+
+const { databaseUrl, pool, rows } = await database();
+
+async function setUp(queue) {
+  const app = new App({ databaseUrl, onError: () => {} });
+  const handler = (n) => {
+    if (n < 0) throw Object.assign(new PermanentError('negative'), { code: 'E_SIGN' });
+  };
+  const [job, other] = ['job', 'other'].map((kind) => app.job(kind, { queue }, handler));
+  await app.migrate();
+  return { app, job, other };
+}
+
+test('lookup finds queued, completed and dead jobs of its own kind', async () => {
+  const { app, job, other } = await setUp('lookup');
+  await job.enqueueBatch(pool, [1, -1]);
+  await job.enqueue(pool, null, { delay: '1h', headers: { a: 1 } });
+  await drain(app);
+
+  const [done, dead, delayed, unknown] = await Promise.all(['1', '2', '3', '9223372036854775807'].map((id) => job.lookup(pool, id)));
+
+  assert.deepEqual([done.state, done.attempts, done.error, unknown], ['done', 1, null, null]);
+  assert.deepEqual([dead.state, dead.payload, dead.error], ['dead', -1, { class: 'PermanentError', code: 'E_SIGN', message: 'negative' }]);
+  assert.deepEqual([delayed.state, delayed.payload, delayed.headers.a, delayed.reason], ['delayed', null, 1, null]);
+  assert.ok(delayed.enqueuedAt instanceof Date);
+  for (const id of ['1', '2', '3']) assert.equal(await other.lookup(pool, id), null);
+});
+
+test('cancel removes a job of its own kind by ID or unique key', async () => {
+  const { job, other } = await setUp('cancel');
+  await job.enqueueBatch(pool, [1, 2], { uniqueKey: (n) => `key "${n}"` });
+
+  for (const target of ['1', { uniqueKey: 'key "2"' }]) {
+    assert.deepEqual([await other.cancel(pool, target), await job.cancel(pool, target), await job.cancel(pool, target)], [false, true, false]);
+  }
+  for (const target of [undefined, 1, {}, { uniqueKey: null }]) await assert.rejects(job.cancel(pool, target), TypeError);
+});
+
+test('dead letters are paged, retried and purged by kind', async () => {
+  const { app, job, other } = await setUp('dead');
+  await job.enqueueBatch(pool, [-1, -2, -3, -4]);
+  await other.enqueue(pool, -5);
+  await drain(app, { concurrency: 1 });
+
+  const page = await job.deadLetters(pool, { limit: 2 });
+  assert.deepEqual(page.map(({ payload }) => payload), [-4, -3]);
+  assert.deepEqual([await job.retryDeadLetters(pool, []), await job.purgeDeadLetters(pool, [])], [0, 0]);
+  assert.equal(await job.retryDeadLetters(pool, ['3', '5']), 1);
+  assert.deepEqual((await job.deadLetters(pool, { before: page.at(-1) })).map(({ payload }) => payload), [-2, -1]);
+  assert.equal(await job.purgeDeadLetters(pool, ['1', '5']), 1);
+  assert.equal(await job.purgeDeadLetters(pool), 2);
+  assert.equal((await other.deadLetters(pool)).length, 1);
+  for (const ids of [null, '5', [5]]) await assert.rejects(other.purgeDeadLetters(pool, ids), TypeError);
+});
+
+test('retry and purge handle more dead letters than one SQL call does', async () => {
+  const { job } = await setUp('many');
+  for (const [first, change] of [[100_001, 'purgeDeadLetters'], [200_001, 'retryDeadLetters']]) {
+    await job.enqueue(pool, -1);
+    await rows(`INSERT INTO vtq.many_dlq
+      SELECT (jsonb_populate_record(NULL::vtq.many_dlq, to_jsonb(m) || jsonb_build_object('msg_id', id, 'dead_lettered_at', now()))).*
+      FROM (SELECT * FROM vtq.many LIMIT 1) AS m, generate_series(${first}, ${first + 10_000}) AS id`);
+
+    assert.equal(await job[change](pool), 10_001);
+  }
+});
