@@ -7,7 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
@@ -25,14 +25,27 @@ _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
 
 def migrate(database_url: str | None, manifest: str) -> None:
+    _run_migrate(database_url, ["--manifest", "-"], manifest)
+
+
+def is_migrated(database_url: str | None) -> bool:
+    return bool(json.loads(_run_migrate(database_url, ["--dry-run", "--json"], ""))["up_to_date"])
+
+
+def names_database(environment: Mapping[str, str]) -> bool:
+    return any(environment.get(name) for name in ("DATABASE_URL", "VTQ_SHARD_URLS", *_LIBPQ_VARIABLES))
+
+
+def _run_migrate(database_url: str | None, flags: Sequence[str], manifest: str) -> str:
     environment = _environment(database_url)
-    command = [find_binary(), "migrate", "--manifest", "-"]
+    command = [find_binary(), "migrate", *flags]
     with starting(command[0]):
         result = subprocess.run(
             command, input=manifest, env=environment, capture_output=True, encoding="utf-8", check=False
         )
     if result.returncode != 0:
         raise EngineError(result.stderr.strip() or f"vtq migrate {describe_exit(result.returncode)}")
+    return result.stdout
 
 
 def describe_exit(code: int) -> str:
@@ -110,8 +123,7 @@ def _environment(database_url: str | None) -> dict[str, str]:
 
 
 def _warn_without_database(environment: dict[str, str], arguments: Sequence[str]) -> None:
-    has_variable = any(environment.get(name) for name in ("DATABASE_URL", "VTQ_SHARD_URLS", *_LIBPQ_VARIABLES))
-    if not has_variable and not any(argument.startswith(_URL_FLAGS) for argument in arguments):
+    if not names_database(environment) and not any(argument.startswith(_URL_FLAGS) for argument in arguments):
         logger.warning(
             "no database URL is set, so the worker uses libpq's defaults: set DATABASE_URL, or pass the URL to vtq.App"
         )
