@@ -11,7 +11,7 @@ export default defineConfig(
   { languageOptions: { globals: globals.node } },
   { files: ['**/*.{ts,cts}'], extends: [typescript.configs.strict] },
   {
-    files: ['**/src/*.{ts,cts}'],
+    files: ['clients/**/src/*.{ts,cts}'],
     extends: [typescript.configs.strictTypeChecked],
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
     rules: {

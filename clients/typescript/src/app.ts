@@ -28,7 +28,7 @@ export interface AppOptions extends Hooks {
 
 /**
  * The payload's type in options. The compiler checks them before a handler that has an unannotated parameter, so the
- * payload is not yet known then.
+ * payload is not yet known then. A separate type parameter keeps the options from fixing it.
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-invalid-void-type -- `void` is the default payload.
 type SoFar<Payload> = [Payload] extends [void] ? any : Payload;
@@ -55,7 +55,6 @@ export class App {
     handler: Handler<StandardSchemaV1.InferOutput<Schema>, Result>,
   ): Job<StandardSchemaV1.InferInput<Schema>, Awaited<Result>>;
   /** Defines a job whose payload has the type of the handler's first parameter. */
-  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- `Known` keeps options from fixing `Payload`.
   job<Payload = void, Result = unknown, Known = SoFar<Payload>>(
     kind: string & NoInfer<SurvivesJson<Payload>>,
     options: JobOptions<NoInfer<Known>> & NoInfer<ScheduleFor<Payload>>,

@@ -108,16 +108,19 @@ class Runner implements Link {
   async attempt(job: Leased): Promise<void> {
     const id = ++this.#id;
     const { line, isAborted } = await this.#guard(() => this.#call({ ...job, id }, job.timeout));
-    const hasHiddenError = isAborted && ['done', 'defer'].includes((JSON.parse(line) as { outcome: string }).outcome);
-    const result = hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line;
-    await this.report({ ...job, ...(await this.#settle(job, result)), type: 'outcome', job_id: id });
+    const { outcome, timed_out: hasTimedOut } = JSON.parse(line) as { outcome: string; timed_out?: true };
+    const hasHiddenError = isAborted && !hasTimedOut && (outcome === 'done' || outcome === 'defer');
+    const settled = await this.#settle(job, hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line);
+    // A plain success has no hooks.
+    if (outcome === 'done' && settled.outcome === 'done') this.summary.done++;
+    else await this.report({ ...job, ...settled, type: 'outcome', job_id: id });
   }
 
   /** Counts an outcome, and runs its hooks. */
   async report(frame: OutcomeFrame): Promise<void> {
     const count = COUNTS[frame.outcome];
     if (count) this.summary[count]++;
-    if (frame.outcome !== 'done' || frame.error) await this.#guard(() => this.#call({ ...frame, id: ++this.#id }, null));
+    await this.#guard(() => this.#call({ ...frame, id: ++this.#id }, null));
   }
 
   /** Returns the job to its queue, and throws. */

@@ -25,6 +25,7 @@ const UNSUPPORTED = ['stream', 'socket'];
 const UNSUPPORTED_TLS = ['checkServerIdentity', 'pfx', 'passphrase', 'secureContext', 'crl'];
 
 export function databaseOf(settings: string | DatabaseSettings | undefined): Database {
+  if (settings instanceof URL) return databaseOf(settings.href);
   if (typeof settings === 'object') return fromSettings(settings as Settings);
   return { ...fromUrl(settings ?? process.env.DATABASE_URL), isExplicit: settings !== undefined };
 }
@@ -97,7 +98,7 @@ function rejectUnsupported(settings: Settings, names: string[], prefix: string):
 
 function pemOf(name: string, value: unknown): string | undefined {
   if (!value) return undefined;
-  const text = [value].flat().join('\n');
+  const text = [value].flat().map(String).join('\n');
   if (!text.includes('-----BEGIN ')) throw new TypeError(`the database setting ssl.${name} must be PEM text, as a string or a Buffer`);
   return text;
 }

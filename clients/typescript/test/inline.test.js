@@ -40,6 +40,14 @@ test('a follow-up runs after members that complete themselves', () =>
     assert.equal((await runJobs(tx, app)).done, 3);
   }));
 
+test('an error after ctx.complete is reported with the outcome done', () =>
+  withJob({}, (_, ctx, tx) => ctx.complete(tx).then(() => Promise.reject(new RangeError())), async ({ app, job, errors, tx }) => {
+    await job.enqueue(tx);
+    await runJobs(tx, app);
+
+    assert.deepEqual(errors, ['done: RangeError']);
+  }));
+
 test('an aborted transaction fails the attempt even if the handler catches the error', () =>
   withJob({ maxAttempts: 1 }, (_, __, tx) => tx.query('SELECT 1 / 0').catch(() => {}), async ({ app, job, tx }) => {
     await job.enqueue(tx);

@@ -37,11 +37,14 @@ test("the examples of the guide and the README compile and run", async (t) => {
   assert.deepEqual(stdout.trim().split('\n'), [
     'Welcome, ann@example.com',
     '5 words',
+    'done',
     'Starting invoice, attempt 2',
     'Account 9007199254740993 owes 19.99 on 1970-01-01T00:00:00.000Z',
     'Starting welcome, attempt 1',
     'Welcome, joe@example.com',
-    '1 done, 0 dead',
+    'Starting welcome, attempt 1',
+    'Welcome, eve@example.com',
+    '2 done, 0 dead',
   ]);
   await rows("CREATE TABLE account (email text); SELECT vtq.schedule_remove('digest')");
   assert.equal(await command(process.execPath, [join(directory, 'readme.js')], { env }), 'Welcome, kim@example.com\n');

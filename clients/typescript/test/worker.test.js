@@ -226,7 +226,7 @@ test('a worker processes only the selected queues, and removes its signal handle
 
 test('a worker that cannot start reports why', async (t) => {
   const { app } = await setUp('unstarted', () => {});
-  await assert.rejects(new App().run(), /no queue to process/);
+  await assert.rejects(new App().run(), /the app has no job/);
   await assert.rejects(app.run({ queues: ['other'] }), /no job in the queue 'other'/);
   await assert.rejects(app.run({ concurrency: 0 }), /concurrency of queue 'unstarted' is 0/);
   await assert.rejects(app.run({ flags: ['--no-such-flag'] }), /^EngineError: .*exited with code 2/);

@@ -1,0 +1,5 @@
+import { NestFactory } from '@nestjs/core';
+
+import { AppModule } from './app.module';
+
+void NestFactory.create(AppModule).then((nest) => nest.listen(process.env.PORT ?? 3000));
