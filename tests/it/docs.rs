@@ -13,15 +13,16 @@ macro_rules! page {
     };
 }
 
-mod arguments;
 mod clock;
 mod developing;
+mod filters;
 mod guarantees;
 mod links;
 mod operating;
 mod options;
 mod page;
 mod psql;
+mod send_options;
 mod tables;
 
 use std::path::Path;

@@ -320,19 +320,14 @@ pub(crate) static PGMQ: &[File] = files!(
 pub(crate) static IMPORT: &[File] =
     files!("pgmq/import/queue", "pgmq/import/rights", "pgmq/import/schema", "pgmq/import/back");
 
-pub(crate) const SEND: &str = "\
-SELECT vtq.send($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)";
-pub(crate) const BATCH_FINISH: &str = "SELECT vtq.batch_finish($1)";
-pub(crate) const SEND_REPORT: &str = "\
-SELECT msg_id, outcome FROM vtq.send_report($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, \
-$17)";
+pub(crate) const SEND: &str = "SELECT vtq.send($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 /// Batch sends and acknowledgements return their ids as one array, because a row per id would cost more than the id
 /// itself.
-pub(crate) const SEND_BATCH: &str = "\
-SELECT ARRAY(SELECT vtq.send_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17))";
-pub(crate) const SEND_BATCH_REPORT: &str = "\
-SELECT msg_id, outcome FROM vtq.send_batch_report($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, \
-$16, $17) ORDER BY place";
+pub(crate) const SEND_BATCH: &str = "SELECT ARRAY(SELECT vtq.send_batch($1, $2, $3, $4, $5, $6, $7, $8, $9))";
+pub(crate) const ENQUEUE: &str = "SELECT msg_id, outcome FROM vtq.enqueue($1, $2)";
+pub(crate) const ENQUEUE_PARTS: &str = "\
+SELECT e.msg_id, e.outcome FROM unnest($1) WITH ORDINALITY AS p (part, n), vtq.enqueue(p.part, $2) AS e ORDER BY p.n, e.place";
+pub(crate) const BATCH_FINISH: &str = "SELECT vtq.batch_finish($1)";
 /// The columns of a message, in the order in which they are decoded.
 macro_rules! columns {
     () => {

@@ -1,10 +1,10 @@
 //! The manual's tables that are generated from the database.
 
 use super::psql::Session;
-use super::{arguments, clock, options};
+use super::{clock, filters, options, send_options};
 
 /// The public functions, grouped by task. A function that is missing here fails the test.
-const GROUPS: [(&str, &[&str]); 11] = [
+const GROUPS: [(&str, &[&str]); 12] = [
     (
         "Queues",
         &[
@@ -25,7 +25,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
             "tokens",
         ],
     ),
-    ("Sending", &["send", "send_report", "send_batch", "send_batch_report", "shard_of", "shard"]),
+    ("Sending", &["enqueue", "send", "send_report", "send_batch", "send_batch_report", "shard_of", "shard"]),
     ("Topics", &["subscribe", "unsubscribe", "subscriptions", "publish", "publish_batch"]),
     ("Reading", &["read", "peek", "wait", "leave"]),
     (
@@ -91,6 +91,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
             "schedule_remove",
         ],
     ),
+    ("Test helpers", &["inline_read", "inline_settle"]),
     (
         "Monitoring and maintenance",
         &[
@@ -131,8 +132,8 @@ pub(super) async fn generated(name: &str, session: &Session) -> String {
         "herd" => herd(session).await.trim_end().to_owned(),
         "jitter" => jitter(session).await.trim_end().to_owned(),
         "options" => options::table(session).await,
-        "send options" => arguments::send_options(session).await,
-        "filters" => arguments::filters(session).await,
+        "send options" => send_options::table(session).await,
+        "filters" => filters::table(session).await,
         "clock changes" => clock::changes(session).await,
         other => panic!("unknown generated table `{other}`"),
     }

@@ -157,17 +157,10 @@ pub(super) async fn send(
 ) -> Result<(StatusCode, Json<Sent>), Problem> {
     let idempotency = Idempotency::of(&headers)?;
     let SendRequest { payload, kind, headers, unique_key, group_key, exclusive_key, options } = request;
-    let has_key = unique_key.is_some() || idempotency.key.is_some();
     let options = idempotency.options(options)?;
     let message = NewMessage { payload, kind, headers, unique_key, group_key, exclusive_key };
     let message = message.convert(&target, idempotency.key)?;
-    // A plain send is faster, and without a unique key it has only one outcome.
-    let report = match has_key {
-        true => target.queue.send_report(&message, &options).await?,
-        false => {
-            SendReport { id: target.queue.send_with(&message, &options).await?, outcome: SendOutcome::Sent }
-        }
-    };
+    let report = target.queue.send_report(&message, &options).await?;
     Ok((announce(&api, &target, &[report]).await, Json(Sent::from(&report))))
 }
 

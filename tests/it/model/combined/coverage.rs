@@ -7,6 +7,7 @@ use vtq_tests::TestDb;
 
 /// The functions that the model calls. Each of them changes a row or an option in the default run.
 pub(super) const STEPS: &str = "
+    vtq.enqueue
     vtq.send vtq.send_report vtq.send_batch vtq.send_batch_report vtq.read vtq.ack vtq.ack_one vtq.extend vtq.fail
     vtq.defer vtq.release vtq.dead_letter vtq.sweep vtq.set_queue vtq.run_now vtq.run_now_all vtq.cancel vtq.cancel_all
     vtq.move_all vtq.redrive vtq.redrive_all vtq.redrive_batch vtq.redrive_to vtq.redrive_with vtq.dlq_purge
@@ -31,6 +32,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("pgmq.drop_queue", "it calls vtq.drop_queue"),
     ("vtq.dlq_import", "it inserts dead letters as the undo of a purge does"),
     ("vtq.set_defaults", "it changes options as vtq.set_queue does"),
+    (
+        "vtq.inline_read vtq.inline_settle",
+        "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
+    ),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),
     (

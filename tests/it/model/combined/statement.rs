@@ -1,5 +1,7 @@
 //! Turns a call into SQL.
 
+use serde_json::{Value, json};
+
 use super::batches::definition;
 use super::generator::Setup;
 use super::step::{
@@ -89,6 +91,7 @@ impl Statement {
         let id = self.targets.first().map_or(0, |(id, _)| id.1);
         let cursor = self.cursor.map_or("NULL".into(), |cursor| cursor.to_string());
         match &self.call {
+            Call::Send(send) if send.reports && send.items[0].n % 2 == 0 => self.enqueue_sql(send),
             Call::Send(send) => self.send_sql(send),
             // A publish takes the same arguments as a send, with a topic in place of the queue.
             Call::Publish { send, receivers, offset } => {
@@ -165,6 +168,35 @@ impl Statement {
             }
             Call::RedriveStep => format!("vtq.redrive_step('{q}')"),
         }
+    }
+
+    fn enqueue_sql(&self, send: &Send) -> String {
+        let messages = send.items.iter().map(|item| {
+            json!({
+                "payload": {"n": item.n, "patch": 0},
+                "unique_key": item.key.map(|key| format!("k{key}")),
+                "group_key": if let Some(Lane::Group(key)) = item.lane { Some(format!("g{key}")) } else { None },
+                "exclusive_key": if let Some(Lane::Exclusive(key)) = item.lane { Some(format!("x{key}")) } else { None },
+            })
+        });
+        let duration = |hours: i64| format!("{hours} h");
+        let defaults = json!({
+            "queue": self.names().0,
+            "batch_id": send.batch,
+            "delay": send.delay.map(duration),
+            "on_conflict": send.on_conflict,
+            "unique_until": send.unique_until,
+            "unique_for": send.has_unique_for.then(|| duration(UNIQUE_FOR)),
+            "max_wait": send.has_max_wait.then(|| duration(MAX_WAIT)),
+        });
+        let deadline =
+            |hours| self.deadline(send, hours).map_or("NULL".into(), |time| format!("model.time({time}000)"));
+        format!(
+            "vtq.enqueue('{}', '{defaults}' || jsonb_build_object('expires_at', {}, 'retry_until', {}))",
+            messages.collect::<Value>(),
+            deadline(send.expires_in),
+            deadline(send.retries_for)
+        )
     }
 
     fn send_sql(&self, send: &Send) -> String {

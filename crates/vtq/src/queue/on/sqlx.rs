@@ -105,8 +105,10 @@ impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
 
     /// As [`Queue::send_with`].
     pub async fn send_with(&mut self, message: &Outgoing, options: &SendOptions) -> Result<MessageId> {
-        let (statement, params) = send::with_texts(self.name, message, options)?;
-        self.run("send to", statement, params).await
+        const SEND: &str = "SELECT msg_id FROM vtq.enqueue($1::text::jsonb, $2::text::jsonb)";
+        let described = send::description::Described::new(self.name, std::slice::from_ref(message), options)?;
+        let params = described.parts.into_iter().chain([described.defaults]).map(Some).collect();
+        self.run("send to", SEND, params).await
     }
 
     /// As [`Queue::ack`]. The message is acknowledged only if the transaction commits.

@@ -22,8 +22,8 @@ pub struct SendOptions {
     pub(super) visible_at: Option<DateTime<Utc>>,
     pub(super) priority: Option<i16>,
     pub(super) max_attempts: Option<u16>,
-    backoff: Option<Value>,
-    timeout: Option<Option<Duration>>,
+    pub(super) backoff: Option<Value>,
+    pub(super) timeout: Option<Option<Duration>>,
     pub(super) expires_at: Option<DateTime<Utc>>,
     pub(super) retry_until: Option<DateTime<Utc>>,
     pub(super) keys: Keys,
@@ -172,6 +172,17 @@ impl SendOptions {
     pub fn keep_result(mut self, duration: Duration) -> Self {
         self.keep_result = Some(duration);
         self
+    }
+
+    /// Returns whether the per-queue send functions accept all of these options.
+    pub(super) fn is_plain(&self) -> bool {
+        let durations = [self.unique_for, self.max_wait, self.keep_result];
+        [&self.keys.unique, &self.keys.group, &self.keys.exclusive].iter().all(|key| key.is_none())
+            && durations.iter().all(Option::is_none)
+            && self.retry_until.is_none()
+            && self.unique_until.is_none()
+            && self.on_conflict.is_none()
+            && self.batch_id.is_none()
     }
 
     pub(super) fn policy(&self) -> Result<Option<String>> {

@@ -2,11 +2,12 @@
 
 use serde::Serialize;
 
-use super::{Many, Outgoing, SendOptions, Shared};
+use super::{Headers, Outgoing, SendOptions, unless_all_null};
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::sql::call::{self, Caller, column};
 use crate::sql::param::Params;
+use crate::sql::wire::{Interval, Json};
 
 /// A copy of a published message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -26,17 +27,20 @@ pub(crate) async fn publish<C: Caller>(
     options: &SendOptions,
 ) -> Result<Vec<Published>> {
     let what = format!("publish to topic `{topic}`");
-    let shared = Shared::of(options)?;
-    let many = Many::of(messages, &shared);
+    let all_keys = || messages.iter().map(|message| &message.keys).chain([&options.keys]);
+    let has_unique_options = options.unique_until.is_some()
+        || options.unique_for.is_some()
+        || options.on_conflict.is_some()
+        || options.max_wait.is_some();
     let unsupported = [
-        ("priority", shared.priority.is_some()),
-        ("max_attempts", shared.max_attempts.is_some()),
-        ("backoff or timeout", shared.policy.is_some()),
-        ("retry_until", shared.retry_until.is_some()),
-        ("unique_key and its options", many.unique_keys.is_some() || shared.has_rules()),
-        ("batch_id", shared.batch_id.is_some()),
-        ("keep_result", shared.keep_result.is_some()),
-        ("exclusive_key", many.exclusive_keys.is_some()),
+        ("priority", options.priority.is_some()),
+        ("max_attempts", options.max_attempts.is_some()),
+        ("backoff or timeout", options.policy()?.is_some()),
+        ("retry_until", options.retry_until.is_some()),
+        ("unique_key and its options", has_unique_options || all_keys().any(|keys| keys.unique.is_some())),
+        ("batch_id", options.batch_id.is_some()),
+        ("keep_result", options.keep_result.is_some()),
+        ("exclusive_key", all_keys().any(|keys| keys.exclusive.is_some())),
     ];
     if let Some((option, _)) = unsupported.iter().find(|(_, is_set)| *is_set) {
         return Err(Error::invalid(format!(
@@ -44,14 +48,18 @@ pub(crate) async fn publish<C: Caller>(
         )));
     }
     let statement = "SELECT queue, msg_id FROM vtq.publish_batch($1, $2, $3, $4, $5, $6, $7)";
+    let headers = Headers::of(options)?;
+    let bodies: Vec<_> = messages.iter().map(|message| Json(message.body.as_str())).collect();
+    let groups =
+        messages.iter().map(|message| message.keys.group.as_deref().or(options.keys.group.as_deref()));
     let params: Params<'_> = &[
         &topic,
-        &many.messages,
-        &many.headers,
-        &shared.delay,
-        &shared.visible_at,
-        &shared.expires_at,
-        &many.group_keys,
+        &bodies,
+        &headers.of_each(messages),
+        &options.delay.map(Interval),
+        &options.visible_at,
+        &options.expires_at,
+        &unless_all_null(groups.collect()),
     ];
     let rows = call::rows(client, &what, statement, params).await.map_err(Error::at_reported_index)?;
     rows.iter()
