@@ -9,6 +9,7 @@ pub(crate) mod log;
 mod pipe;
 mod pipe_child;
 mod progress;
+pub(crate) mod reload;
 pub(crate) mod remote;
 mod reply;
 mod result;

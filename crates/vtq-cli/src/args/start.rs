@@ -124,6 +124,12 @@ pub(crate) struct StartArgs {
     #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_memory_mb: Option<u64>,
 
+    /// Restart the worker when a Python, JavaScript or TypeScript file under the current directory changes
+    ///
+    /// Use this in development. Running jobs get one second to finish, and are then released without using an attempt.
+    #[arg(long, requires = "spawn")]
+    pub(crate) reload: bool,
+
     /// Stop when the parent process exits. The command of the TypeScript package stays the parent of the worker
     #[arg(long, requires = "spawn", hide = true)]
     pub(crate) exit_with_parent: bool,

@@ -14,8 +14,9 @@ use crate::args::Global;
 use crate::args::start::StartArgs;
 use crate::exit::Exit;
 use crate::runner::handlers::Handlers;
+use crate::runner::reload;
 
-pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit> {
+pub(crate) async fn run(global: &Global, mut args: StartArgs) -> anyhow::Result<Exit> {
     if init::is_needed() {
         return init::run().await;
     }
@@ -23,7 +24,9 @@ pub(crate) async fn run(global: &Global, args: StartArgs) -> anyhow::Result<Exit
     let is_remote = args.socket_fd.is_some() || args.spawn.is_some();
     let signals = if is_remote { Signals::catch_relayed() } else { Signals::catch() };
     let mut signals = signals.context("cannot catch signals")?;
-    if let Some(fd) = args.socket_fd {
+    if reload::is_needed(&mut args) {
+        return remote::run_with_reload(global, &args, signals).await;
+    } else if let Some(fd) = args.socket_fd {
         return remote::run_in_parent(global, &args, fd, signals).await;
     } else if let Some(command) = &args.spawn {
         return remote::run_in_children(global, &args, command, signals).await;

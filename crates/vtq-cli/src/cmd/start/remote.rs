@@ -21,6 +21,7 @@ use crate::manifest::Manifest;
 use crate::report;
 use crate::runner::handlers::Handlers;
 use crate::runner::log::{Level, Line, Log};
+use crate::runner::reload;
 use crate::runner::remote::Remote;
 use crate::runner::remote::children::Starting;
 use crate::runner::remote::parent::{self, Parent};
@@ -91,6 +92,22 @@ async fn work_for_parent(
     work(&service, args, &remote, &manifest, lost).await
 }
 
+/// Runs the package's worker command, and restarts it when a source file changes.
+pub(super) async fn run_with_reload(
+    global: &Global,
+    args: &StartArgs,
+    signals: Signals,
+) -> anyhow::Result<Exit> {
+    let Service { log, .. } = Service::new(global, args, None)?;
+    reload::run(args.spawn.as_deref().unwrap_or_default(), &log, signals, launcher_exited(args)).await
+}
+
+/// Completes when the parent has exited, but only with `--exit-with-parent`.
+fn launcher_exited(args: &StartArgs) -> impl Future<Output = ()> {
+    let exited = parent::exited();
+    async { if args.exit_with_parent { exited.await } else { std::future::pending().await } }
+}
+
 /// Runs the worker with handler processes that it starts and replaces.
 pub(super) async fn run_in_children(
     global: &Global,
@@ -98,9 +115,7 @@ pub(super) async fn run_in_children(
     command: &[OsString],
     mut signals: Signals,
 ) -> anyhow::Result<Exit> {
-    let exited = parent::exited();
-    let mut exited =
-        pin!(async { if args.exit_with_parent { exited.await } else { std::future::pending().await } });
+    let mut exited = pin!(launcher_exited(args));
     let catch = |signal: &Signal| Ok((*signal, unix::signal(SignalKind::from_raw(*signal as i32))?));
     let forwarded = args.forward.iter().map(catch).collect::<anyhow::Result<Vec<_>>>()?;
     let (starting, manifest) = tokio::select! {

@@ -72,10 +72,40 @@ pub(crate) struct Children {
     seats: JoinSet<()>,
 }
 
+/// The command of `--spawn`, with the environment that the application has started with.
+#[derive(Debug, Clone)]
+pub(crate) struct HandlerCommand {
+    program: OsString,
+    arguments: Vec<OsString>,
+    environment: BTreeMap<String, Option<String>>,
+}
+
+impl HandlerCommand {
+    pub(crate) fn new(command: &[OsString]) -> anyhow::Result<Self> {
+        let (program, arguments) = command.split_first().context("--spawn needs a program")?;
+        // The parser's error may quote a secret.
+        let environment = env::var(ENVIRONMENT)
+            .map_or(Some(BTreeMap::new()), |text| serde_json::from_str(&text).ok())
+            .with_context(|| format!("{ENVIRONMENT} must be a JSON object of strings and nulls"))?;
+        Ok(Self { program: program.clone(), arguments: arguments.to_vec(), environment })
+    }
+
+    pub(crate) fn build(&self) -> tokio::process::Command {
+        let mut command = child::command(&self.program);
+        for (name, value) in &self.environment {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command.env_remove(ENVIRONMENT).args(&self.arguments);
+        command
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Launcher {
-    command: Vec<OsString>,
-    environment: BTreeMap<String, Option<String>>,
+    command: HandlerCommand,
     grace: Duration,
     groups: Groups,
     max_memory_mb: Option<u64>,
@@ -86,13 +116,8 @@ struct Launcher {
 impl Starting {
     /// Waits for all processes, so that the first one does not get every job. Also returns their manifest.
     pub(crate) async fn new(command: &[OsString], args: &StartArgs) -> anyhow::Result<(Self, Manifest)> {
-        // The parser's error may quote a secret.
-        let environment =
-            env::var(ENVIRONMENT).map_or(Some(BTreeMap::new()), |text| serde_json::from_str(&text).ok());
         let launcher = Launcher {
-            command: command.to_vec(),
-            environment: environment
-                .with_context(|| format!("{ENVIRONMENT} must be a JSON object of strings and nulls"))?,
+            command: HandlerCommand::new(command)?,
             grace: args.grace,
             groups: Groups::default(),
             max_memory_mb: args.max_memory_mb,
@@ -160,22 +185,11 @@ impl Drop for Children {
 impl Launcher {
     async fn start(&self) -> anyhow::Result<(Started, Manifest)> {
         let (ours, theirs) = UnixStream::pair().context("cannot create a socket")?;
-        let (program, arguments) = self.command.split_first().context("--spawn needs a program")?;
-        let mut command = child::command(program);
-        for (name, value) in &self.environment {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        command.env_remove(ENVIRONMENT).env("VTQ_SOCKET_FD", theirs.as_raw_fd().to_string());
-        let mut child = Child::start(
-            command.args(arguments).stdin(Stdio::null()),
-            Some(theirs.into()),
-            &self.groups,
-            self.grace,
-        )
-        .with_context(|| format!("cannot start the handler process {}", program.display()))?;
+        let (program, mut command) = (&self.command.program, self.command.build());
+        command.env("VTQ_SOCKET_FD", theirs.as_raw_fd().to_string());
+        let mut child =
+            Child::start(command.stdin(Stdio::null()), Some(theirs.into()), &self.groups, self.grace)
+                .with_context(|| format!("cannot start the handler process {}", program.display()))?;
         let (mut reader, writer, _) =
             socket::open(Descriptor::Owned(ours)).context("cannot use the socket")?;
         let manifest = tokio::select! {
