@@ -17,7 +17,9 @@ AS $$
 DECLARE
     description jsonb := CASE WHEN messages -> 1 IS NULL THEN coalesce(messages -> 0, messages) END;
     fields jsonb;
+    headers jsonb;
     o record;
+    sent record;
 BEGIN
     IF jsonb_typeof(defaults) NOT IN ('object', 'null') THEN
         RAISE EXCEPTION 'defaults is a JSON %, but must be an object', jsonb_typeof(defaults) USING ERRCODE = '22023';
@@ -34,26 +36,32 @@ BEGIN
     END IF;
     place := 1;
     outcome := 'sent';
-    IF fields - '{queue,kind,headers}'::text[] = '{}' AND jsonb_typeof(fields -> 'queue') = 'string' THEN
-        msg_id := vtq.send(fields ->> 'queue', description -> 'payload', vtq._described_headers(fields, 'the message'));
+    headers := vtq._described_headers(fields, 'the message');
+    IF fields - '{queue,kind,headers,unique_key}'::text[] = '{}' AND jsonb_typeof(fields -> 'queue') = 'string' THEN
+        IF fields ? 'unique_key' AND fields -> 'unique_key' <> 'null' THEN
+            sent := vtq.send_report(fields ->> 'queue', description -> 'payload', headers, unique_key => vtq._described_text(fields, 'unique_key', 'the message'));
+            msg_id := sent.msg_id;
+            outcome := sent.outcome;
+        ELSE
+            msg_id := vtq.send(fields ->> 'queue', description -> 'payload', headers);
+        END IF;
         RETURN NEXT;
         RETURN;
     END IF;
     o := vtq._described_options(fields, 'the message');
-    IF fields ->> 'unique_key' IS NULL THEN
+    IF coalesce(fields ->> 'unique_key', fields ->> 'group_key', fields ->> 'exclusive_key') IS NULL THEN
         msg_id := vtq.send(
-            o.queue, description -> 'payload', vtq._described_headers(fields, 'the message'), o.delay, o.visible_at, o.priority,
-            o.max_attempts, o.policy, o.expires_at, o.retry_until, NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait,
-            vtq._described_text(fields, 'group_key', 'the message'), vtq._described_text(fields, 'exclusive_key', 'the message')
+            o.queue, description -> 'payload', headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at,
+            o.retry_until, NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait
         );
     ELSE
-        SELECT s.msg_id, s.outcome INTO msg_id, outcome
-        FROM vtq.send_report(
-            o.queue, description -> 'payload', vtq._described_headers(fields, 'the message'), o.delay, o.visible_at, o.priority,
-            o.max_attempts, o.policy, o.expires_at, o.retry_until, vtq._described_text(fields, 'unique_key', 'the message'),
-            o.unique_until, o.unique_for, o.on_conflict, o.max_wait,
-            vtq._described_text(fields, 'group_key', 'the message'), vtq._described_text(fields, 'exclusive_key', 'the message')
-        ) AS s;
+        sent := vtq.send_report(
+            o.queue, description -> 'payload', headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at,
+            o.retry_until, vtq._described_text(fields, 'unique_key', 'the message'), o.unique_until, o.unique_for, o.on_conflict,
+            o.max_wait, vtq._described_text(fields, 'group_key', 'the message'), vtq._described_text(fields, 'exclusive_key', 'the message')
+        );
+        msg_id := sent.msg_id;
+        outcome := sent.outcome;
     END IF;
     IF o.keep_result IS NOT NULL THEN
         PERFORM vtq.request_result(o.queue, msg_id, o.keep_result);
@@ -244,37 +252,46 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
-DECLARE
-    key text;
-    value jsonb;
 BEGIN
-    FOR key, value IN SELECT e.key, e.value FROM jsonb_each(fields) AS e LOOP
-        IF key <> ALL (vtq._description_keys()) THEN
-            PERFORM vtq._check_description_keys(fields, vtq._description_keys(), subject);
+    IF fields - vtq._description_keys() <> '{}' THEN
+        PERFORM vtq._check_description_keys(fields, vtq._description_keys(), subject);
+    END IF;
+    queue := vtq._described_text(fields, 'queue', subject);
+    -- The server prepares each expression again in every transaction, so those of absent keys are skipped.
+    IF fields ? 'delay' THEN
+        delay := vtq._described_duration(fields, 'delay', subject);
+    END IF;
+    IF fields ? 'max_attempts' THEN
+        max_attempts := vtq._described_integer(fields, 'max_attempts', subject);
+    END IF;
+    IF fields ->> 'backoff' IS NOT NULL THEN
+        policy := jsonb_build_object('backoff', fields -> 'backoff');
+    END IF;
+    IF fields ->> 'timeout' IS NOT NULL THEN
+        policy := coalesce(policy, '{}') || jsonb_build_object('timeout', nullif(fields -> 'timeout', '"none"'));
+    END IF;
+    IF fields ?| '{priority,batch_id,keep_result}' THEN
+        priority := vtq._described_integer(fields, 'priority', subject);
+        IF fields ->> 'batch_id' IS NOT NULL AND NOT vtq._is_batch_id(fields -> 'batch_id') THEN
+            PERFORM vtq._reject_value('batch_id', fields -> 'batch_id', subject, 'the ID of a batch');
         END IF;
-        CONTINUE WHEN value = 'null';
-        CASE key
-            WHEN 'queue' THEN queue := vtq._described_text(fields, key, subject);
-            WHEN 'payload', 'kind', 'headers', 'unique_key', 'group_key', 'exclusive_key' THEN NULL;
-            WHEN 'delay' THEN delay := vtq._described_duration(key, value, subject);
-            WHEN 'max_attempts' THEN max_attempts := vtq._described_integer(key, value, subject);
-            WHEN 'priority' THEN priority := vtq._described_integer(key, value, subject);
-            WHEN 'backoff' THEN policy := coalesce(policy, '{}') || jsonb_build_object(key, value);
-            WHEN 'timeout' THEN policy := coalesce(policy, '{}') || jsonb_build_object(key, nullif(value, '"none"'));
-            WHEN 'visible_at' THEN visible_at := vtq._described_time(key, value, subject);
-            WHEN 'expires_at' THEN expires_at := vtq._described_time(key, value, subject);
-            WHEN 'retry_until' THEN retry_until := vtq._described_time(key, value, subject);
-            WHEN 'unique_until' THEN unique_until := vtq._described_text(fields, key, subject);
-            WHEN 'unique_for' THEN unique_for := vtq._described_duration(key, value, subject);
-            WHEN 'on_conflict' THEN on_conflict := vtq._described_text(fields, key, subject);
-            WHEN 'max_wait' THEN max_wait := vtq._described_duration(key, value, subject);
-            WHEN 'keep_result' THEN keep_result := CASE
-                WHEN value = 'true' THEN vtq._default_keep()
-                WHEN value <> 'false' THEN vtq._described_duration(key, value, subject)
-            END;
-            WHEN 'batch_id' THEN PERFORM vtq._reject_value(key, value, subject, 'the ID of a batch') WHERE NOT vtq._is_batch_id(value);
-        END CASE;
-    END LOOP;
+        IF fields -> 'keep_result' = 'true' THEN
+            keep_result := vtq._default_keep();
+        ELSIF fields -> 'keep_result' <> 'false' THEN
+            keep_result := vtq._described_duration(fields, 'keep_result', subject);
+        END IF;
+    END IF;
+    IF fields ?| '{visible_at,expires_at,retry_until}' THEN
+        visible_at := CASE WHEN fields ->> 'visible_at' IS NOT NULL THEN vtq._described_time(fields, 'visible_at', subject) END;
+        expires_at := CASE WHEN fields ->> 'expires_at' IS NOT NULL THEN vtq._described_time(fields, 'expires_at', subject) END;
+        retry_until := CASE WHEN fields ->> 'retry_until' IS NOT NULL THEN vtq._described_time(fields, 'retry_until', subject) END;
+    END IF;
+    IF fields ?| '{unique_until,unique_for,on_conflict,max_wait}' THEN
+        unique_until := vtq._described_text(fields, 'unique_until', subject);
+        unique_for := vtq._described_duration(fields, 'unique_for', subject);
+        on_conflict := vtq._described_text(fields, 'on_conflict', subject);
+        max_wait := vtq._described_duration(fields, 'max_wait', subject);
+    END IF;
     IF queue IS NULL THEN
         RAISE EXCEPTION '% has no key "queue"', subject USING ERRCODE = '22023';
     END IF;
@@ -325,37 +342,41 @@ AS $$
     END
 $$;
 
--- vtq._described_integer: converts the value of a key that must be an integer.
---   raises   22023
-CREATE OR REPLACE FUNCTION vtq._described_integer(key text, value jsonb, subject text)
-RETURNS integer
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
+-- vtq._described_integer: the value of a key that must be an integer; null if the description lacks it.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._described_integer(fields jsonb, key text, subject text)
+RETURNS integer LANGUAGE sql STABLE
 AS $$
-BEGIN
-    IF jsonb_typeof(value) = 'number' THEN
-        IF value::numeric % 1 = 0 AND abs(value::numeric) < 2147483648 THEN
-            RETURN value::numeric;
-        END IF;
-    END IF;
-    RETURN vtq._reject_value(key, value, subject, 'an integer');
-END;
+    SELECT CASE
+        WHEN fields -> key @@ 'strict $.floor() == $ && $.abs() < 2147483648' THEN (fields -> key)::integer
+        WHEN fields ->> key IS NOT NULL THEN vtq._reject_value(key, fields -> key, subject, 'an integer')::integer
+    END
 $$;
 
--- vtq._described_duration: converts the value of a key that must be a duration.
+-- vtq._described_duration: the value of a key that must be a duration; null if the description lacks it.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._described_duration(fields jsonb, key text, subject text)
+RETURNS interval LANGUAGE sql STABLE
+AS $$
+    SELECT CASE
+        WHEN jsonb_typeof(fields -> key) = 'number' THEN vtq._interval((fields -> key)::numeric)
+        WHEN fields ->> key IS NOT NULL THEN vtq._described_length(fields, key, subject)
+    END
+$$;
+
+-- vtq._described_length: parses the value of a key that must be a duration, and is not a number.
 --   raises   22023
-CREATE OR REPLACE FUNCTION vtq._described_duration(key text, value jsonb, subject text)
+CREATE OR REPLACE FUNCTION vtq._described_length(fields jsonb, key text, subject text)
 RETURNS interval
 LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    seconds numeric := CASE jsonb_typeof(value) WHEN 'number' THEN value::numeric WHEN 'string' THEN vtq._length(value #>> '{}') END;
+    seconds numeric := vtq._length(fields ->> key);
 BEGIN
     IF seconds IS NULL THEN
-        PERFORM vtq._reject_value(key, value, subject, 'a number of seconds, or a duration such as "5 min"');
+        PERFORM vtq._reject_value(key, fields -> key, subject, 'a number of seconds, or a duration such as "5 min"');
     END IF;
     RETURN vtq._interval(seconds);
 END;
@@ -364,21 +385,21 @@ $$;
 -- vtq._described_time: converts the value of a key that must be a time.
 --   raises   22023
 -- Without an offset, the time would depend on the session's time zone.
-CREATE OR REPLACE FUNCTION vtq._described_time(key text, value jsonb, subject text)
+CREATE OR REPLACE FUNCTION vtq._described_time(fields jsonb, key text, subject text)
 RETURNS timestamptz
 LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF value #>> '{}' COLLATE "C" ~* '^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)? ?(Z|[+-][0-9]{2}(:?[0-9]{2}){0,2})$' THEN
+    IF (fields ->> key) COLLATE "C" ~* '^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)? ?(Z|[+-][0-9]{2}(:?[0-9]{2}){0,2})$' THEN
         BEGIN
-            RETURN (value #>> '{}')::timestamptz;
+            RETURN (fields ->> key)::timestamptz;
         EXCEPTION WHEN data_exception THEN
             NULL;
         END;
     END IF;
-    RETURN vtq._reject_value(key, value, subject, 'a time from the year 1 to 9999 with an offset, such as "2030-01-31T09:00:00Z"');
+    RETURN vtq._reject_value(key, fields -> key, subject, 'a time from the year 1 to 9999 with an offset, such as "2030-01-31T09:00:00Z"');
 END;
 $$;
 

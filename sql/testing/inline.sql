@@ -20,6 +20,8 @@ DECLARE
     served record;
     job jsonb;
     delayed record;
+    queued_ids bigint[];
+    previous_ids bigint[];
     frames jsonb := '[]';
 BEGIN
     IF jsonb_typeof(queues) IS DISTINCT FROM 'array' THEN
@@ -30,11 +32,14 @@ BEGIN
             job := vtq._inline_job(served.queue, served.kinds);
             EXIT WHEN job IS NOT NULL;
         END LOOP;
-        IF job IS NULL THEN
-            PERFORM vtq.sweep(q.queue) FROM vtq._inline_queues(queues) AS q;
-            CONTINUE WHEN EXISTS (SELECT FROM vtq.batch_finish());
-        END IF;
-        EXIT WHEN job IS NOT NULL OR skip_delays IS NOT TRUE;
+        EXIT WHEN job IS NOT NULL;
+        PERFORM vtq.sweep(q.queue) FROM vtq._inline_queues(queues) AS q;
+        PERFORM vtq.batch_finish();
+        -- An empty read or a sweep can send a follow-up or a notice, or end the message that blocks a group.
+        previous_ids := queued_ids;
+        queued_ids := ARRAY(SELECT vtq._inline_ids(q.queue) FROM vtq._inline_queues(queues) AS q);
+        CONTINUE WHEN queued_ids IS DISTINCT FROM previous_ids;
+        EXIT WHEN skip_delays IS NOT TRUE;
         SELECT q.queue, d.msg_id INTO delayed
         FROM vtq._inline_queues(queues) AS q CROSS JOIN LATERAL vtq._inline_delayed(q.queue, q.kinds) AS d
         WHERE d.msg_id IS NOT NULL
@@ -172,6 +177,17 @@ BEGIN
         'wants_result', m.headers -> 'vtq_result' IS NOT NULL, 'enqueued_at', vtq._iso(m.enqueued_at), 'headers', m.headers::text,
         'payload', coalesce(m.message::text, 'null'), 'timeout', extract(epoch FROM m.timeout)
     );
+END;
+$$;
+
+-- vtq._inline_ids: the IDs of all messages in a queue, in order.
+CREATE OR REPLACE FUNCTION vtq._inline_ids(queue text)
+RETURNS SETOF bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN QUERY EXECUTE format('SELECT m.msg_id FROM vtq.%I AS m ORDER BY 1', queue);
 END;
 $$;
 

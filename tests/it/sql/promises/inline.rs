@@ -64,3 +64,11 @@ async fn job_that_has_acknowledged_itself_is_done_even_if_it_then_fails() {
 
     assert_eq!(outcome, json!({"outcome": "done", "error": null}));
 }
+
+#[tokio::test]
+async fn follow_up_runs_after_the_last_member() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"BEGIN; SELECT vtq.fan_out('q', '{1,2}', on_success => '{"queue": "q", "payload": 3}')"#).await;
+
+    assert_eq!(run_all(&s, &json!([{"name": "q", "kinds": ["a"]}]), false).await, ["q 1", "q 2", "q 3"]);
+}
