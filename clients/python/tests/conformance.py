@@ -10,6 +10,7 @@ from pathlib import Path
 import psycopg
 
 import vtq
+import vtq.testing
 
 QUEUE = "conformance"
 QUICK_RETRY = vtq.Backoff(kind="fixed", base=0.1)
@@ -156,5 +157,8 @@ match sys.argv[1:]:
             print(globals()[kind].enqueue(conn, **json.loads(payload)))
     case ["work"]:
         app.run(concurrency=4, drain_timeout=60, grace=1)
+    case ["inline"]:
+        with psycopg.connect(os.environ["DATABASE_URL"]) as conn, conn.transaction():
+            vtq.testing.run_jobs(conn, app, skip_delays=True)
     case _:
-        sys.exit("usage: conformance.py migrate | send KIND PAYLOAD commit|rollback | work")
+        sys.exit("usage: conformance.py migrate | send KIND PAYLOAD commit|rollback | work | inline")

@@ -118,4 +118,7 @@ if (command === 'migrate') {
   });
 } else if (command === 'work') {
   await app.run({ concurrency: 4, drainTimeout: 60, grace: 1 });
+} else if (command === 'inline') {
+  const { runJobs } = await import('vtq-postgres/testing');
+  await transaction('COMMIT', (client) => runJobs(client, app, { skipDelays: true }));
 }

@@ -1,6 +1,7 @@
 //! One set of scenarios for the Rust, Python and TypeScript workers. See `tests/README.md`.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod development;
 mod faults;
 mod jobs;
 mod program;
@@ -41,6 +42,8 @@ fn main() -> ExitCode {
         runaways::handler_that_sleeps_forever_harms_no_other_job,
         runaways::handler_that_spins_forever_harms_no_other_job,
         runaways::handler_that_crashes_its_process_harms_no_other_job,
+        development::reload_runs_new_code_and_uses_no_attempt,
+        development::test_helper_gives_the_same_outcomes_as_a_worker,
         faults::blocking_job_outlives_its_lease,
         faults::worker_survives_a_database_restart,
         faults::jobs_run_through_pgbouncer,
@@ -61,9 +64,13 @@ fn main() -> ExitCode {
         jobs::unknown_kind_is_deferred_for_a_bounded_time,
         jobs::jobs_from_every_language_keep_their_payloads,
     ];
-    // A Rust worker has no separate engine process.
-    let of_packages =
-        ["rust::killed_engine_stops_the_worker", "rust::worker_whose_event_loop_stays_blocked_exits"];
+    // A Rust worker has no separate engine process, and no in-transaction test helper.
+    let of_packages = [
+        "rust::killed_engine_stops_the_worker",
+        "rust::worker_whose_event_loop_stays_blocked_exits",
+        "rust::reload_runs_new_code_and_uses_no_attempt",
+        "rust::test_helper_gives_the_same_outcomes_as_a_worker",
+    ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);

@@ -1,6 +1,7 @@
 //! Starts the conformance program of each language, and collects what it prints.
 
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Once;
 use std::time::Duration;
@@ -47,6 +48,26 @@ impl Language {
             Self::TypeScript => command.args(["dist/command.js", "start", "test/conformance.js"]).args(flags),
         };
         command
+    }
+
+    /// Returns a package's worker command with `--reload`, for an application in `folder`. Also returns the path of the
+    /// application's module, and a statement that imports this language's jobs as `app`.
+    pub(crate) fn reloading_command(self, url: &str, folder: &Path) -> (Command, PathBuf, String) {
+        let mut command = self.interpreter(url);
+        command.current_dir(folder);
+        if self == Self::Python {
+            command.args(["-m", "vtq", "start", "jobs", "--reload"]);
+            let import =
+                format!("import sys; sys.path.append('{CLIENTS}/python/tests'); from conformance import app");
+            return (command, folder.join("jobs.py"), import);
+        }
+        // The script runs Node.js in the package's build directory.
+        let output = self.interpreter(url).args(["--print", "process.cwd()"]).output().unwrap();
+        let build = String::from_utf8(output.stdout).unwrap().trim().to_owned();
+        let enter = format!("data:text/javascript,process.chdir({folder:?})");
+        command.args(["--import", &enter, "dist/command.js", "start", "jobs.mjs", "--reload"]);
+        let import = format!("import {{ app }} from '{build}/test/conformance.js'; export {{ app }};");
+        (command, folder.join("jobs.mjs"), import)
     }
 
     /// Returns a command without arguments, and without the developer's database settings.
