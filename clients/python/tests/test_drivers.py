@@ -2,10 +2,11 @@
 
 import asyncio
 import json
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 
 import asyncpg
 import psycopg
+import psycopg2.extras
 import psycopg_pool
 import pytest
 import sqlalchemy
@@ -38,6 +39,25 @@ def psycopg_connection(url):
 def psycopg_cursor(url):
     with psycopg.connect(url) as conn, conn.cursor() as cursor:
         yield cursor
+
+
+@contextmanager
+def psycopg2_connection(url):
+    with closing(psycopg2.connect(url, cursor_factory=psycopg2.extras.RealDictCursor)) as conn, conn:
+        yield conn
+
+
+@contextmanager
+def psycopg2_cursor(url):
+    with psycopg2_connection(url) as conn, conn.cursor() as cursor:
+        yield cursor
+
+
+@contextmanager
+def psycopg2_session(url):
+    engine = sqlalchemy.create_engine(sqlalchemy_url(url, "psycopg2"), poolclass=sqlalchemy.NullPool)
+    with Session(engine) as session, session.begin():
+        yield session
 
 
 @contextmanager
@@ -79,7 +99,15 @@ async def sqlalchemy_async_session(url):
         yield session
 
 
-SYNCHRONOUS = [psycopg_connection, psycopg_cursor, sqlalchemy_connection, sqlalchemy_session]
+SYNCHRONOUS = [
+    psycopg_connection,
+    psycopg_cursor,
+    psycopg2_connection,
+    psycopg2_cursor,
+    psycopg2_session,
+    sqlalchemy_connection,
+    sqlalchemy_session,
+]
 ASYNCHRONOUS = [psycopg_async, asyncpg_pooled, sqlalchemy_async_connection, sqlalchemy_async_session]
 
 
@@ -264,3 +292,19 @@ def test_enqueueing_before_migrating_names_the_remedy(app, db, empty_url):
     with pytest.raises(psycopg.Error, match="missing") as other:
         job.enqueue(db)
     assert not hasattr(other.value, "__notes__")
+
+
+def test_an_older_schema_names_the_remedy(app, url):
+    with psycopg.connect(url) as conn, conn.transaction(force_rollback=True):
+        conn.execute("ALTER FUNCTION vtq.enqueue RENAME TO absent")
+        with pytest.raises(psycopg.errors.UndefinedFunction, match="older than this package.*python -m vtq migrate"):
+            app.job(lambda: None).enqueue(conn)
+
+
+def test_a_payload_is_independent_of_the_client_encoding(app, url, db):
+    job = app.job(lambda text: None)
+
+    with psycopg.connect(url, client_encoding="latin1") as conn:
+        job.enqueue(conn, AWKWARD)
+
+    assert testing.enqueued(db, job) == [{"text": AWKWARD}]

@@ -18,7 +18,8 @@ from ._batches import (
 from ._context import BatchSummary, Context
 from ._errors import AttemptError, Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter
 from ._hooks import Failure
-from ._job import Job, Schedule
+from ._job import DeclaredJob, Job, Schedule
+from ._operate import ErrorInfo, JobInfo
 from ._options import Backoff, SendOptions
 from ._progress import Progress
 from ._send import Message, MsgId, aenqueue_batch, enqueue_batch
@@ -33,10 +34,13 @@ __all__ = [
     "BatchStatus",
     "BatchSummary",
     "Context",
+    "DeclaredJob",
     "Defer",
     "EngineError",
+    "ErrorInfo",
     "Failure",
     "Job",
+    "JobInfo",
     "LeaseLost",
     "Message",
     "MsgId",

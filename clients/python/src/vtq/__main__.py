@@ -5,9 +5,9 @@ import importlib
 import os
 import sys
 
-from . import _command
+from . import _command, _modules
 from ._app import App
-from ._errors import EngineError
+from ._errors import AppError, EngineError
 from ._worker import WorkerOptions
 
 
@@ -33,6 +33,8 @@ def main() -> None:
     app = _load(parser, args.app)
     try:
         if args.command == "migrate":
+            # An app without jobs usually lacks an import, so its queues and schedules would be missing.
+            app._adapted()._served_queues()
             app.migrate()
             return
         options = WorkerOptions(concurrency=args.concurrency, flags=[*_command.process_flags(vars(args)), *flags])
@@ -45,16 +47,19 @@ def main() -> None:
     except EngineError as error:
         print(f"error: {str(error).removeprefix('error: ')}", file=sys.stderr)
         sys.exit(error.exit_code)
+    except AppError as error:
+        print(f"error: {error}", file=sys.stderr)
+        sys.exit(2)
 
 
 def _load(parser: argparse.ArgumentParser, path: str) -> App:
     module_name, _, name = path.partition(":")
-    if not _is_module_name(module_name):
+    if not _modules.is_module_name(module_name):
         parser.error(f"{module_name!r} is not a module name, such as shop.jobs{_suggestion(path)}")
     try:
         module = importlib.import_module(module_name)
     except ModuleNotFoundError as error:
-        if not f"{module_name}.".startswith(f"{error.name}."):
+        if not _modules.is_missing(module_name, error):
             raise
         parser.error(f"module {module_name!r} was not found{_suggestion(path)}")
     app = getattr(module, name or "app", None)
@@ -63,15 +68,11 @@ def _load(parser: argparse.ArgumentParser, path: str) -> App:
     return app
 
 
-def _is_module_name(name: str) -> bool:
-    return all(part.isidentifier() for part in name.split("."))
-
-
 def _suggestion(path: str) -> str:
     """If `path` names a file, returns advice to name its module."""
     file, colon, name = path.partition(":")
     module_name = os.path.normpath(file).removesuffix(".py").replace(os.sep, ".")
-    if not file.endswith(".py") or not _is_module_name(module_name):
+    if not file.endswith(".py") or not _modules.is_module_name(module_name):
         return ""
     return f": use {module_name + colon + name!r} instead of the file's name"
 

@@ -1,12 +1,14 @@
 """An application: its jobs, queues, middleware and hooks."""
 
-from collections.abc import Callable, Mapping, Sequence
+import functools
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
-from . import _engine
+from . import _database, _engine, _modules, _patterns
 from ._context import Context
+from ._errors import AppError
 from ._hooks import FailureHook, Hooks
-from ._job import AnyJob, Arguments, Job, Result, Schedule
+from ._job import AnyJob, Arguments, DeclaredJob, Job, Result, Schedule
 from ._middleware import Middleware, MiddlewareFunction
 from ._options import SendOptions
 from ._send import to_json
@@ -14,10 +16,34 @@ from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
-OnReady = TypeVar("OnReady", bound=Callable[[], object])
+Hook = TypeVar("Hook", bound=Callable[[], object])
+
+adapters: list[Callable[["App"], "App"]] = []
+"""A framework's integration adds a function that selects the database, and may add jobs."""
+
+
+class _Unrelated:
+    pass
+
+
+class _TakesAnything(Protocol[Arguments, Result]):
+    """A function whose first parameter is `object` or `Any`. It would accept a `Context`, but does not get one."""
+
+    @overload
+    def __call__(self, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Result: ...
+
+    @overload
+    def __call__(self, first: _Unrelated, /, *args: Any, **kwargs: Any) -> Any: ...
+
+
+class DeclareDecorator(Protocol):
+    def __call__(self, stub: Callable[Arguments, Result], /) -> DeclaredJob[Arguments, Result]: ...
 
 
 class JobDecorator(Protocol):
+    @overload
+    def __call__(self, function: _TakesAnything[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
+
     @overload
     def __call__(
         self, function: Callable[Concatenate[Context, Arguments], Result], /
@@ -30,18 +56,36 @@ class JobDecorator(Protocol):
 class App:
     """A set of jobs.
 
-    `database_url` is used by `migrate` and by workers, and defaults to the variable `DATABASE_URL`. `queues` maps
-    queue names to the options of `vtq.create_queue`.
+    `migrate` and workers connect to `database_url`, which defaults to the variable `DATABASE_URL`. It is a URL or a
+    keyword string of libpq, or a URL of SQLAlchemy. `connect_args` adds or overrides keyword settings of psycopg or
+    asyncpg, such as `sslmode` and `sslrootcert`. As in asyncpg, `ssl=True` verifies the certificate and the host name.
+    If these settings name a host, a database or a service, `DATABASE_URL` is not used.
+
+    `queues` maps queue names to the options of `vtq.create_queue`.
+
+    `include` names the modules that define jobs, handlers and hooks. A package includes all its modules. Workers,
+    `migrate` and the test helpers import them. Enqueueing does not.
     """
 
     def __init__(
-        self, database_url: str | None = None, *, queues: Mapping[str, Mapping[str, Any]] | None = None
+        self,
+        database_url: str | _database.URL | None = None,
+        *,
+        connect_args: Mapping[str, Any] | None = None,
+        queues: Mapping[str, Mapping[str, Any]] | None = None,
+        include: str | Sequence[str] = (),
     ) -> None:
         self._database_url = database_url
+        self._connect_args = dict(connect_args or {})
+        _database.check(database_url, self._connect_args)
+        self._include = _modules.checked(include)
         self._queue_options = dict(queues or {})
         self._jobs: dict[tuple[str, str], AnyJob] = {}
         self._middleware = Middleware()
         self._hooks = Hooks()
+
+    @overload
+    def job(self, function: _TakesAnything[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
 
     @overload
     def job(
@@ -78,26 +122,65 @@ class App:
 
         `queue` may be a pattern, such as `tenant_*`. `subscribe` has the patterns of the topics that the job receives.
         """
-
-        def define(function: Callable[..., Any]) -> AnyJob:
-            if not callable(function):
-                raise TypeError(f"job takes a function or named options, such as kind={function!r}")
-            name = function.__name__ if kind is None else kind
-            if (queue, name) in self._jobs:
-                raise ValueError(f"queue {queue!r} already has a job of the kind {name!r}: pass another kind")
-            cron = Schedule(schedule) if isinstance(schedule, str) else schedule
-            topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
-            self._jobs[queue, name] = Job(self, function, queue, name, cron, topics, options)
-            return self._jobs[queue, name]
-
+        define = self._definer(Job, queue, kind, schedule, subscribe, options)
         return define if function is None else define(function)
+
+    @overload
+    def declare(self, stub: Callable[Arguments, Result], /) -> DeclaredJob[Arguments, Result]: ...
+
+    @overload
+    def declare(
+        self,
+        /,
+        *,
+        queue: str = "default",
+        kind: str | None = None,
+        schedule: str | Schedule | None = None,
+        subscribe: str | Sequence[str] = (),
+        **options: Unpack[SendOptions],
+    ) -> DeclareDecorator: ...
+
+    def declare(
+        self,
+        stub: Callable[..., Any] | None = None,
+        /,
+        *,
+        queue: str = "default",
+        kind: str | None = None,
+        schedule: str | Schedule | None = None,
+        subscribe: str | Sequence[str] = (),
+        **options: Unpack[SendOptions],
+    ) -> Any:
+        """Like `job`, for a stub that has the job's parameters and return type, and is never called.
+
+        Attach the handler with `DeclaredJob.handler`. A worker that serves the job's queue does not start without it.
+        mypy requires a stub that returns a value to have a body, such as `raise NotImplementedError`.
+        """
+        define = self._definer(DeclaredJob, queue, kind, schedule, subscribe, options)
+        return define if stub is None else define(stub)
 
     def middleware(self, function: Function) -> Function:
         """Adds a generator function that takes the context. The handler runs at its `yield`."""
         self._middleware.add(function)
         return function
 
-    def on_ready(self, function: OnReady) -> OnReady:
+    def on_startup(self, function: Hook) -> Hook:
+        """Adds a function that is called once in each process that runs handlers, before its first job.
+
+        It runs on the handlers' event loop, and may be a coroutine function. If it raises, the worker does not start.
+        """
+        self._hooks.on_startup.append(function)
+        return function
+
+    def on_shutdown(self, function: Hook) -> Hook:
+        """Like `on_startup`, but after the process's last job, and in reverse order. An exception is logged.
+
+        A handler process has the worker's grace period to run these hooks. They do not run if the startup has failed.
+        """
+        self._hooks.on_shutdown.append(function)
+        return function
+
+    def on_ready(self, function: Hook) -> Hook:
         """Adds a function that is called once, when a worker has connected to the database."""
         self._hooks.on_ready.append(function)
         return function
@@ -114,7 +197,8 @@ class App:
 
     def migrate(self) -> None:
         """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions."""
-        _engine.migrate(self._database_url, to_json(self._manifest()))
+        app = self._adapted()
+        _engine.migrate(app._connection_string(), to_json(app._manifest()))
 
     def run(self, **options: Unpack[WorkerOptions]) -> Summary:
         """Runs a worker in this process until SIGTERM or SIGINT. Raises `EngineError` unless it stops cleanly."""
@@ -132,12 +216,65 @@ class App:
             log_failure(error)
             raise
 
+    def _definer(
+        self,
+        job_class: type[AnyJob],
+        queue: str,
+        kind: str | None,
+        schedule: str | Schedule | None,
+        subscribe: str | Sequence[str],
+        options: SendOptions,
+    ) -> Callable[[Callable[..., Any]], AnyJob]:
+        def define(function: Callable[..., Any]) -> AnyJob:
+            if not callable(function):
+                raise TypeError(f"job takes a function or named options, such as kind={function!r}")
+            name = function.__name__ if kind is None else kind
+            if (queue, name) in self._jobs:
+                raise ValueError(f"queue {queue!r} already has a job of the kind {name!r}: pass another kind")
+            cron = Schedule(schedule) if isinstance(schedule, str) else schedule
+            topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
+            self._jobs[queue, name] = job_class(self, function, queue, name, cron, topics, options)
+            return self._jobs[queue, name]
+
+        return define
+
+    def _adapted(self) -> "App":
+        """Returns the app to migrate or to run, with all its jobs."""
+        self._import_modules()
+        return functools.reduce(lambda app, adapt: adapt(app), adapters, self)
+
+    def _import_modules(self) -> None:
+        _modules.import_all(self._include)
+
+    def _connection_string(self) -> str | None:
+        return _database.connection_string(self._database_url, self._connect_args)
+
+    def _served_queues(self) -> list[str]:
+        """Returns the queues that have a job. There must be one."""
+        if not self._jobs:
+            raise AppError('the app has no jobs: name the modules that define them, as in App(include=["shop.jobs"])')
+        return list(dict.fromkeys(queue for queue, _ in self._jobs))
+
+    def _jobs_of(self, queue: str) -> list[AnyJob]:
+        """`queue` may be a pattern."""
+        return [job for job in self._jobs.values() if _patterns.overlap(job.queue, queue)]
+
+    def _check_handlers(self, queues: Iterable[str]) -> None:
+        for job in [job for queue in queues for job in self._jobs_of(queue)]:
+            job._handler()
+            job._check()
+
+    def _find(self, queue: str, kind: str) -> AnyJob | None:
+        """A job of the queue itself takes precedence. Patterns are tried in order of definition."""
+        return self._jobs.get((queue, kind)) or next(
+            (job for job in list(self._jobs.values()) if job.kind == kind and _patterns.matches(job.queue, queue)), None
+        )
+
     def _manifest(self) -> dict[str, Any]:
         kinds: dict[str, list[str]] = {queue: [] for queue in self._queue_options}
         schedules: dict[str, dict[str, Any]] = {}
         for job in self._jobs.values():
-            # Reports an invalid signature now, instead of in the first attempt.
-            job._signature()
+            job._check()
             kinds.setdefault(job.queue, []).append(job.kind)
             if job._schedule:
                 schedule = job._manifest_schedule(job._schedule)

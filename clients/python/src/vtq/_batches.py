@@ -4,26 +4,31 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from datetime import datetime
-from typing import Any, Literal, TypedDict, Unpack
+from typing import Literal, TypedDict, Unpack
 
 from . import _drivers, _options, _send
 from ._drivers import Connection
 from ._headers import BATCH_HEADER
 from ._send import Message, to_json
 
-_FOLLOW_UP_OPTIONS = ("priority", "max_attempts", "policy")
+_FOLLOW_UP_OPTIONS = ("priority", "max_attempts", "backoff", "timeout")
 
-_ARGUMENTS = "jsonb_to_record($1::text::jsonb) AS a (name text, on_end text, on_success text, sends jsonb)"
-_NEW_BATCH = "vtq.batch_create(a.name, a.on_end::jsonb, a.on_success::jsonb)"
+_ARGUMENTS = """jsonb_to_record($1::text::jsonb)
+    AS a (name text, on_end jsonb, on_success jsonb, messages jsonb, defaults jsonb)"""
+_NEW_BATCH = "vtq.batch_create(a.name, a.on_end, a.on_success)"
 _CREATE = f"SELECT {_NEW_BATCH}::text FROM {_ARGUMENTS}"
 _SEAL = "SELECT vtq.batch_seal($1::text::bigint)::text"
 _CANCEL = "SELECT vtq.batch_cancel($1::text::bigint)::text"
 _STATUS = "SELECT to_jsonb(s)::text FROM vtq.batch_status($1::text::bigint) AS s"
 
-_MEMBER_HEADERS = f"""ARRAY(
-    SELECT h.headers || jsonb_build_object('{BATCH_HEADER}', batch.id)
-    FROM unnest(o.headers) WITH ORDINALITY AS h (headers, place) ORDER BY h.place
-)"""
+# The seal reads the result of the sends, so it runs after them.
+_FAN_OUT = f"""
+WITH b AS MATERIALIZED (SELECT {_NEW_BATCH} AS id, a.messages, a.defaults FROM {_ARGUMENTS})
+SELECT b.id::text FROM b
+WHERE vtq.batch_seal(
+    b.id + 0 * (SELECT count(*) FROM vtq.enqueue(b.messages, b.defaults || jsonb_build_object('batch_id', b.id)))
+) IS NOT NULL
+"""
 
 
 class BatchOptions(TypedDict, total=False):
@@ -59,42 +64,42 @@ class BatchStatus:
 
 def fan_out(conn: Connection, messages: Iterable[Message], /, **options: Unpack[BatchOptions]) -> int:
     """Atomically creates a batch, enqueues the results of `Job.prepare` as its members, and seals it. Returns its ID."""
-    return int(_drivers.fetch(conn, *_fan_out(list(messages), options)))
+    return int(_drivers.write(conn, _FAN_OUT, _fan_out(list(messages), options)))
 
 
 async def afan_out(conn: Connection, messages: Iterable[Message], /, **options: Unpack[BatchOptions]) -> int:
     """Like `fan_out`, for an asynchronous connection."""
-    return int(await _drivers.afetch(conn, *_fan_out(list(messages), options)))
+    return int(await _drivers.awrite(conn, _FAN_OUT, _fan_out(list(messages), options)))
 
 
 def create_batch(conn: Connection, /, **options: Unpack[BatchOptions]) -> int:
     """Creates an open batch, and returns its ID. Add members with the send option `batch_id`, and then seal it."""
-    return int(_drivers.fetch(conn, _CREATE, to_json(_arguments(options))))
+    return int(_drivers.write(conn, _CREATE, f"{{{_arguments(options)}}}"))
 
 
 async def acreate_batch(conn: Connection, /, **options: Unpack[BatchOptions]) -> int:
     """Like `create_batch`, for an asynchronous connection."""
-    return int(await _drivers.afetch(conn, _CREATE, to_json(_arguments(options))))
+    return int(await _drivers.awrite(conn, _CREATE, f"{{{_arguments(options)}}}"))
 
 
 def seal_batch(conn: Connection, batch_id: int) -> bool:
     """Allows a batch to end. Returns `False` if it was already sealed."""
-    return _drivers.fetch(conn, _SEAL, _id(batch_id)) == "true"
+    return _drivers.write(conn, _SEAL, _id(batch_id)) == "true"
 
 
 async def aseal_batch(conn: Connection, batch_id: int) -> bool:
     """Like `seal_batch`, for an asynchronous connection."""
-    return await _drivers.afetch(conn, _SEAL, _id(batch_id)) == "true"
+    return await _drivers.awrite(conn, _SEAL, _id(batch_id)) == "true"
 
 
 def cancel_batch(conn: Connection, batch_id: int) -> int:
     """Cancels a batch, and returns the number of members that were removed."""
-    return int(_drivers.fetch(conn, _CANCEL, _id(batch_id)))
+    return int(_drivers.write(conn, _CANCEL, _id(batch_id)))
 
 
 async def acancel_batch(conn: Connection, batch_id: int) -> int:
     """Like `cancel_batch`, for an asynchronous connection."""
-    return int(await _drivers.afetch(conn, _CANCEL, _id(batch_id)))
+    return int(await _drivers.awrite(conn, _CANCEL, _id(batch_id)))
 
 
 def batch_status(conn: Connection, batch_id: int) -> BatchStatus:
@@ -107,40 +112,30 @@ async def abatch_status(conn: Connection, batch_id: int) -> BatchStatus:
     return _parse_status(await _drivers.afetch(conn, _STATUS, _id(batch_id)))
 
 
-def _fan_out(messages: list[Message], options: BatchOptions) -> tuple[str, str]:
-    sends = _send.bulk_sends(messages)
-    if other := next((message for message in messages if BATCH_HEADER in message._headers), None):
+def _fan_out(messages: list[Message], options: BatchOptions) -> str:
+    members = _send.describe_all(messages)
+    if other := next((m for m in messages if "batch_id" in m._options or BATCH_HEADER in m._headers), None):
         raise TypeError(f"fan_out creates a new batch, so job {other.kind!r} cannot have the option batch_id")
-    # The seal reads the result of the sends, so it runs after them.
-    sql = f"""
-    WITH batch AS MATERIALIZED (SELECT {_NEW_BATCH} AS id, a.sends FROM {_ARGUMENTS}),
-    sent AS MATERIALIZED (
-        SELECT count({_send.id_column(messages)}) AS members
-        FROM batch, {_send.bulk_send_sql("batch.sends", _MEMBER_HEADERS)}
-    )
-    SELECT batch.id::text FROM batch, sent WHERE vtq.batch_seal(batch.id + 0 * sent.members) IS NOT NULL
-    """
-    return sql, to_json(_arguments(options) | {"sends": sends})
+    return f"{{{_arguments(options)},{members}}}"
 
 
-def _arguments(options: BatchOptions) -> dict[str, Any]:
+def _arguments(options: BatchOptions) -> str:
+    """Returns the arguments of `vtq.batch_create` as JSON members."""
     _options.reject_unknown(options, BatchOptions)
-    return {
-        "name": options.get("name"),
-        "on_end": _follow_up("on_end", options.get("on_end")),
-        "on_success": _follow_up("on_success", options.get("on_success")),
-    }
+    on_end, on_success = (
+        _follow_up("on_end", options.get("on_end")),
+        _follow_up("on_success", options.get("on_success")),
+    )
+    return f'"name":{to_json(options.get("name"))},"on_end":{on_end},"on_success":{on_success}'
 
 
-def _follow_up(name: str, message: Message | None) -> str | None:
+def _follow_up(name: str, message: Message | None) -> str:
     if message is None:
-        return None
+        return "null"
     if not isinstance(message, Message):
         raise TypeError(f"{name} must be the result of Job.prepare, not {type(message).__name__}")
     _options.require_only(message._options, _FOLLOW_UP_OPTIONS, f"job {message.kind!r} is a follow-up")
-    settings = to_json({**message._options, "queue": message.queue, "headers": message._headers})
-    # The payload is already JSON text, and parsing it could round its numbers.
-    return f'{settings[:-1]}, "message": {message._payload}}}'
+    return _send.describe(message)
 
 
 def _id(batch_id: int) -> str:

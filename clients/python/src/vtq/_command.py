@@ -11,6 +11,7 @@ import os
 import socket
 import sys
 from collections.abc import Mapping
+from contextlib import AsyncExitStack
 from typing import Any
 
 from . import _engine, _executor, _signals, _worker
@@ -29,20 +30,23 @@ _PROCESS_FLAGS = {
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     for flag, text in _PROCESS_FLAGS.items():
         parser.add_argument(flag, type=int, metavar="N", help=text)
+    parser.add_argument("--reload", action="store_true", help="restart when a source file changes, for development")
 
 
 def process_flags(parsed: Mapping[str, Any]) -> list[str]:
     """Returns the flags of `add_arguments` that were given."""
     values = {flag: parsed.get(flag.removeprefix("--").replace("-", "_")) for flag in _PROCESS_FLAGS}
-    return [f"{flag}={value}" for flag, value in values.items() if value is not None]
+    flags = [f"{flag}={value}" for flag, value in values.items() if value is not None]
+    return [*flags, "--reload"] if parsed.get("reload") else flags
 
 
 def start(app: App, options: WorkerOptions) -> None:
     """Becomes the engine, or runs jobs until the engine dismisses this handler process."""
+    app = app._adapted()
     manifest, arguments = app._manifest(), _worker.arguments(app, options)
     descriptor = os.environ.pop("VTQ_SOCKET_FD", None)
     if descriptor is None:
-        _engine.become_engine(app._database_url, arguments)
+        _engine.become_engine(app._connection_string(), arguments)
     connection = socket.socket(fileno=int(descriptor))
     connection.set_inheritable(False)
     if isinstance(sys.stdout, io.TextIOWrapper):
@@ -53,11 +57,17 @@ def start(app: App, options: WorkerOptions) -> None:
 
 async def _serve(app: App, channel: Channel, manifest: str) -> None:
     _executor.install()
-    dispatcher = Dispatcher(app, channel)
-    # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
-    with _signals.watch(lambda _: channel.send('{"type":"stop"}')):
-        channel.send(manifest)
-        try:
-            await dispatcher.read_in_thread()
-        finally:
-            channel.close()
+    # The engine sends no job before the manifest, and counts an exit before it as a failed start.
+    async with AsyncExitStack() as stack:
+        await stack.enter_async_context(app._hooks.lifespan())
+        dispatcher = Dispatcher(app, channel)
+        # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
+        with _signals.watch(lambda _: channel.send('{"type":"stop"}')):
+            channel.send(manifest)
+            try:
+                await dispatcher.read_in_thread()
+            finally:
+                channel.close()
+            await dispatcher.wait_for_cleanup()
+            # A signal must not interrupt the shutdown hooks.
+            await stack.aclose()

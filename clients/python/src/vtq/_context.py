@@ -119,11 +119,11 @@ class Context:
         `result` replaces the handler's return value, which comes too late to be stored.
         Raises `LeaseLost` if the lease is stale. Let that exception roll back the transaction.
         """
-        self._check_ack(_drivers.fetch(conn, *self._ack(conn, result)))
+        self._check_ack(_drivers.write(conn, *self._ack(conn, result)))
 
     async def acomplete(self, conn: Connection, result: object = None) -> None:
         """Like `complete`, for an asynchronous connection."""
-        self._check_ack(await _drivers.afetch(conn, *self._ack(conn, result)))
+        self._check_ack(await _drivers.awrite(conn, *self._ack(conn, result)))
 
     def _result_json(self, result: object) -> str | None:
         """Returns the text to store, if the sender has requested a result and there is one."""

@@ -10,10 +10,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from . import _executor, _hooks, _log, _outcome, _patterns
+from . import _attempt, _executor, _hooks, _log
 from ._channel import Channel, Frame
 from ._context import Context
-from ._errors import PermanentError
 from ._hooks import Failure
 from ._job import AnyJob
 from ._threads import Threads
@@ -21,16 +20,20 @@ from ._threads import Threads
 if TYPE_CHECKING:
     from ._app import App
 
+# After the engine has exited, cancelled handlers get this many seconds to clean up.
+CLEANUP_SECONDS = 1
+
 
 class Dispatcher:
     """Create it on the event loop, and call `read` in another thread."""
 
     def __init__(self, app: "App", channel: Channel) -> None:
-        self._jobs = dict(app._jobs)
+        self._find = app._find
         self._middleware = app._middleware
         self._hooks = app._hooks
         self._channel = channel
         self._loop = asyncio.get_running_loop()
+        self._wait = _hooks.wait_on(self._loop)
         # Each job gets a copy, so that context variables do not leak between jobs.
         self._variables = contextvars.copy_context()
         self._threads = Threads()
@@ -60,7 +63,7 @@ class Dispatcher:
                             self._log(frame)
                         case "ready":
                             state = frame
-                            self._in_thread(partial(_hooks.call_all, self._hooks.on_ready, (), self._loop))
+                            self._in_thread(partial(_hooks.call_all, self._hooks.on_ready, (), self._wait))
                         case "stopped" | "error":
                             state = frame
         finally:
@@ -70,6 +73,13 @@ class Dispatcher:
     async def read_in_thread(self) -> None:
         # The loop's default executor belongs to the handlers.
         await self._await_thread(self.read)
+
+    async def wait_for_cleanup(self) -> None:
+        """Call this after `read` has returned. A handler that ignores its cancellation is left running."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLEANUP_SECONDS):
+                while self.tasks or self._threads.is_busy():
+                    await asyncio.sleep(0.005)
 
     def _open_marker(self, path: str) -> None:
         # This fails if the application has changed its user, for example. Frames work everywhere.
@@ -88,7 +98,7 @@ class Dispatcher:
         for_threads: list[tuple[AnyJob, Context]] = []
         for frame in frames:
             job = self._find(frame["queue"], frame["kind"])
-            if job is None:
+            if job is None or not job._handlers:
                 self._reject(frame)
                 continue
             ctx = self._attempts[frame["id"]] = Context(frame, self._channel.send, job._encode_result)
@@ -121,11 +131,7 @@ class Dispatcher:
         job = self._find(frame["queue"], frame["kind"])
         ctx = self._attempts.pop(frame["job_id"], None) or Context(frame, lambda _: None, json.dumps)
         done = f'{{"type":"result","id":{frame["id"]},"outcome":"done"}}'
-        if (error := _hooks.error_of(ctx, frame["error"])) is not None:
-            report = partial(self._hooks.report, Failure(error, frame["outcome"], ctx, job), self._loop)
-        elif ctx._on_done and frame["outcome"] == "done":
-            report = partial(_hooks.call_all, [ctx._on_done], (), self._loop)
-        else:
+        if (report := _attempt.reporter(self._hooks, job, ctx, frame, self._wait)) is None:
             return self._channel.send(done)
         self._channel.send_now(_started(frame, "thread"))
         self._in_thread(report, ctx._variables, partial(self._channel.send, done))
@@ -173,12 +179,6 @@ class Dispatcher:
                 self._cancel(attempt_id, "shutdown")
         self._threads.close()
 
-    def _find(self, queue: str, kind: str) -> AnyJob | None:
-        """A job of the queue itself takes precedence. Patterns are tried in order of definition."""
-        return self._jobs.get((queue, kind)) or next(
-            (job for job in self._jobs.values() if job.kind == kind and _patterns.matches(job.queue, queue)), None
-        )
-
     def _create_tasks(self, attempts: list[tuple[AnyJob, Context]]) -> None:
         for job, ctx in attempts:
             task = self._loop.create_task(self._run_on_loop(job, ctx), context=self._variables.copy())
@@ -189,27 +189,12 @@ class Dispatcher:
             task.cancel(cause)
 
     def _run_in_thread(self, job: AnyJob, ctx: Context) -> Callable[[], None]:
-        is_decoding = True
-        try:
-            payload = job._decode(ctx)
-            is_decoding = False
-            frame = _done(ctx, self._middleware.call(job, ctx, payload))
-        except BaseException as error:  # noqa: BLE001
-            frame = _failed(ctx, error, is_decoding=is_decoding)
-        return partial(self._finish, ctx, frame)
+        return partial(self._finish, ctx, _attempt.run(self._middleware, job, ctx))
 
     async def _run_on_loop(self, job: AnyJob, ctx: Context) -> None:
-        is_decoding = True
         calls: set[Future[Any]] = set()
         _executor.calls.set(calls)
-        try:
-            ctx.raise_if_cancelled()
-            self._announce(ctx._frame)
-            payload = job._decode(ctx)
-            is_decoding = False
-            frame = _done(ctx, await self._middleware.acall(job, ctx, payload, self._await_thread))
-        except BaseException as error:  # noqa: BLE001
-            frame = _failed(ctx, error, is_decoding=is_decoding)
+        frame = await _attempt.arun(self._middleware, job, ctx, self._await_thread, self._announce)
         if calls and ctx.cancelled:
             await _executor.wait(calls)
         self.tasks.pop(ctx._frame["id"], None)
@@ -240,19 +225,3 @@ class Dispatcher:
 
 def _started(frame: Frame, runs_on: str) -> str:
     return f'{{"type":"started","id":{frame["id"]},"on":"{runs_on}"}}'
-
-
-def _done(ctx: Context, value: object) -> str:
-    try:
-        result = ctx._result_json(value)
-    except Exception as error:
-        # A retry would repeat the handler's work, and then fail in the same way.
-        raise PermanentError(str(error)) from error
-    suffix = ("" if result is None else f',"result":{result}') + (',"wants_outcome":true' if ctx._on_done else "")
-    return f'{{"type":"result","id":{ctx._frame["id"]},"outcome":"done"{suffix}}}'
-
-
-def _failed(ctx: Context, error: BaseException, *, is_decoding: bool) -> str:
-    ctx._error = error
-    outcome = _outcome.of_error(ctx, error, is_decoding=is_decoding)
-    return json.dumps({"type": "result", "id": ctx._frame["id"], **outcome})

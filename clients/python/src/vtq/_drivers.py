@@ -10,14 +10,17 @@ from contextlib import contextmanager
 from typing import Any, Literal, cast
 
 Connection = Any
-"""A connection, session or pool of psycopg, asyncpg, SQLAlchemy or Django."""
+"""A connection, session or pool of psycopg, psycopg2, asyncpg, SQLAlchemy or Django."""
 
-_Driver = Literal["psycopg", "sqlalchemy", "django", "pool", "engine"]
+_Driver = Literal["psycopg", "psycopg2", "sqlalchemy", "django", "pool", "engine"]
 
 _INVALID_SCHEMA_NAME = "3F000"
+_UNDEFINED_FUNCTION = "42883"
+_MIGRATE = "run `python -m vtq migrate MODULE` or app.migrate()"
 
 
 def fetch(conn: Connection, sql: str, parameter: str) -> str:
+    """Runs a statement that only reads."""
     with _explain_missing_schema():
         return _fetch(conn, sql, parameter)
 
@@ -27,7 +30,18 @@ async def afetch(conn: Connection, sql: str, parameter: str) -> str:
         return await _afetch(conn, sql, parameter)
 
 
-def _fetch(conn: Connection, sql: str, parameter: str) -> str:
+def write(conn: Connection, sql: str, parameter: str) -> str:
+    """Like `fetch`, for a statement that writes."""
+    with _explain_missing_schema():
+        return _fetch(conn, sql, parameter, is_write=True)
+
+
+async def awrite(conn: Connection, sql: str, parameter: str) -> str:
+    with _explain_missing_schema():
+        return await _afetch(conn, sql, parameter, is_write=True)
+
+
+def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False) -> str:
     match sync_driver(conn):
         case "psycopg":
             import psycopg
@@ -35,8 +49,15 @@ def _fetch(conn: Connection, sql: str, parameter: str) -> str:
             connection: Any = getattr(conn, "connection", conn)
             with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
                 return _fetch_from_cursor(cursor, sql, parameter)
+        case "psycopg2":
+            # The connection's own cursor class may return dictionaries.
+            plain = sys.modules["psycopg2.extensions"].cursor
+            with getattr(conn, "connection", conn).cursor(cursor_factory=plain) as cursor:
+                return _fetch_from_cursor(cursor, sql, parameter)
         case "sqlalchemy":
-            return cast(str, conn.scalar(_sqlalchemy_text(sql, parameter)))
+            from . import _sqlalchemy
+
+            return _sqlalchemy.fetch(unscoped(conn), sql, parameter, is_write=is_write)
         case "django":
             with conn.cursor() as cursor:
                 return _fetch_from_cursor(cursor, sql, parameter)
@@ -48,7 +69,7 @@ def _fetch(conn: Connection, sql: str, parameter: str) -> str:
                 return _fetch(pooled, sql, parameter)
 
 
-async def _afetch(conn: Connection, sql: str, parameter: str) -> str:
+async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False) -> str:
     match async_driver(conn):
         case "psycopg":
             import psycopg
@@ -60,11 +81,11 @@ async def _afetch(conn: Connection, sql: str, parameter: str) -> str:
         case "asyncpg":
             return cast(str, await conn.fetchval(sql, parameter))
         case "sqlalchemy":
-            return cast(str, await conn.scalar(_sqlalchemy_text(sql, parameter)))
+            return cast(str, await unscoped(conn).run_sync(_fetch, sql, parameter, is_write=is_write))
         case "django":
             from asgiref.sync import sync_to_async
 
-            return await sync_to_async(_fetch)(conn, sql, parameter)
+            return await sync_to_async(lambda: _fetch(in_this_thread(conn), sql, parameter))()
         case "pool":
             async with conn.connection() as pooled:
                 return await _afetch(pooled, sql, parameter)
@@ -77,17 +98,19 @@ def sync_driver(conn: Connection) -> _Driver:
     """Identifies a synchronous connection, or raises `TypeError`."""
     if _is(conn, "psycopg", "Connection", "Cursor", "Transaction"):
         return "psycopg"
+    if _is(conn, "psycopg2.extensions", "connection", "cursor"):
+        return "psycopg2"
     if _is(conn, "sqlalchemy.orm", "Session", "scoped_session") or _is(conn, "sqlalchemy", "Connection"):
         return "sqlalchemy"
-    if _is(conn, "django.db.backends.base.base", "BaseDatabaseWrapper") or _is(conn, "django.db", "ConnectionProxy"):
+    if _is_django(conn):
         return "django"
     if _is(conn, "psycopg_pool", "ConnectionPool"):
         return "pool"
     if _is(conn, "sqlalchemy", "Engine"):
         return "engine"
     raise TypeError(
-        f"the first argument must be a synchronous connection of psycopg 3, SQLAlchemy or Django, not {_name(conn)}. "
-        "For an asynchronous connection, await the method with the prefix a, such as aenqueue."
+        f"the first argument must be a synchronous connection of psycopg, psycopg2, SQLAlchemy or Django, not "
+        f"{_name(conn)}. For an asynchronous connection, await the method with the prefix a, such as aenqueue."
     )
 
 
@@ -99,15 +122,15 @@ def async_driver(conn: Connection) -> _Driver | Literal["asyncpg"]:
         return "asyncpg"
     if _is(conn, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session", "AsyncConnection"):
         return "sqlalchemy"
-    if _is(conn, "django.db", "ConnectionProxy"):
+    if _is_django(conn):
         return "django"
     if _is(conn, "psycopg_pool", "AsyncConnectionPool"):
         return "pool"
     if _is(conn, "sqlalchemy.ext.asyncio", "AsyncEngine"):
         return "engine"
     raise TypeError(
-        "the first argument must be an asynchronous connection of psycopg 3, asyncpg or SQLAlchemy, or "
-        f"django.db.connection, not {_name(conn)}. "
+        "the first argument must be an asynchronous connection of psycopg 3, asyncpg, SQLAlchemy or Django, "
+        f"not {_name(conn)}. "
         "For a synchronous connection, call the method without the prefix a, such as enqueue."
     )
 
@@ -130,21 +153,36 @@ def unscoped(conn: Connection) -> Connection:
     return conn() if is_scoped else conn
 
 
+def in_this_thread(conn: Connection) -> Connection:
+    """Returns this thread's Django connection for the alias of `conn`, which may belong to another thread."""
+    return sys.modules["django.db"].connections[conn.alias]
+
+
+def sqlstate(error: BaseException) -> str | None:
+    # SQLAlchemy and Django wrap the driver's exception. psycopg2 calls the attribute pgcode.
+    codes = (getattr(e, name, None) for e in (error, error.__cause__) for name in ("sqlstate", "pgcode"))
+    return next(filter(None, codes), None)
+
+
 @contextmanager
 def _explain_missing_schema() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        # SQLAlchemy and Django wrap the driver's exception. psycopg2 calls the attribute pgcode.
-        codes = [getattr(e, name, None) for e in (error, error.__cause__) for name in ("sqlstate", "pgcode")]
-        if _INVALID_SCHEMA_NAME in codes:
-            error.add_note("vtq is not installed in this database: run `python -m vtq migrate MODULE` or app.migrate()")
+        if sqlstate(error) == _INVALID_SCHEMA_NAME:
+            error.add_note(f"vtq is not installed in this database: {_MIGRATE}")
+        elif sqlstate(error) == _UNDEFINED_FUNCTION and "vtq." in str(error).partition("\n")[0]:
+            error.add_note(f"vtq's schema in this database is older than this package: {_MIGRATE}")
         raise
 
 
 def _is(conn: Connection, module_name: str, *class_names: str) -> bool:
     module = sys.modules.get(module_name)
     return module is not None and any(isinstance(conn, getattr(module, name, ())) for name in class_names)
+
+
+def _is_django(conn: Connection) -> bool:
+    return _is(conn, "django.db.backends.base.base", "BaseDatabaseWrapper") or _is(conn, "django.db", "ConnectionProxy")
 
 
 def _name(conn: Connection) -> str:
@@ -154,9 +192,3 @@ def _name(conn: Connection) -> str:
 def _fetch_from_cursor(cursor: Any, sql: str, parameter: str) -> str:
     cursor.execute(sql.replace("$1", "%s"), [parameter])
     return cast(str, cursor.fetchone()[0])
-
-
-def _sqlalchemy_text(sql: str, parameter: str) -> object:
-    from sqlalchemy import text
-
-    return text(sql.replace("$1", "(:parameter)")).bindparams(parameter=parameter)

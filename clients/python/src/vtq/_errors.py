@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ._options import Duration, seconds
+from ._options import Duration, seconds, typed
 
 
 class _Picklable(Exception):
@@ -16,10 +16,20 @@ def _restore(cls: type[Exception], args: tuple[Any, ...]) -> Exception:
     return cls.__new__(cls, *args)
 
 
+def _set_code(error: Any, code: str | None) -> None:
+    # A subclass may define the attribute itself.
+    if code is not None:
+        error.code = typed("code", code, str)
+
+
 class PermanentError(_Picklable):
-    """Raise this in a handler to dead-letter the job without a retry."""
+    """Raise this in a handler to dead-letter the job without a retry. `code` is stored with the error."""
 
     _vtq_outcome = "permanent"
+
+    def __init__(self, *args: object, code: str | None = None) -> None:
+        super().__init__(*args)
+        _set_code(self, code)
 
 
 class RetryAfter(_Picklable):
@@ -28,8 +38,11 @@ class RetryAfter(_Picklable):
     _vtq_outcome = "retry"
     delay: float | None = None
 
-    def __init__(self, delay: Duration, message: str = "the handler requested a retry") -> None:
+    def __init__(
+        self, delay: Duration, message: str = "the handler requested a retry", *, code: str | None = None
+    ) -> None:
         super().__init__(message)
+        _set_code(self, code)
         self.delay = seconds("delay", delay)
 
 
@@ -62,6 +75,10 @@ class ResultError(Exception):
     def __init__(self, message: str, state: str = "unknown") -> None:
         super().__init__(message)
         self.state = state
+
+
+class AppError(ValueError):
+    """The app cannot be migrated or run as it is defined. The commands report this without a traceback."""
 
 
 class LeaseLost(Exception):

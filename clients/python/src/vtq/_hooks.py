@@ -1,10 +1,10 @@
-"""Reports recorded outcomes to the application: to its logger, to Sentry and to its hooks."""
+"""Calls the application's hooks, and reports recorded outcomes to its logger and to Sentry."""
 
 import asyncio
 import inspect
 import logging
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -39,24 +39,43 @@ class Failure:
 
 
 FailureHook = Callable[[Failure], object]
+Wait = Callable[[Awaitable[object]], object]
+"""Blocks a thread until a coroutine has run."""
 
 
 class Hooks:
     def __init__(self) -> None:
+        self.on_startup: list[Callable[[], object]] = []
+        self.on_shutdown: list[Callable[[], object]] = []
         self.on_ready: list[Callable[[], object]] = []
         self.on_error: list[FailureHook] = []
         self.on_dead_letter: list[FailureHook] = []
 
-    def report(self, failure: Failure, loop: asyncio.AbstractEventLoop) -> None:
-        """Call this in a thread. Coroutine functions run on `loop`."""
+    @asynccontextmanager
+    async def lifespan(self) -> AsyncIterator[None]:
+        """Runs the startup hooks before the block. If they succeed, it runs the shutdown hooks after it."""
+        for hook in self.on_startup:
+            if inspect.isawaitable(result := hook()):
+                await result
+        try:
+            yield
+        finally:
+            for hook in reversed(self.on_shutdown):
+                try:
+                    if inspect.isawaitable(result := hook()):
+                        await result
+                except Exception:  # noqa: BLE001
+                    _log_hook_failure(hook)
+
+    def report(self, failure: Failure, wait: Wait) -> None:
         ctx, is_dead = failure.context, failure.outcome == "dead"
         with _sentry.failure_scope(ctx, failure.error, failure.outcome) if _sentry.is_enabled() else nullcontext():
             log(failure)
-            call_all(self.on_error, (failure,), loop)
+            call_all(self.on_error, (failure,), wait)
             if is_dead and failure._job and failure._job._on_dead_letter and _is_decodable(failure):
-                call_all(failure._job._on_dead_letter, (failure,), loop)
+                call_all(failure._job._on_dead_letter, (failure,), wait)
             if is_dead:
-                call_all(self.on_dead_letter, (failure,), loop)
+                call_all(self.on_dead_letter, (failure,), wait)
 
 
 def error_of(ctx: Context, recorded: dict[str, str] | None) -> BaseException | None:
@@ -83,20 +102,26 @@ def log(failure: Failure) -> None:
     )
 
 
-def call_all(
-    hooks: Iterable[Callable[..., object]], arguments: tuple[object, ...], loop: asyncio.AbstractEventLoop
-) -> None:
+def call_all(hooks: Iterable[Callable[..., object]], arguments: tuple[object, ...], wait: Wait) -> None:
     """Calls each hook, even if an earlier one raises."""
     for hook in hooks:
         try:
             if inspect.isawaitable(result := hook(*arguments)):
-                asyncio.run_coroutine_threadsafe(_wait(result), loop).result()
+                wait(result)
         except BaseException:  # noqa: BLE001
-            logger.exception("the hook %s failed", getattr(hook, "__name__", hook), extra={"event": "hook_failed"})
+            _log_hook_failure(hook)
 
 
-async def _wait(result: Awaitable[object]) -> None:
-    await result
+def wait_on(loop: asyncio.AbstractEventLoop) -> Wait:
+    return lambda result: asyncio.run_coroutine_threadsafe(awaited(result), loop).result()
+
+
+async def awaited(result: Awaitable[object]) -> object:
+    return await result
+
+
+def _log_hook_failure(hook: object) -> None:
+    logger.exception("the hook %s failed", getattr(hook, "__name__", hook), extra={"event": "hook_failed"})
 
 
 def _is_decodable(failure: Failure) -> bool:

@@ -2,17 +2,19 @@
 
 import copy
 import functools
-import inspect
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-from . import _drivers, _options, _patterns, _progress, _send, _tracing, _waiting
+from . import _drivers, _operate, _options, _patterns, _progress, _send, _tracing, _waiting
 from ._context import Context
 from ._drivers import Connection
 from ._eager import eager
-from ._headers import BATCH_HEADER, KIND_HEADER, UNSET_HEADER
+from ._errors import AppError
+from ._handler import Handler
+from ._headers import KIND_HEADER, UNSET_HEADER
 from ._hooks import FailureHook
+from ._operate import JobInfo
 from ._options import Duration, SendOptions
 from ._progress import Progress
 from ._send import Message, MsgId
@@ -27,7 +29,7 @@ Result = TypeVar("Result", covariant=True)  # noqa: PLC0105
 Value = TypeVar("Value")
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
 
-_SUBSCRIPTION_OPTIONS = ("priority", "max_attempts", "policy")
+_SUBSCRIPTION_OPTIONS = ("priority", "max_attempts", "backoff", "timeout")
 _SCHEDULE_OPTIONS = (*_SUBSCRIPTION_OPTIONS, "delay", "headers", "unique_key", "group_key", "exclusive_key")
 
 
@@ -59,16 +61,15 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         topics: Sequence[str],
         options: SendOptions,
     ) -> None:
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(f"job {kind!r} cannot be a generator, because calling it would not run its body")
         if _patterns.is_pattern(queue) and (schedule or topics):
             raise TypeError(f"job {kind!r} has a schedule or a subscription, so its queue cannot be a pattern")
         functools.update_wrapper(self, function, updated=())
         self.queue = queue
         self.kind = kind
         self._app = app
-        self._function = function
-        self._is_async = inspect.iscoroutinefunction(function)
+        self._declaration = function
+        # At most one. The copies that `using` returns share the list, so they see a handler that is attached later.
+        self._handlers = [] if isinstance(self, DeclaredJob) else [Handler(kind, function)]
         self._schedule = schedule
         self._topics = topics
         self._on_dead_letter: list[FailureHook] = []
@@ -81,7 +82,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return f"<Job {self.kind} in queue {self.queue}>"
 
     def __call__(self, /, *args: HandlerArguments.args, **kwargs: HandlerArguments.kwargs) -> Result:
-        return self._function(*args, **kwargs)
+        return cast(Result, self._handler().function(*args, **kwargs))
 
     def on_dead_letter(self, function: OnFailure) -> OnFailure:
         """Adds a final-failure handler, which gets a `Failure` after a worker has dead-lettered this job.
@@ -160,6 +161,87 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `progress`, for an asynchronous connection."""
         return await _progress.aread(conn, self._queue_name(), msg_id)
 
+    def lookup(self, conn: Connection, msg_id: int, /) -> JobInfo | None:
+        """Returns a queued, running, completed or dead job of this kind, or `None`.
+
+        A completed job is found while the queue's archive has it. A cancelled job is not found.
+        """
+        return _operate.parse_one(_drivers.fetch(conn, _operate.LOOKUP, self._requests().one(msg_id)))
+
+    async def alookup(self, conn: Connection, msg_id: int, /) -> JobInfo | None:
+        """Like `lookup`, for an asynchronous connection."""
+        return _operate.parse_one(await _drivers.afetch(conn, _operate.LOOKUP, self._requests().one(msg_id)))
+
+    def cancel(self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None) -> bool:
+        """Removes a queued or running job of this kind, by its ID or its unique key. Returns whether there was one."""
+        return _drivers.write(conn, _operate.CANCEL, self._requests().cancel(msg_id, unique_key)) == "true"
+
+    async def acancel(self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None) -> bool:
+        """Like `cancel`, for an asynchronous connection."""
+        return await _drivers.awrite(conn, _operate.CANCEL, self._requests().cancel(msg_id, unique_key)) == "true"
+
+    def dead_letters(self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None) -> list[JobInfo]:
+        """Returns a page of this kind's dead letters, newest first.
+
+        `before` is the last item of the previous page. Its ID also works, while that dead letter exists.
+        """
+        request = self._requests().page(limit, before)
+        return _operate.parse_page(_drivers.fetch(conn, _operate.DEAD_LETTERS, request), before)
+
+    async def adead_letters(
+        self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None
+    ) -> list[JobInfo]:
+        """Like `dead_letters`, for an asynchronous connection."""
+        request = self._requests().page(limit, before)
+        return _operate.parse_page(await _drivers.afetch(conn, _operate.DEAD_LETTERS, request), before)
+
+    def retry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+        """Enqueues these dead letters again, or all of this kind. Returns the count.
+
+        A dead letter is skipped while another job has its unique key.
+        """
+        return int(_drivers.write(conn, _operate.RETRY, self._requests().many(msg_ids)))
+
+    async def aretry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+        """Like `retry_dead_letters`, for an asynchronous connection."""
+        return int(await _drivers.awrite(conn, _operate.RETRY, self._requests().many(msg_ids)))
+
+    def purge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+        """Deletes these dead letters, or all of this kind. Returns the count. `vtq undo` can restore them."""
+        return int(_drivers.write(conn, _operate.PURGE, self._requests().many(msg_ids)))
+
+    async def apurge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+        """Like `purge_dead_letters`, for an asynchronous connection."""
+        return int(await _drivers.awrite(conn, _operate.PURGE, self._requests().many(msg_ids)))
+
+    def _requests(self) -> _operate.Requests:
+        return _operate.Requests(self._queue_name(), self.kind)
+
+    @property
+    def _is_async(self) -> bool:
+        return self._handler().is_async
+
+    def _handler(self) -> Handler:
+        if not self._handlers:
+            self._app._import_modules()
+        if not self._handlers:
+            name = getattr(self, "__name__", self.kind)
+            raise AppError(
+                f"job {self.kind!r} in queue {self.queue!r} is declared, but has no handler: attach one with "
+                f"@{name}.handler in a module that App(include=...) names, or select only other queues"
+            )
+        return self._handlers[0]
+
+    def _call(self, ctx: Context, payload: Any) -> Any:
+        handler = self._handler()
+        return self._signature().call(handler.function, (ctx,) if handler.takes_context else (), payload)
+
+    def _check(self) -> None:
+        """Reports an invalid signature now, instead of in the first attempt."""
+        self._signature()
+        if self._handlers and self._handlers[0].function is not self._declaration:
+            self._handlers[0].check(self._declaration)
+
     def _queue_name(self) -> str:
         if _patterns.is_pattern(self.queue):
             raise TypeError(f"job {self.kind!r} has the queue pattern {self.queue!r}: select a queue with in_queue")
@@ -186,8 +268,6 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def _message(self, queue: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Message:
         options = dict(self._sql_options)
         headers = {**_tracing.current_headers(), **options.pop("headers", {}), KIND_HEADER: self.kind}
-        if "batch_id" in options:
-            headers[BATCH_HEADER] = options.pop("batch_id")
         if "keep_result" in options:
             # Reports an unsupported return type before the job can run.
             _ = self._signature().result
@@ -197,13 +277,13 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def _manifest_subscription(self, pattern: str) -> dict[str, Any]:
         situation = f"job {self.kind!r} has a subscription"
         _options.require_only(self._sql_options, _SUBSCRIPTION_OPTIONS, situation)
-        return {**self._sql_options, "queue": self.queue, "pattern": pattern, "kind": self.kind}
+        return {**_options.to_manifest(self._sql_options), "queue": self.queue, "pattern": pattern, "kind": self.kind}
 
     def _manifest_schedule(self, schedule: Schedule) -> dict[str, Any]:
         _options.require_only(self._sql_options, _SCHEDULE_OPTIONS, f"job {self.kind!r} has a schedule")
         payload = self._signature().encode_named(schedule.arguments)
         return {
-            **self._sql_options,
+            **_options.to_manifest(self._sql_options),
             "headers": payload.headers(self._sql_options.get("headers", {})),
             "name": schedule.name or self.kind,
             "cron": schedule.cron,
@@ -216,6 +296,42 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             "grace": schedule.grace,
             "expires_in": schedule.expires_in,
         }
+
+
+class DeclaredJob(Job[Arguments, Arguments, Result]):
+    """A stub decorated with `App.declare`. A program can enqueue it without importing its handler."""
+
+    @overload
+    def handler(
+        self, function: Callable[Arguments, Coroutine[Any, Any, Result]], /
+    ) -> Callable[Arguments, Coroutine[Any, Any, Result]]: ...
+
+    @overload
+    def handler(self, function: Callable[Arguments, Result], /) -> Callable[Arguments, Result]: ...
+
+    @overload
+    def handler(
+        self, function: Callable[Concatenate[Context, Arguments], Coroutine[Any, Any, Result]], /
+    ) -> Callable[Concatenate[Context, Arguments], Coroutine[Any, Any, Result]]: ...
+
+    @overload
+    def handler(
+        self, function: Callable[Concatenate[Context, Arguments], Result], /
+    ) -> Callable[Concatenate[Context, Arguments], Result]: ...
+
+    def handler(self, function: Callable[..., Any], /) -> Callable[..., Any]:
+        """Attaches the job's handler, and returns it unchanged.
+
+        It has the stub's parameters, defaults and return type. It may also take a `Context` first, and may be a
+        coroutine function. A disagreement raises `TypeError` when a worker starts, and in the test helpers.
+        """
+        if self._handlers:
+            raise ValueError(f"job {self.kind!r} already has the handler {self._handlers[0].function!r}")
+        self._handlers.append(Handler(self.kind, function))
+        return function
+
+    def __call__(self, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Result:
+        raise TypeError(f"job {self.kind!r} is only a declaration: call its enqueue method, or call its handler")
 
 
 AnyJob = Job[..., ..., Any]

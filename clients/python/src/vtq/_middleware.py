@@ -53,9 +53,13 @@ class Middleware:
             if not job._is_async:
                 return await run_in_thread(lambda: self._call_sync(job, ctx, payload))
             for enter in self._sync:
-                stack.enter_context(enter(ctx))
+                # Django's middleware must wait for another thread. `contextmanager` has copied the attribute.
+                if for_coroutines := getattr(enter, "_vtq_for_coroutines", None):
+                    await stack.enter_async_context(asynccontextmanager(for_coroutines)(ctx))
+                else:
+                    stack.enter_context(enter(ctx))
             try:
-                return await job._signature().call(job._function, ctx, payload)
+                return await job._call(ctx, payload)
             finally:
                 ctx._variables = contextvars.copy_context()
 
@@ -64,7 +68,7 @@ class Middleware:
             for enter in self._sync:
                 stack.enter_context(enter(ctx))
             try:
-                result = job._signature().call(job._function, ctx, payload)
+                result = job._call(ctx, payload)
             finally:
                 ctx._variables = contextvars.copy_context()
             if inspect.iscoroutine(result):

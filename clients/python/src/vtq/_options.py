@@ -1,4 +1,4 @@
-"""Send options, and their conversion to the arguments of `vtq.send`. The database validates their values."""
+"""Send options, and their conversion to the keys of `vtq.enqueue`. The database validates their values."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ class Backoff(TypedDict, total=False):
 
 
 class SendOptions(TypedDict, total=False):
-    """The arguments of the SQL function `vtq.send`. `None` selects the queue's setting."""
+    """The keys of the SQL function `vtq.enqueue`. `None` selects the queue's setting."""
 
     headers: Mapping[str, Any] | None
     delay: Duration | None
@@ -63,7 +63,7 @@ def merge(defaults: SendOptions, overrides: SendOptions) -> SendOptions:
 
 
 def to_sql(options: Mapping[str, object]) -> dict[str, Any]:
-    """Returns the named arguments of `vtq.send`, with durations in seconds."""
+    """Returns the keys of a message description, with durations in seconds."""
     reject_unknown(options, SendOptions)
     arguments: dict[str, Any] = {}
     for name, value in options.items():
@@ -71,7 +71,7 @@ def to_sql(options: Mapping[str, object]) -> dict[str, Any]:
             continue
         if name == "keep_result":
             if value is not False:
-                arguments[name] = {} if value is True else {"seconds": seconds(name, value)}
+                arguments[name] = value is True or seconds(name, value)
         elif name in ("delay", "unique_for", "max_wait"):
             arguments[name] = seconds(name, value)
         elif name in ("visible_at", "expires_at", "retry_until"):
@@ -79,14 +79,21 @@ def to_sql(options: Mapping[str, object]) -> dict[str, Any]:
                 raise TypeError(f"{name} must be a datetime with a time zone, not {value!r}")
             arguments[name] = value.isoformat()
         elif name == "timeout":
-            arguments.setdefault("policy", {})[name] = None if value == math.inf else seconds(name, value)
-        elif name == "backoff":
-            arguments.setdefault("policy", {})[name] = typed(name, value, Mapping)
-        elif name == "headers":
+            arguments[name] = "none" if value == math.inf else seconds(name, value)
+        elif name in ("backoff", "headers"):
             arguments[name] = typed(name, value, Mapping)
         else:
             arguments[name] = typed(name, value, int if name in ("priority", "max_attempts", "batch_id") else str)
     return arguments
+
+
+def to_manifest(description: Mapping[str, Any]) -> dict[str, Any]:
+    """Converts the result of `to_sql` for a schedule or a subscription, which has a retry policy."""
+    options = dict(description)
+    policy = {name: options.pop(name) for name in ("backoff", "timeout") if name in options}
+    if policy.get("timeout") == "none":
+        policy["timeout"] = None
+    return options | {"policy": policy} if policy else options
 
 
 def reject_unknown(options: Mapping[str, object], known: type) -> None:

@@ -18,7 +18,7 @@ def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[s
     elif _requested(cause) == "retry":
         outcome["retry_after"] = getattr(cause, "delay", None)
     detail = _traceback.describe(error)
-    code = {"code": ctx._error_code} if ctx._error_code else {}
+    code = {"code": text} if (text := ctx._error_code or _code(cause)) else {}
     return outcome | {"error": {"class": type(cause).__name__, "message": _message(cause), "detail": detail, **code}}
 
 
@@ -38,6 +38,15 @@ def _unwrapped(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     return error
+
+
+def _code(error: BaseException) -> str | None:
+    """Any exception can carry a code, as a string in its attribute `code`."""
+    try:
+        code = getattr(error, "code", None)
+    except Exception:  # noqa: BLE001
+        return None
+    return code if isinstance(code, str) and not isinstance(error, SystemExit) else None
 
 
 def _message(error: BaseException) -> str:

@@ -37,6 +37,10 @@ class Response:
     def has_ended(self, msg_id: int) -> bool:
         return str(msg_id) in self._ended
 
+    def is_final(self, msg_id: int) -> bool:
+        """Like `has_ended`, but false for a message that a later snapshot may contain."""
+        return self.has_ended(msg_id) and self._ended[str(msg_id)][0] != "unknown"
+
     def result(self, msg_id: int) -> str | None:
         """Returns the JSON text of an ended message's result, or raises `ResultError`."""
         state, result, error = self._ended[str(msg_id)]

@@ -1,34 +1,25 @@
 """Sends messages with SQL."""
 
 import json
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import groupby
+from json.encoder import encode_basestring_ascii
 from typing import Any, Literal
 
 from . import _drivers
 from ._drivers import Connection
+from ._headers import BATCH_HEADER, KIND_HEADER
 from ._options import json_default
 
-_KEYS = ("unique_key", "group_key", "exclusive_key")
+_SEND = "SELECT r.msg_id || ' ' || r.outcome FROM vtq.enqueue($1::text::jsonb) AS r"
+_SEND_MANY = """
+SELECT coalesce(string_agg(r.msg_id || ' ' || r.outcome, ',' ORDER BY r.place), '')
+FROM jsonb_to_record($1::text::jsonb) AS a (messages jsonb, defaults jsonb), vtq.enqueue(a.messages, a.defaults) AS r
+"""
 
-_OPTION_COLUMNS = """delay float8, visible_at timestamptz, priority integer, max_attempts integer, policy jsonb,
-    expires_at timestamptz, retry_until timestamptz, unique_until text, unique_for float8, on_conflict text,
-    max_wait float8, keep_result jsonb"""
-
-_OPTION_ARGUMENTS = """delay => o.delay * interval '1 second', visible_at => o.visible_at, priority => o.priority,
-    max_attempts => o.max_attempts, policy => o.policy, expires_at => o.expires_at, retry_until => o.retry_until,
-    unique_until => o.unique_until, unique_for => o.unique_for * interval '1 second', on_conflict => o.on_conflict,
-    max_wait => o.max_wait * interval '1 second'"""
-
-_ID_WITH_RESULT = """CASE WHEN o.keep_result IS NULL THEN r.msg_id
-    ELSE vtq.request_result(o.queue, r.msg_id, (o.keep_result ->> 'seconds')::float8 * interval '1 second') END"""
-
-# Payloads are nested as text, because jsonb_to_record would convert a JSON null to NULL.
-_SEND = f"""jsonb_to_record($1::text::jsonb) AS o (queue text, message text, headers jsonb,
-    unique_key text, group_key text, exclusive_key text, {_OPTION_COLUMNS}),
-vtq.send_report(o.queue, o.message::jsonb, o.headers,
-    unique_key => o.unique_key, group_key => o.group_key, exclusive_key => o.exclusive_key, {_OPTION_ARGUMENTS}) AS r"""
+_NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
+_encoder = json.JSONEncoder(default=json_default, allow_nan=False)
 
 
 class MsgId(int):
@@ -49,70 +40,57 @@ class Message:
 
 
 def send(conn: Connection, message: Message) -> MsgId:
-    return _parse_id(_drivers.fetch(conn, *_single(message)))
+    return _parse_id(_drivers.write(conn, _SEND, describe(message)))
 
 
 async def asend(conn: Connection, message: Message) -> MsgId:
-    return _parse_id(await _drivers.afetch(conn, *_single(message)))
+    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message)))
 
 
 def enqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Enqueues the results of `Job.prepare` atomically, and returns their IDs in input order."""
-    return _parse_ids(_drivers.fetch(conn, *_bulk(list(messages))))
+    return _parse_ids(_drivers.write(conn, _SEND_MANY, f"{{{describe_all(list(messages))}}}"))
 
 
 async def aenqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Like `enqueue_batch`, for an asynchronous connection."""
-    return _parse_ids(await _drivers.afetch(conn, *_bulk(list(messages))))
+    return _parse_ids(await _drivers.awrite(conn, _SEND_MANY, f"{{{describe_all(list(messages))}}}"))
 
 
 def to_json(value: object) -> str:
-    return json.dumps(value, default=json_default, allow_nan=False)
+    return _encoder.encode(value)
 
 
-def id_column(messages: Sequence[Message]) -> str:
-    """Returns the SQL for a sent message's ID. It mentions results only if needed, because they need more privileges."""
-    return _ID_WITH_RESULT if any("keep_result" in message._options for message in messages) else "r.msg_id"
+def describe(message: Message) -> str:
+    """Returns the description for `vtq.enqueue`. The payload is not parsed again, which could round its numbers."""
+    return f'{_settings(message)[:-1]},"payload":{_payload(message)}}}'
 
 
-def bulk_sends(messages: Sequence[Message]) -> list[dict[str, Any]]:
-    """Combines consecutive messages that have the same options, apart from the values of their keys."""
-    sends = []
-    for number, (shared, group) in enumerate(groupby(messages, _shared_options)):
-        members = list(group)
-        keys = {f"{key}s": [m._options[key] for m in members] for key in _KEYS if key in shared}
-        payloads = [m._payload for m in members]
-        sends.append(
-            {**shared, **keys, "number": number, "messages": payloads, "headers": [m._headers for m in members]}
-        )
-    return sends
+def describe_all(messages: Sequence[Message]) -> str:
+    """Returns the JSON members `messages` and `defaults`. Settings that all messages share are written once."""
+    settings = list(map(_settings, messages))
+    if len(set(settings)) == 1:
+        defaults, descriptions = settings[0], [f'{{"payload":{_payload(message)}}}' for message in messages]
+    else:
+        pairs = zip(settings, messages, strict=True)
+        defaults, descriptions = "{}", [f'{text[:-1]},"payload":{_payload(message)}}}' for text, message in pairs]
+    return f'"defaults":{defaults},"messages":[{",".join(descriptions)}]'
 
 
-def bulk_send_sql(sends: str, headers: str) -> str:
-    """Returns the FROM items that run the result of `bulk_sends`. Both arguments are SQL expressions."""
-    return f"""jsonb_to_recordset({sends}) AS o (number integer, queue text, messages text[], headers jsonb[],
-        unique_keys text[], group_keys text[], exclusive_keys text[], {_OPTION_COLUMNS}),
-    vtq.send_batch_report(o.queue, o.messages::jsonb[], {headers},
-        unique_keys => o.unique_keys, group_keys => o.group_keys, exclusive_keys => o.exclusive_keys,
-        {_OPTION_ARGUMENTS}) AS r"""
-
-
-def _single(message: Message) -> tuple[str, str]:
-    record = {**message._options, "queue": message.queue, "message": message._payload, "headers": message._headers}
-    return f"SELECT {id_column([message])} || ' ' || r.outcome FROM {_SEND}", to_json(record)
-
-
-def _bulk(messages: Sequence[Message]) -> tuple[str, str]:
-    sends = to_json(bulk_sends(messages))
-    # One statement runs all sends, so it is also atomic in autocommit mode.
-    ids = f"string_agg({id_column(messages)} || ' ' || r.outcome, ',' ORDER BY o.number, r.place)"
-    return f"SELECT coalesce({ids}, '') FROM {bulk_send_sql('$1::text::jsonb', 'o.headers')}", sends
-
-
-def _shared_options(message: Message) -> dict[str, Any]:
+def _settings(message: Message) -> str:
     if not isinstance(message, Message):
         raise TypeError(f"a batch consists of the results of Job.prepare, not {type(message).__name__}")
-    return {"queue": message.queue} | {name: None if name in _KEYS else v for name, v in message._options.items()}
+    # Headers that were copied from another message must not contradict the keys.
+    replaced = (KIND_HEADER, BATCH_HEADER) if "batch_id" in message._options else (KIND_HEADER,)
+    headers = {name: value for name, value in message._headers.items() if name not in replaced}
+    settings = {"queue": message.queue, "kind": message.kind, **message._options}
+    return to_json(settings | {"headers": headers} if headers else settings)
+
+
+def _payload(message: Message) -> str:
+    """ASCII reaches the server in every client encoding."""
+    text = message._payload
+    return text if text.isascii() else _NOT_ASCII.sub(lambda match: encode_basestring_ascii(match[0])[1:-1], text)
 
 
 def _parse_id(text: str) -> MsgId:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, get_args, get_origin
 
 from pydantic import BaseModel
-from typing_extensions import ReadOnly, get_type_hints, is_typeddict
+from typing_extensions import Format, ReadOnly, get_annotations, get_type_hints, is_typeddict
 
 _WRAPPERS = (typing.Annotated, typing.Required, typing.NotRequired, typing.Final, ReadOnly)
 
@@ -98,4 +98,4 @@ def _hints(cls: type) -> dict[str, Any]:
         return get_type_hints(cls)
     except NameError:
         # Pydantic can also resolve the local names of a function. Such fields are compared strictly.
-        return dict.fromkeys(getattr(cls, "__annotations__", ()))
+        return dict.fromkeys(get_annotations(cls, format=Format.FORWARDREF))

@@ -1,6 +1,7 @@
 """Converts between a handler's arguments and its JSON payload, and between its return value and its JSON result."""
 
 import inspect
+import sys
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from inspect import Parameter
@@ -20,14 +21,9 @@ class Signature:
     def __init__(self, kind: str, function: Callable[..., Any]) -> None:
         self._kind = kind
         self._function = function
-        parameters = list(inspect.signature(function).parameters.values())
-        try:
-            types = _resolve_types(function, parameters)
-        except NameError as error:
-            raise TypeError(f"the annotations of job {kind!r} must be available at run time: {error}") from error
-
-        self.takes_context = bool(parameters) and types[parameters[0].name] is Context
-        if self.takes_context:
+        parameters = parameters_of(function)
+        types = types_of(kind, function, parameters)
+        if parameters and types[parameters[0].name] is Context:
             del parameters[0]
         self._signature = inspect.Signature(parameters)
         self._whole = next((p for p in parameters if p.kind is Parameter.POSITIONAL_ONLY), None)
@@ -48,10 +44,8 @@ class Signature:
     @cached_property
     def result(self) -> Codec:
         """Created on first use, so that a job without results may have any return annotation."""
-        annotation = inspect.signature(self._function).return_annotation
-        returned = Parameter("result", Parameter.POSITIONAL_ONLY, annotation=annotation)
         try:
-            return Codec(_resolve_types(self._function, [returned])["result"], "result", f"job {self._kind!r}")
+            return Codec(result_type(self._function), "result", f"job {self._kind!r}")
         except (NameError, PydanticUserError) as error:
             raise TypeError(f"the return type of job {self._kind!r} cannot be stored as JSON") from error
 
@@ -81,8 +75,7 @@ class Signature:
         """Returns a payload with the handler's types."""
         return self._payload.decode(text, unset)
 
-    def call(self, function: Callable[..., Any], context: Context, payload: Any) -> Any:
-        leading = (context,) if self.takes_context else ()
+    def call(self, function: Callable[..., Any], leading: tuple[Context, ...], payload: Any) -> Any:
         return function(*leading, payload) if self._whole else function(*leading, **payload)
 
     def _object_type(self, types: dict[str, Any]) -> Any:
@@ -95,7 +88,34 @@ class Signature:
         return with_config(config)(TypedDict("Arguments", fields))  # type: ignore[operator]
 
 
-def _resolve_types(function: Callable[..., Any], parameters: list[Parameter]) -> dict[str, Any]:
-    annotations = {p.name: Any if p.annotation is Parameter.empty else p.annotation for p in parameters}
+def parameters_of(function: Callable[..., Any]) -> list[Parameter]:
+    return list(_signature_of(function).parameters.values())
+
+
+def types_of(
+    kind: str, function: Callable[..., Any], parameters: list[Parameter], *, include_extras: bool = True
+) -> dict[str, Any]:
+    try:
+        return _resolve(function, {p.name: p.annotation for p in parameters}, include_extras)
+    except NameError as error:
+        raise TypeError(f"the annotations of job {kind!r} must be available at run time: {error}") from error
+
+
+def result_type(function: Callable[..., Any], *, include_extras: bool = True) -> Any:
+    """Raises `NameError` if the type is imported only for type checking."""
+    return _resolve(function, {"result": _signature_of(function).return_annotation}, include_extras)["result"]
+
+
+def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        # By default, one undefined name would make all annotations unavailable.
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)
+
+
+def _resolve(function: Callable[..., Any], annotations: dict[str, Any], include_extras: bool) -> dict[str, Any]:
+    annotations = {name: Any if value is Parameter.empty else value for name, value in annotations.items()}
     namespace = getattr(inspect.unwrap(function), "__globals__", {})
-    return get_type_hints(SimpleNamespace(__annotations__=annotations), namespace, include_extras=True)
+    return get_type_hints(SimpleNamespace(__annotations__=annotations), namespace, include_extras=include_extras)

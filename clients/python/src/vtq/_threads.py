@@ -26,6 +26,9 @@ class Threads:
             self._busy += 1
         self._calls.put(call)
 
+    def is_busy(self) -> bool:
+        return self._busy > 0
+
     def close(self) -> None:
         for _ in range(self._started):
             self._calls.put(None)

@@ -31,9 +31,11 @@ _pollers: dict[Hashable, "_Poller"] = {}
 
 def wait(conn: Connection, queue: str, msg_id: int, timeout: float) -> str | None:
     """Returns the JSON text of a message's result. Raises `ResultError` or `TimeoutError`."""
-    _drivers.sync_driver(conn)
+    is_django = _drivers.sync_driver(conn) == "django"
     if timeout == 0:
         return _result_now(queue, msg_id, _drivers.fetch(conn, CHECK, _results.request(queue, [msg_id])))
+    if is_django and (response := _ended_in_transaction(conn, queue, msg_id)):
+        return response.result(msg_id)
     poller, waiter = _join_thread(conn, queue, msg_id)
     try:
         with suppress(TimeoutError):
@@ -51,6 +53,13 @@ async def await_result(conn: Connection, queue: str, msg_id: int, timeout: float
     is_django = _drivers.async_driver(conn) == "django"
     if timeout == 0:
         return _result_now(queue, msg_id, await _drivers.afetch(conn, CHECK, _results.request(queue, [msg_id])))
+    if is_django:
+        from asgiref.sync import sync_to_async
+
+        if response := await sync_to_async(
+            lambda: _ended_in_transaction(_drivers.in_this_thread(conn), queue, msg_id)
+        )():
+            return response.result(msg_id)
     poller, waiter = _join_thread(conn, queue, msg_id) if is_django else _join_task(conn, queue, msg_id)
     loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
     waiter.add_done_callback(lambda _: loop.call_soon_threadsafe(has_ended.set))
@@ -208,6 +217,14 @@ def _join(key: Hashable, start: Callable[[], _AnyPoller], queue: str, msg_id: in
         if key not in _pollers:
             _pollers[key] = start()
         return cast(_AnyPoller, _pollers[key]), _pollers[key].add(queue, msg_id)
+
+
+def _ended_in_transaction(django_connection: Connection, queue: str, msg_id: int) -> Response | None:
+    """Django's poller has a separate connection, which cannot see a job that has run in a test's transaction."""
+    if not django_connection.in_atomic_block or django_connection.needs_rollback:
+        return None
+    response = Response(queue, _drivers.fetch(django_connection, CHECK, _results.request(queue, [msg_id])))
+    return response if response.has_writes and response.is_final(msg_id) else None
 
 
 def _result_now(queue: str, msg_id: int, text: str) -> str | None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, TypedDict
 
 from . import _executor, _signals
-from ._dispatch import Dispatcher
+from ._dispatch import CLEANUP_SECONDS, Dispatcher
 from ._engine import Engine, describe_exit
 from ._errors import EngineError
 from ._log import has_output, logger
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from ._app import App
 
 _DURATION_FLAGS = {"drain_timeout": "--drain-timeout", "grace": "--grace", "visibility_timeout": "--vt"}
-# After the engine has exited, cancelled handlers get this many seconds to clean up.
-_CLEANUP_SECONDS = 1
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -54,7 +52,7 @@ class Summary:
 
 class Worker:
     def __init__(self, app: "App", options: WorkerOptions) -> None:
-        self._app = app
+        self._app = app = app._adapted()
         self._manifest = app._manifest()
         self._arguments = arguments(app, options)
         self._is_forced = False
@@ -69,9 +67,13 @@ class Worker:
     async def arun(self, *, signals: bool, owns_process: bool = False) -> Summary:
         if owns_process:
             _executor.install()
+        async with self._app._hooks.lifespan():
+            return await self._serve(signals, owns_process)
+
+    async def _serve(self, signals: bool, owns_process: bool) -> Summary:
         is_main_thread = threading.current_thread() is threading.main_thread()
         owns_process = owns_process and is_main_thread
-        self._engine = Engine(self._app._database_url, self._arguments)
+        self._engine = Engine(self._app._connection_string(), self._arguments)
         self._engine.channel.send(worker_manifest(self._manifest, owns_process=owns_process))
         dispatcher = Dispatcher(self._app, self._engine.channel)
         result: Future[Summary] = Future()
@@ -91,8 +93,7 @@ class Worker:
                 self._engine.channel.disconnect()
                 if not owns_process:
                     self._has_returned.set()
-                if dispatcher.tasks:
-                    await asyncio.wait(dispatcher.tasks.values(), timeout=_CLEANUP_SECONDS)
+                await dispatcher.wait_for_cleanup()
         return finished.result()
 
     def _stop(self) -> None:
@@ -114,7 +115,7 @@ class Worker:
             result.set_result(self._summarize(last_frame, code))
         except Exception as error:  # noqa: BLE001
             result.set_exception(error)
-            if self._has_returned.wait(2 * _CLEANUP_SECONDS):
+            if self._has_returned.wait(2 * CLEANUP_SECONDS):
                 return
             # A handler is blocking the event loop, so the error cannot be raised.
             log_failure(error)
@@ -147,9 +148,7 @@ def worker_manifest(manifest: dict[str, Any], *, owns_process: bool = False) -> 
 def arguments(app: "App", options: WorkerOptions) -> list[str]:
     """Returns the flags of `vtq start`."""
     reject_unknown(options, WorkerOptions)
-    all_queues = list(dict.fromkeys(queue for queue, _ in app._jobs))
-    if not all_queues:
-        raise ValueError("the app has no jobs: import the modules that define them before you run a worker")
+    all_queues = app._served_queues()
     if isinstance(flags := options.get("flags", ()), str):
         raise TypeError(f"flags must be a list of strings, not {flags!r}")
 
@@ -160,6 +159,8 @@ def arguments(app: "App", options: WorkerOptions) -> list[str]:
     else:
         names = queues.split(";") if isinstance(queues, str) else queues
         pools = [pool if ":" in pool else f"{pool}: {concurrency}" for pool in names if pool.strip()]
+
+    app._check_handlers(name.strip() for pool in pools for name in pool.partition(":")[0].split(","))
 
     arguments = ["--queues", "; ".join(pools), *flags]
     for name, value in options.items():

@@ -2,20 +2,33 @@
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
-from typing import Any, Unpack
+from importlib import import_module
+from typing import Any, Protocol, Unpack
 
-from . import _drivers
+from . import _drivers, _inline
 from ._app import App
 from ._context import BatchSummary, Context
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, KIND_HEADER, TOPIC_HEADER, UNSET_HEADER
-from ._job import AnyJob
+from ._job import AnyJob, Job
 from ._worker import Summary, Worker, WorkerOptions
 
-__all__ = ["FakeContext", "adrain", "aenqueued", "arun", "assert_enqueued", "context", "drain", "enqueued", "run"]
+__all__ = [
+    "FakeContext",
+    "adrain",
+    "aenqueued",
+    "arun",
+    "arun_jobs",
+    "assert_enqueued",
+    "context",
+    "drain",
+    "enqueued",
+    "run",
+    "run_jobs",
+]
 
 # vtq.find returns at most 1,000 messages per call.
 _ENQUEUED = f"""
@@ -31,6 +44,14 @@ pages (oldest, payloads) AS (
 SELECT coalesce(json_agg(p.payload ORDER BY pages.oldest, p.place), '[]')::text
 FROM pages, unnest(pages.payloads) WITH ORDINALITY AS p (payload, place)
 """
+
+
+class _DjangoTask(Protocol):
+    @property
+    def module_path(self) -> str: ...
+
+    @property
+    def queue_name(self) -> str: ...
 
 
 class FakeContext(Context):
@@ -76,6 +97,7 @@ def run(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     The arguments pass through JSON, and the middleware runs. The first argument may be a `context()`. If the job has
     `keep_result`, the result also passes through JSON.
     """
+    job._app._import_modules()
     if job._app._middleware.needs_loop(job):
         return asyncio.run(arun(job, *args, **kwargs))
     ctx, payload = _deliver(job, args, kwargs)
@@ -88,22 +110,55 @@ async def arun(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     return _received(job, ctx, await job._app._middleware.acall(job, ctx, payload, asyncio.to_thread))
 
 
-def enqueued(conn: Connection, job: AnyJob) -> list[dict[str, Any]]:
+def enqueued(conn: Connection, job: AnyJob | _DjangoTask) -> list[dict[str, Any]]:
     """Returns the arguments of the job's queued messages, oldest first. It includes uncommitted sends on `conn`."""
-    return _decode(job, _drivers.fetch(conn, _ENQUEUED, _filter(job)))
+    return _decode(job, _drivers.fetch(conn, _ENQUEUED, _filter(_job_of(job))))
 
 
-async def aenqueued(conn: Connection, job: AnyJob) -> list[dict[str, Any]]:
+async def aenqueued(conn: Connection, job: AnyJob | _DjangoTask) -> list[dict[str, Any]]:
     """Like `enqueued`, for an asynchronous connection."""
-    return _decode(job, await _drivers.afetch(conn, _ENQUEUED, _filter(job)))
+    return _decode(job, await _drivers.afetch(conn, _ENQUEUED, _filter(_job_of(job))))
 
 
-def assert_enqueued(conn: Connection, job: AnyJob, /, **arguments: Any) -> None:
+def assert_enqueued(conn: Connection, job: AnyJob | _DjangoTask, /, **arguments: Any) -> None:
     """Asserts that the job has a queued message with at least these arguments."""
     __tracebackhide__ = True
     found = enqueued(conn, job)
     if not any(arguments.items() <= candidate.items() for candidate in found):
-        raise AssertionError(f"job {job.kind!r} was not enqueued with {arguments}; its queued messages have {found}")
+        kind = _job_of(job).kind
+        raise AssertionError(f"job {kind!r} was not enqueued with {arguments}; its queued messages have {found}")
+
+
+def run_jobs(
+    conn: Connection,
+    app: App,
+    *,
+    queues: str | Sequence[str] | None = None,
+    skip_delays: bool = False,
+    limit: int = 1000,
+) -> Summary:
+    """Runs the jobs that `conn` can see, including its uncommitted ones, one at a time until none is ready.
+
+    Retries, batches, results, middleware and failure hooks work as in a worker. No engine starts, no schedule fires,
+    and the startup and shutdown hooks do not run. With `skip_delays`, delayed jobs and retries run without waiting.
+    It raises `RuntimeError` if jobs are still ready after `limit` attempts.
+
+    Synchronous handlers run in this thread. After its timeout, a coroutine is cancelled, and a synchronous handler
+    fails when it returns. The writes of a failed attempt are rolled back only if a SQL error has aborted the transaction.
+    """
+    return _inline.SyncRun(conn, app, queues, skip_delays, limit).run()
+
+
+async def arun_jobs(
+    conn: Connection,
+    app: App,
+    *,
+    queues: str | Sequence[str] | None = None,
+    skip_delays: bool = False,
+    limit: int = 1000,
+) -> Summary:
+    """Like `run_jobs`, for an asynchronous connection. Coroutines run on this event loop, and other handlers in a thread."""
+    return await _inline.Run(conn, app, queues, skip_delays, limit).all_jobs()
 
 
 def drain(app: App, **options: Unpack[WorkerOptions]) -> Summary:
@@ -117,13 +172,16 @@ async def adrain(app: App, **options: Unpack[WorkerOptions]) -> Summary:
 
 
 def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Context, Any]:
+    job._app._import_modules()
+    job._check()
     if args and isinstance(args[0], Context):
         ctx, args = args[0], args[1:]
     else:
         ctx = context(max_attempts=job._options.get("max_attempts") or 5)
     message = job._message(job.queue, args, kwargs)
     ctx._frame["wants_result"], ctx._encode_result = "keep_result" in message._options, job._encode_result
-    ctx.queue, ctx.kind, ctx.headers = job.queue, job.kind, message._headers | ctx.headers
+    membership = {BATCH_HEADER: message._options["batch_id"]} if "batch_id" in message._options else {}
+    ctx.queue, ctx.kind, ctx.headers = job.queue, job.kind, message._headers | membership | ctx.headers
     return ctx, job._signature().decode(message._payload, message._headers.get(UNSET_HEADER))
 
 
@@ -136,6 +194,18 @@ def _filter(job: AnyJob) -> str:
     return json.dumps({"queue": job._queue_name(), "filter": {"headers": {KIND_HEADER: job.kind}}})
 
 
-def _decode(job: AnyJob, payloads: str) -> list[dict[str, Any]]:
-    signature = job._signature()
-    return [signature.named(signature.decode(*payload)) for payload in json.loads(payloads)]
+def _job_of(job: AnyJob | _DjangoTask) -> AnyJob:
+    if isinstance(job, Job):
+        return job
+    if not hasattr(job, "module_path"):
+        raise TypeError(f"job must be a vtq.Job or a Django task, not {job!r}")
+    sender: AnyJob = import_module("vtq.django._backend").sender(job.queue_name, job.module_path)
+    return sender
+
+
+def _decode(job: AnyJob | _DjangoTask, payloads: str) -> list[dict[str, Any]]:
+    signature = _job_of(job)._signature()
+    calls = [signature.named(signature.decode(*payload)) for payload in json.loads(payloads)]
+    if isinstance(job, Job):
+        return calls
+    return [import_module("vtq.django._options").named_arguments(job, **call) for call in calls]

@@ -1,0 +1,160 @@
+"""Looks up and cancels the messages of one job, and lists, retries and purges its dead letters."""
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from . import _json, _options
+from ._headers import KIND_HEADER
+
+_ARGUMENTS = """jsonb_to_record($1::text::jsonb)
+    AS a (queue text, filter jsonb, qty integer, before_at timestamptz, before_id bigint)"""
+
+_STATES = '["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted", "expired", "done", "superseded"]'
+
+_DEAD_LETTER = """json_build_array(d.msg_id, 'dead', d.attempts, d.enqueued_at, s.message::text, s.headers::text,
+    d.error_class, s.headers -> 'vtq_dead_letter' ->> 'error_code', d.error_message, d.reason, d.dead_lettered_at)"""
+
+LOOKUP = f"""
+SELECT coalesce(
+    (SELECT json_build_array(f.msg_id, f.state, f.attempts, f.enqueued_at, f.message::text, f.headers::text,
+        f.error_class, f.error_code, f.error_message, NULL, NULL)
+    FROM vtq.find(a.queue, a.filter || '{{"state": {_STATES}}}', 1) AS f),
+    (SELECT {_DEAD_LETTER} FROM vtq.dlq_find(a.queue, a.filter, 1) AS d, vtq.dlq_show(a.queue, d.msg_id) AS s),
+    'null'
+)::text
+FROM {_ARGUMENTS}
+"""
+
+# Unlike vtq.cancel_all, vtq.cancel waits for a message that another transaction has locked.
+CANCEL = f"""
+SELECT coalesce(bool_or(vtq.cancel(a.queue, f.msg_id)), false)::text
+FROM {_ARGUMENTS}, vtq.find(a.queue, a.filter, 10000) AS f
+"""
+
+DEAD_LETTERS = f"""
+SELECT CASE WHEN a.before_id IS NOT NULL AND b.at IS NULL THEN 'null' ELSE (
+    SELECT coalesce(json_agg({_DEAD_LETTER} ORDER BY d.dead_lettered_at DESC, d.msg_id DESC), '[]')
+    FROM vtq.dlq_find(a.queue, a.filter, a.qty, b.at, a.before_id) AS d, vtq.dlq_show(a.queue, d.msg_id) AS s
+) END::text
+FROM {_ARGUMENTS},
+LATERAL (SELECT coalesce(a.before_at, (SELECT s.dead_lettered_at FROM vtq.dlq_show(a.queue, a.before_id) AS s))) AS b (at)
+"""
+
+# One call handles at most 10,000 dead letters. All calls of a purge form one operation, which vtq.undo can reverse.
+_REPEATED = f"""
+WITH RECURSIVE started AS MATERIALIZED (
+    SELECT a.queue, a.filter || jsonb_build_object('dead_before', t.at) AS filter,
+        (extract(epoch FROM t.at) * 1000000)::bigint AS act
+    FROM {_ARGUMENTS}, clock_timestamp() AS t (at)
+    WHERE a.filter -> 'msg_id' IS DISTINCT FROM '[]'
+),
+handled (letter_ct) AS (
+    SELECT {{call}} FROM started AS s
+    UNION ALL
+    SELECT {{call}} FROM handled AS h, started AS s WHERE h.letter_ct > 0
+)
+SELECT coalesce(sum(letter_ct), 0)::text FROM handled
+"""
+RETRY = _REPEATED.format(call="vtq.redrive_all(s.queue, 10000, s.filter)")
+PURGE = _REPEATED.format(call="vtq.dlq_purge_all(s.queue, s.filter, 10000, s.act)")
+
+
+@dataclass(frozen=True)
+class ErrorInfo:
+    """The error that a failed attempt has stored."""
+
+    error_class: str | None
+    code: str | None
+    message: str | None
+
+
+@dataclass(frozen=True)
+class JobInfo:
+    """A queued, running, completed or dead job."""
+
+    msg_id: int
+    state: str
+    """A state of `vtq.find`, such as `ready`, `in_flight`, `retrying` or `done`, or `dead` for a dead letter."""
+    attempts: int
+    enqueued_at: datetime
+    payload: Any
+    """Plain JSON values, which may not match the job's annotations."""
+    headers: dict[str, Any]
+    error: ErrorInfo | None
+    """The latest error."""
+    reason: str | None
+    """Why the job was dead-lettered."""
+    _dead_at: str | None = field(default=None, repr=False, compare=False)
+
+
+class Requests:
+    """Builds the parameter of each statement."""
+
+    def __init__(self, queue: str, kind: str) -> None:
+        self._queue = queue
+        self._kind = kind
+
+    def one(self, msg_id: int) -> str:
+        return self._record({"msg_id": _id("msg_id", msg_id)})
+
+    def cancel(self, msg_id: int | None, unique_key: str | None) -> str:
+        if (msg_id is None) == (unique_key is None):
+            raise TypeError(f"cancel needs either a msg_id or a unique_key, not {msg_id!r} and {unique_key!r}")
+        if msg_id is not None:
+            return self.one(msg_id)
+        return self._record({"unique_key": _options.typed("unique_key", unique_key, str)})
+
+    def page(self, limit: int, before: JobInfo | int | None) -> str:
+        _options.typed("limit", limit, int)
+        if not 1 <= limit <= 10_000:
+            raise ValueError(f"limit must be from 1 to 10000, not {limit}")
+        if isinstance(before, JobInfo):
+            return self._record({}, qty=limit, before_at=before._dead_at, before_id=before.msg_id)
+        return self._record({}, qty=limit, before_id=None if before is None else _id("before", before))
+
+    def many(self, msg_ids: Iterable[int] | None) -> str:
+        if msg_ids is None:
+            return self._record({})
+        if isinstance(msg_ids, str | bytes) or not isinstance(msg_ids, Iterable):
+            raise TypeError(f"msg_ids must be a list of message IDs, not {msg_ids!r}")
+        return self._record({"msg_id": [_id("each of msg_ids", msg_id) for msg_id in msg_ids]})
+
+    def _record(self, conditions: dict[str, object], **arguments: object) -> str:
+        selection = {**conditions, "headers": {KIND_HEADER: self._kind}}
+        return json.dumps({"queue": self._queue, "filter": selection, **arguments})
+
+
+def parse_one(text: str) -> JobInfo | None:
+    row = json.loads(text)
+    return _info(row) if row else None
+
+
+def parse_page(text: str, before: JobInfo | int | None) -> list[JobInfo]:
+    if (rows := json.loads(text)) is None:
+        raise ValueError(f"before is {before!r}, which is not a dead letter: pass the last item of the previous page")
+    return list(map(_info, rows))
+
+
+def _info(row: list[Any]) -> JobInfo:
+    msg_id, state, attempts, enqueued_at, payload, headers, *error, reason, dead_at = row
+    return JobInfo(
+        msg_id,
+        state,
+        attempts,
+        datetime.fromisoformat(enqueued_at),
+        _json.loads(payload or "null"),
+        _json.loads(headers),
+        ErrorInfo(*error) if any(error) else None,
+        reason,
+        dead_at,
+    )
+
+
+def _id(name: str, msg_id: int) -> int:
+    _options.typed(name, msg_id, int)
+    if not 0 < msg_id < 2**63:
+        raise ValueError(f"{name} must be from 1 to 2**63 - 1, not {msg_id}")
+    return msg_id
