@@ -94,14 +94,12 @@ DECLARE
     own_keys CONSTANT text[] := '{payload,kind,headers,unique_key,group_key,exclusive_key}';
     description jsonb;
     position_ct bigint := 0;
-    subject text;
     own jsonb;
     -- Text, because jsonb's equality ignores the digits of a number: 1.0 = 1.
     previous text;
     fields jsonb;
     payload jsonb;
     header jsonb;
-    keys text[];
     -- The send that is being collected.
     options jsonb;
     first_place bigint := 1;
@@ -123,7 +121,7 @@ BEGIN
             RAISE EXCEPTION 'message % is a JSON %, but must be an object with a queue and a payload', position_ct, jsonb_typeof(description)
                 USING ERRCODE = '22023';
         END IF;
-        own := description - 'payload';
+        own := description - '{payload,unique_key,group_key,exclusive_key}'::text[];
         payload := coalesce(description -> 'payload', defaults -> 'payload');
         IF payload IS NULL THEN
             -- A misspelled key is the more helpful error.
@@ -133,7 +131,6 @@ BEGIN
         IF own::text IS DISTINCT FROM previous THEN
             previous := own::text;
             fields := defaults || own;
-            subject := 'message ' || position_ct;
             IF fields - own_keys <> options THEN
                 RETURN QUERY SELECT * FROM vtq._send_described(options, first_place, payloads, headers, unique_keys, group_keys, exclusive_keys);
                 first_place := position_ct;
@@ -147,21 +144,17 @@ BEGIN
             IF options IS NULL THEN
                 options := fields - own_keys;
             END IF;
-            header := vtq._described_headers(fields, subject);
+            header := vtq._described_headers(fields, 'message ' || position_ct);
             -- The send would report a position within its own messages.
             IF first_place > 1 AND NOT vtq._are_valid_headers(header - 'vtq_batch_id') THEN
                 PERFORM vtq._check_headers(header - 'vtq_batch_id', position_ct);
             END IF;
-            keys := ARRAY[
-                vtq._described_text(fields, 'unique_key', subject), vtq._described_text(fields, 'group_key', subject),
-                vtq._described_text(fields, 'exclusive_key', subject)
-            ];
         END IF;
         payloads := array_append(payloads, payload);
         headers := array_append(headers, header);
-        unique_keys := array_append(unique_keys, keys[1]);
-        group_keys := array_append(group_keys, keys[2]);
-        exclusive_keys := array_append(exclusive_keys, keys[3]);
+        unique_keys := array_append(unique_keys, vtq._described_key(description, defaults, 'unique_key', position_ct));
+        group_keys := array_append(group_keys, vtq._described_key(description, defaults, 'group_key', position_ct));
+        exclusive_keys := array_append(exclusive_keys, vtq._described_key(description, defaults, 'exclusive_key', position_ct));
     END LOOP;
     -- An empty send still checks its queue and its options.
     IF position_ct > 0 OR defaults ? 'queue' THEN
@@ -195,22 +188,22 @@ DECLARE
     outcomes text[];
     taken integer;
 BEGIN
-    -- Without keys, the send takes its fast path, and needs only the grant send.
-    IF num_nonnulls(VARIADIC group_keys || exclusive_keys) = 0 THEN
-        group_keys := NULL;
-        exclusive_keys := NULL;
-    END IF;
-    IF num_nonnulls(VARIADIC unique_keys) = 0 THEN
+    unique_keys := CASE WHEN num_nonnulls(VARIADIC unique_keys) > 0 THEN unique_keys END;
+    group_keys := CASE WHEN num_nonnulls(VARIADIC group_keys) > 0 THEN group_keys END;
+    exclusive_keys := CASE WHEN num_nonnulls(VARIADIC exclusive_keys) > 0 THEN exclusive_keys END;
+    IF num_nonnulls(unique_keys, group_keys, exclusive_keys) = 0 THEN
+        -- Without keys, the send takes its fast path, and needs only the grant send.
         ids := ARRAY(SELECT vtq.send_batch(
             o.queue, payloads, headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at, o.retry_until,
-            NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait, group_keys, exclusive_keys
+            NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait
         ));
     ELSE
         -- With on_conflict error, the send would report a position within its own messages.
-        SELECT array_agg(s.msg_id ORDER BY s.place), array_agg(s.outcome ORDER BY s.place) INTO ids, outcomes
+        SELECT array_agg(s.msg_id), array_agg(s.outcome) INTO ids, outcomes
         FROM vtq.send_batch_report(
             o.queue, payloads, headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at, o.retry_until,
-            unique_keys, o.unique_until, o.unique_for, nullif(o.on_conflict, 'error'), o.max_wait, group_keys, exclusive_keys
+            unique_keys, o.unique_until, o.unique_for, CASE o.on_conflict WHEN 'error' THEN 'skip' ELSE o.on_conflict END, o.max_wait,
+            group_keys, exclusive_keys
         ) AS s;
         taken := array_position(outcomes, 'skipped');
         IF o.on_conflict = 'error' AND taken IS NOT NULL THEN
@@ -339,6 +332,17 @@ AS $$
     SELECT CASE
         WHEN jsonb_typeof(fields -> key) NOT IN ('string', 'null') THEN vtq._reject_value(key, fields -> key, subject, 'a string')::text
         ELSE fields ->> key
+    END
+$$;
+
+-- vtq._described_key: vtq._described_text of the message at a position, or else of the defaults.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._described_key(description jsonb, defaults jsonb, key text, place bigint)
+RETURNS text LANGUAGE sql STABLE
+AS $$
+    SELECT CASE
+        WHEN description ? key THEN vtq._described_text(description, key, 'message ' || place)
+        WHEN defaults ? key THEN vtq._described_text(defaults, key, 'message ' || place)
     END
 $$;
 

@@ -23,6 +23,8 @@ export interface Encoded {
 type KeyOption = (typeof KEY_OPTIONS)[number];
 type Keys = Partial<Record<KeyOption, string>>;
 
+const SQL_KEYS = { uniqueKey: 'unique_key', groupKey: 'group_key', exclusiveKey: 'exclusive_key' };
+
 const ENQUEUE = 'SELECT e.msg_id::text AS "msgId", e.outcome FROM vtq.enqueue($1::text::jsonb, $2::text::jsonb) AS e ORDER BY e.place';
 
 /** Sends messages in one statement. */
@@ -39,7 +41,9 @@ export function describe(encoded: Encoded): string {
 
 // Payloads and headers are already JSON text, and parsing them could round their numbers.
 function ownProperties({ json, keys }: Encoded['messages'][number]): string {
-  return Object.keys(keys).length === 0 ? `"payload":${json}` : `"payload":${json},${JSON.stringify(toSql(keys)).slice(1, -1)}`;
+  let text = `"payload":${json}`;
+  for (const name of KEY_OPTIONS) if (name in keys) text += `,"${SQL_KEYS[name]}":${JSON.stringify(keys[name])}`;
+  return text;
 }
 
 function sharedProperties({ queue, kind, headers, options: { keepResult, ...options } }: Encoded): string {
