@@ -2,17 +2,17 @@
 
 mod copy;
 pub(crate) mod description;
+mod headers;
 mod key;
 mod options;
 mod outgoing;
 pub(crate) mod publish;
 pub(crate) mod spread;
 
-use std::borrow::Cow;
-
 use tokio_postgres::Row;
 
 use self::description::Described;
+use self::headers::Headers;
 pub use self::key::{OnConflict, SendOutcome, SendReport, UniqueUntil};
 pub use self::options::SendOptions;
 pub use self::outgoing::Outgoing;
@@ -23,38 +23,6 @@ use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::{Param, Params};
 use crate::sql::wire::{Interval, Json};
-use crate::trace::Sender;
-
-/// The headers of the messages of one send, with the sender's trace context.
-struct Headers {
-    sender: Sender,
-    shared: Option<String>,
-}
-
-impl Headers {
-    fn of(options: &SendOptions) -> Result<Self> {
-        let sender = Sender::current();
-        let headers = payload::encode_unless_empty("headers", &options.headers)?;
-        Ok(Self { shared: sender.inject(headers.as_deref()).map(Cow::into_owned), sender })
-    }
-
-    /// Returns the message's headers, or else the headers from the options.
-    fn of_message<'a>(&'a self, message: &'a Outgoing) -> Option<Cow<'a, str>> {
-        match message.headers.as_deref() {
-            Some(own) => self.sender.inject(Some(own)),
-            None => self.shared.as_deref().map(Cow::Borrowed),
-        }
-    }
-
-    fn of_each<'a>(&'a self, messages: &'a [Outgoing]) -> Option<Vec<Option<Json<Cow<'a, str>>>>> {
-        unless_all_null(messages.iter().map(|message| self.of_message(message).map(Json)).collect())
-    }
-}
-
-/// Returns `None` if all values are absent, so that a single NULL is sent.
-fn unless_all_null<T>(values: Vec<Option<T>>) -> Option<Vec<Option<T>>> {
-    values.iter().any(Option::is_some).then_some(values)
-}
 
 /// Sends one message.
 pub(crate) async fn send<C: Caller>(

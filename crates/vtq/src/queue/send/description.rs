@@ -5,8 +5,10 @@ use std::time::Duration;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Map, Value};
 
+use super::headers::Headers;
 use super::key::{Keys, OnConflict, UniqueUntil};
-use super::{Headers, Outgoing, SendOptions};
+use super::options::SendOptions;
+use super::outgoing::Outgoing;
 use crate::error::Result;
 use crate::message::payload;
 use crate::name::QueueName;

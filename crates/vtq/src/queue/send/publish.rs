@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-use super::{Headers, Outgoing, SendOptions, unless_all_null};
+use super::headers::{Headers, unless_all_null};
+use super::{Outgoing, SendOptions};
 use crate::error::{Error, Result};
 use crate::message::MessageId;
 use crate::sql::call::{self, Caller, column};
