@@ -1,44 +1,34 @@
-"""Runs Django's tasks as jobs. The kind of a task is its module path."""
+"""Turns Django's tasks into the jobs of an app. The kind of a task is its module path."""
 
 import copy
+import functools
 import os
 import re
-import socket
-import traceback
-from collections.abc import Callable, Iterable, Iterator
-from datetime import UTC, datetime
-from functools import partial
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from django import db
+from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
-from django.utils import timezone
-from django.utils.module_loading import autodiscover_modules
+from django.utils.module_loading import autodiscover_modules, import_string
 
-from .. import App, Context, Failure, PayloadError, SendOptions
-from . import _results
-from ._database import connection_string
-from ._tasks import InvalidTask, TaskResultDoesNotExist, backends, base, signals
+from .. import App, Context, Failure, _engine
+from .._job import AnyJob
+from .._middleware import Middleware
+from . import _connections, _database, _execution, _options, _results
+from ._tasks import InvalidTask, TaskResultDoesNotExist, backends, framework, signals
+
+_OPTIONS = ("app", "database", "keep_result", "queues")
+_DATABASE_ARGUMENTS = {"host", "database", "dbname", "service"}
 
 # Django creates a backend for each thread, so the tasks that have been defined are recorded here.
 _tasks: dict[str, Any] = {}
 _queues: set[tuple[str, str]] = set()
-# The result of each attempt in this process, until its outcome has been reported.
-_running: WeakKeyDictionary[Context, Any] = WeakKeyDictionary()
-
-
-def close_old_connections(ctx: Context) -> Iterator[None]:
-    """Middleware that closes expired and broken database connections, as Django does for each request."""
-    db.close_old_connections()
-    try:
-        yield
-    finally:
-        db.close_old_connections()
 
 
 class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
-    """Enqueues tasks in the current transaction. `OPTIONS` has `database`, `keep_result` and `queues`."""
+    """Enqueues tasks in the current transaction. `OPTIONS` has `app`, `database`, `keep_result` and `queues`."""
 
     supports_async_task = True
     supports_defer = True
@@ -46,15 +36,14 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
-        if unknown := set(self.options).difference(("database", "keep_result", "queues")):
+        if unknown := set(self.options).difference(_OPTIONS):
             raise ImproperlyConfigured(
-                f"TASKS has the unknown option {min(unknown)!r}: use database, keep_result or queues"
+                f"TASKS has the unknown option {min(unknown)!r}: the options are {', '.join(_OPTIONS)}"
             )
         self.database: str = self.options.get("database", db.DEFAULT_DB_ALIAS)
         self._queue_options: dict[str, dict[str, Any]] = self.options.get("queues", {})
         self._keep_result = self.options.get("keep_result")
         self.supports_get_result = bool(self._keep_result)
-        self._senders: dict[tuple[str, str], Any] = {}
 
     def validate_task(self, task: Any) -> None:
         super().validate_task(task)
@@ -69,146 +58,129 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         self.validate_task(task)
-        result = self._result(task, args, kwargs)
-        options = SendOptions(priority=int(task.priority), keep_result=self._keep_result)
+        sent = _results.header(task)
+        record = {"args": args, "kwargs": kwargs, "status": "READY", "attempts": 0, "sent": sent}
+        result = _results.build(task, self.alias, "", record)
+        options = _options.for_call(task, result.args, result.kwargs)
+        options.update({"keep_result": self._keep_result, "headers": {_results.HEADER: sent}})
         if task.run_after is not None:
-            options["visible_at"] = task.run_after.astimezone(UTC)
-        key = (task.queue_name, task.module_path)
-        if key not in self._senders:
-            self._senders[key] = App().job(queue=task.queue_name, kind=task.module_path)(self._handler(task))
-        sender = self._senders[key].using(**options)
-        msg_id = sender.enqueue(db.connections[self.database], result.args, result.kwargs)
-        _update(result, id=f"{task.queue_name}/{msg_id}", enqueued_at=timezone.now())
-        signals.task_enqueued.send(type(self), task_result=result)
+            options.update({"visible_at": task.run_after.astimezone(), "delay": None})
+        job = sender(task.queue_name, task.module_path).using(**options)
+        msg_id = job.enqueue(db.connections[self.database], result.args, result.kwargs)
+        _results.update(result, id=f"{task.queue_name}/{msg_id}", task=task)
+        if msg_id.outcome != "skipped":
+            signals.task_enqueued.send(type(self), task_result=result)
+        elif self.supports_get_result:
+            # The ID is that of the task that has the unique key.
+            with suppress(TaskResultDoesNotExist):
+                return self.get_result(result.id)
         return result
 
     def get_result(self, result_id: str) -> Any:
         if not self.supports_get_result:
             raise NotImplementedError(f"the task backend {self.alias!r} stores no results: set OPTIONS['keep_result']")
-        parts = re.fullmatch(r"([a-z0-9_-]+)/([0-9]{1,18})", result_id)
+        parts = re.fullmatch(r"([a-z0-9][a-z0-9_-]{0,46})/([0-9]{1,18})", str(result_id))
         if not parts or (self.queues and parts[1] not in self.queues):
             raise TaskResultDoesNotExist(result_id)
         record = _results.read(self.database, parts[1], int(parts[2]))
         autodiscover_modules("tasks")
         if record is None or record.get("task") not in _tasks:
             raise TaskResultDoesNotExist(result_id)
-
-        task = _tasks[record["task"]].using(queue_name=parts[1], backend=self.alias)
-        result = self._result(task, record["args"], record["kwargs"])
-        times = {name: datetime.fromisoformat(time) for name, time in record.items() if name.endswith("_at")}
-        _update(result, id=result_id, status=base.TaskResultStatus(record["status"]), **times)
-        _update(result, _return_value=record.get("return_value"))
-        result.worker_ids.extend([record.get("worker_id", "")] * record["attempts"])
-        for path, text in record["errors"]:
-            result.errors.append(base.TaskError(exception_class_path=path or "builtins.Exception", traceback=text))
-        return result
+        return _results.build(_tasks[record["task"]], self.alias, result_id, record)
 
     def app(self, patterns: Iterable[str] = ()) -> App:
         """Returns an app with the tasks that have been imported, including each application's `tasks` module.
 
-        The app also has these tasks in the queues that match `patterns`.
+        It also has the jobs, middleware and hooks of the option `app`, and the tasks in the queues that match `patterns`.
         """
         autodiscover_modules("tasks")
+        app = _with_django_connections(self._configured_app() or App(), self.database)
         names = self.queues or {queue for alias, queue in _queues if alias == self.alias}
-        options = {name: self._queue_options.get(name, {}) for name in sorted({*names, *self._queue_options})}
-        app = App(connection_string(self.database), queues=options)
-        app.middleware(close_old_connections)
-        app.on_error(self._report_failure)
+        queues = sorted({*names, *self._queue_options})
+        for queue in queues:
+            app._queue_options[queue] = {**app._queue_options.get(queue, {}), **self._queue_options.get(queue, {})}
+        app.on_error(_connections.around_hook(self._report_failure))
         # Task.using can send a task to any queue.
-        for queue in (*options, *dict.fromkeys(patterns)):
+        for queue in (*queues, *dict.fromkeys(patterns)):
             for path, task in _tasks.items():
-                app.job(queue=queue, kind=path)(self._handler(task))
+                is_home = (task.backend, task.queue_name) == (self.alias, queue)
+                define = app.job(queue=queue, kind=path, **(_options.for_schedule(task) if is_home else {}))
+                # Tests call this method often, and a signature is slow to build.
+                define(_execution.handler(self, task))._signature = sender("default", path)._signature
         return app
 
-    def _handler(self, task: Any) -> Callable[..., Any]:
-        def handle(ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
-            return _record(self._execute(task, ctx, args, kwargs))
-
-        return handle
-
-    def _execute(self, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
-        result = _running[ctx] = self._running_result(task, ctx, args, kwargs)
-        signals.task_started.send(type(self), task_result=result)
-        leading = [base.TaskContext(task_result=result)] if task.takes_context else []
-        try:
-            value = task.call(*leading, *args, **kwargs)
-        except BaseException as error:
-            ctx._error_code = _class_path(error) if self.supports_get_result else None
-            raise
-        # The task has succeeded only once that is recorded, so the running result stays as it is.
-        finished = copy.copy(result)
-        _update(finished, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
-        ctx._on_done = partial(self._send_finished, finished)
-        return finished
+    def _configured_app(self) -> App | None:
+        if (path := self.options.get("app")) is None:
+            return None
+        if not isinstance(path, str) or "." not in path or not isinstance(app := import_string(path), App):
+            raise ImproperlyConfigured(
+                f"OPTIONS['app'] in TASKS is {path!r}, but must be the path of a vtq.App, such as 'shop.jobs.app'"
+            )
+        return app
 
     def _report_failure(self, failure: Failure) -> None:
-        """Sends `task_finished` with the recorded status, which is READY if the task will run again."""
-        ctx, error = failure.context, failure.error
-        if (result := _running.get(ctx)) is None:
-            # The task ran in a process that has ended, or it never started.
-            try:
-                call = failure.arguments
-            except PayloadError:
-                return
-            result = self._running_result(_tasks[ctx.kind], ctx, call["args"], call["kwargs"])
-        text = "".join(traceback.format_exception(error))
-        result.errors.append(base.TaskError(exception_class_path=_class_path(error), traceback=text))
-        if failure.outcome == "dead":
-            _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
-        else:
-            _update(result, status=base.TaskResultStatus.READY)
-        # Django's own receiver logs the exception that is being handled.
-        original = error.__traceback__
-        try:
-            raise error
-        except BaseException:  # noqa: BLE001
-            error.__traceback__ = original
-            self._send_finished(result)
-
-    def _send_finished(self, result: Any) -> None:
-        db.close_old_connections()
-        try:
-            signals.task_finished.send(type(self), task_result=result)
-        finally:
-            db.close_old_connections()
-
-    def _running_result(self, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
-        result = self._result(task, args, kwargs)
-        now = timezone.now()
-        _update(result, id=f"{ctx.queue}/{ctx.msg_id}", status=base.TaskResultStatus.RUNNING)
-        _update(result, enqueued_at=ctx.enqueued_at, started_at=now, last_attempted_at=now)
-        # Django counts attempts by the length of this list.
-        result.worker_ids.extend([f"{socket.gethostname()}:{os.getpid()}"] * ctx.attempt)
-        return result
-
-    def _result(self, task: Any, args: Any, kwargs: Any) -> Any:
-        times = dict.fromkeys(("enqueued_at", "started_at", "finished_at", "last_attempted_at"))
-        return base.TaskResult(
-            task=task,
-            id="",
-            status=base.TaskResultStatus.READY,
-            args=args,
-            kwargs=kwargs,
-            backend=self.alias,
-            errors=[],
-            worker_ids=[],
-            **times,
-        )
+        if task := _tasks.get(failure.context.kind):
+            _execution.report_failure(self, task, failure)
 
 
-def _class_path(error: BaseException) -> str:
-    return f"{type(error).__module__}.{type(error).__qualname__}"
+def configured() -> list[Backend]:
+    return [backend for backend in framework.task_backends.all() if isinstance(backend, Backend)]
 
 
-def _record(result: Any) -> dict[str, Any]:
-    """Returns what `get_result` needs to know about a successful task."""
-    names = ("args", "kwargs", "status", "attempts", "return_value")
-    times = ("enqueued_at", "started_at", "last_attempted_at", "finished_at")
-    record = {name: getattr(result, name) for name in (*names, *times)}
-    return record | {"task": result.task.module_path, "worker_id": result.worker_ids[-1]}
+@functools.lru_cache(maxsize=4096)
+def sender(queue: str, path: str) -> AnyJob:
+    """Returns a job with the payload of a task, which can be enqueued but not run."""
+
+    def handle(ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any: ...
+
+    return App().job(queue=queue, kind=path)(handle)
 
 
-def _update(result: Any, **values: Any) -> None:
-    """Changes a `TaskResult`, which is frozen."""
-    for name, value in values.items():
-        object.__setattr__(result, name, value)
+def adapt(app: App) -> App:
+    """Returns the app that a worker or a migration uses instead of `app`."""
+    if not apps.ready:
+        return app
+    ours = configured()
+    for backend in ours:
+        if backend._configured_app() is app:
+            return backend.app()
+    has_own_database = app._database_url is not None or bool(app._connect_args.keys() & _DATABASE_ARGUMENTS)
+    if _database.is_testing():
+        url = app._connection_string() or os.environ.get("DATABASE_URL", "")
+        alias = _database.alias_of(url) or (None if has_own_database else _main_alias(ours))
+    else:
+        alias = None if has_own_database or _engine.names_database(os.environ) else _main_alias(ours)
+    return app if alias is None else _on_database(app, alias)
+
+
+def _main_alias(ours: list[Backend]) -> str | None:
+    alias = ours[0].database if ours else db.DEFAULT_DB_ALIAS
+    return alias if db.connections[alias].vendor == "postgresql" else None
+
+
+def _on_database(original: App, alias: str) -> App:
+    app = copy.copy(original)
+    app._database_url, app._connect_args = _database.connection_string(alias), {}
+    return app
+
+
+def _with_django_connections(original: App, alias: str) -> App:
+    """Returns a copy of an app, which manages Django's connections around its jobs and failure hooks."""
+    original._import_modules()
+    app = _on_database(original, alias)
+    app._queue_options = dict(original._queue_options)
+    app._middleware = Middleware()
+    if original._middleware._async:
+        app.middleware(_connections.own_thread)
+    app.middleware(_connections.close_old_connections)
+    app._middleware._sync += original._middleware._sync
+    app._middleware._async += original._middleware._async
+    app._hooks = copy.copy(original._hooks)
+    vars(app._hooks).update({name: copy.copy(hooks) for name, hooks in vars(original._hooks).items()})
+    app._hooks.on_error = list(map(_connections.around_hook, app._hooks.on_error))
+    app._hooks.on_dead_letter = list(map(_connections.around_hook, app._hooks.on_dead_letter))
+    app._jobs = {key: copy.copy(job) for key, job in original._jobs.items()}
+    for job in app._jobs.values():
+        job._app = app
+        job._on_dead_letter = list(map(_connections.around_hook, job._on_dead_letter))
+    return app

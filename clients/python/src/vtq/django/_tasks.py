@@ -14,3 +14,4 @@ signals = import_module(f"{_package}.signals")
 _exceptions = import_module(f"{_package}.exceptions")
 InvalidTask = getattr(_exceptions, "InvalidTask", None) or _exceptions.InvalidTaskError
 TaskResultDoesNotExist = _exceptions.TaskResultDoesNotExist
+normalize_json = import_module("django.utils.json" if django.VERSION >= (6, 0) else "django_tasks.utils").normalize_json

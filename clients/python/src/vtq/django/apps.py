@@ -1,12 +1,9 @@
-"""Makes `manage.py migrate` install the schema and the queues."""
-
-from typing import Any
+"""Makes `manage.py migrate` install the schema and the queues, before the migrations that may enqueue tasks."""
 
 from django.apps import AppConfig
-from django.db.models.signals import post_migrate
+from django.db.models.signals import pre_migrate
 
-from ._backend import Backend
-from ._tasks import framework
+from . import _database, _schema
 
 
 class VtqConfig(AppConfig):
@@ -14,10 +11,5 @@ class VtqConfig(AppConfig):
     label = "vtq"
 
     def ready(self) -> None:
-        post_migrate.connect(_migrate, sender=self)
-
-
-def _migrate(using: str, **_: Any) -> None:
-    for backend in framework.task_backends.all():
-        if isinstance(backend, Backend) and backend.database == using:
-            backend.app().migrate()
+        _database.remember_names()
+        pre_migrate.connect(_schema.migrate, sender=self)

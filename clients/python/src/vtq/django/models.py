@@ -1,1 +1,1 @@
-"""Django sends `post_migrate` only for applications that have this module."""
+"""Django sends `pre_migrate` only for applications that have this module."""

@@ -1,0 +1,64 @@
+"""Manages Django's database connections around a job, as Django does around a request."""
+
+import functools
+import inspect
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Any, cast
+
+from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from django import db
+
+from .. import Context, Failure
+from .._hooks import FailureHook
+
+
+def close_old_connections(ctx: Context) -> Iterator[None]:
+    """Middleware that closes expired and broken database connections, as Django does for each request."""
+    if _is_in_test(ctx):
+        yield
+        return
+    db.close_old_connections()
+    try:
+        yield
+    finally:
+        db.close_old_connections()
+
+
+async def own_thread(ctx: Context) -> AsyncIterator[None]:
+    """Middleware that gives a coroutine a thread for its queries, as Django does for each ASGI request."""
+    if _is_in_test(ctx):
+        yield
+        return
+    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call, unused-ignore]
+        try:
+            yield
+        finally:
+            await sync_to_async(db.connections.close_all)()
+
+
+# The connections of a coroutine are not in the event loop's thread, where synchronous middleware would look for them.
+cast(Any, close_old_connections)._vtq_for_coroutines = own_thread
+
+around_call = contextmanager(close_old_connections)
+
+
+def around_hook(hook: FailureHook) -> FailureHook:
+    """Returns a hook whose connections are managed like those of a job."""
+
+    @functools.wraps(hook)
+    def call(failure: Failure) -> object:
+        with around_call(failure.context):
+            result = hook(failure)
+        return wait(failure, result) if inspect.isawaitable(result) else result
+
+    async def wait(failure: Failure, result: Any) -> None:
+        async with asynccontextmanager(own_thread)(failure.context):
+            await result
+
+    return call
+
+
+def _is_in_test(ctx: Context) -> bool:
+    """Test helpers run a job on the test's own connections. No worker holds its lease then."""
+    return ctx._frame.get("holder") is None

@@ -1,0 +1,13 @@
+from settings import DATABASES
+
+INSTALLED_APPS = ["vtq.django", "store"]
+DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
+DATABASES["default"]["CONN_MAX_AGE"] = None
+DATABASES["default"]["CONN_HEALTH_CHECKS"] = True
+TASKS = {
+    "default": {
+        "BACKEND": "vtq.django.Backend",
+        "QUEUES": ["default", "emails"],
+        "OPTIONS": {"app": "store.jobs.app", "keep_result": True, "queues": {"emails": {"priorities": [10, 0]}}},
+    }
+}

@@ -1,0 +1,10 @@
+"""Run `python manage.py migrate`, and then `runserver` and `vtq_worker`. Run the tests with `pytest`."""
+
+import os
+import sys
+
+from django.core.management import execute_from_command_line
+
+if __name__ == "__main__":
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
+    execute_from_command_line(sys.argv)

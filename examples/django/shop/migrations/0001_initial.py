@@ -1,0 +1,17 @@
+from django.db import migrations, models
+
+
+class Migration(migrations.Migration):
+    initial = True
+
+    operations = (
+        migrations.CreateModel(
+            name="Order",
+            fields=[
+                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
+                ("card", models.TextField()),
+                ("is_paid", models.BooleanField(default=False)),
+                ("placed_at", models.DateTimeField(auto_now_add=True)),
+            ],
+        ),
+    )
