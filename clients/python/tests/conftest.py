@@ -6,6 +6,8 @@ import os
 import subprocess
 import sys
 import time
+import tomllib
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import psycopg
@@ -83,6 +85,18 @@ def python():
     for process in processes:
         with process:
             process.kill()
+
+
+@pytest.fixture
+def plugin(tmp_path_factory, monkeypatch):
+    """Registers the package's pytest plugin for other processes, as an installation does."""
+    project = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())["project"]
+    ((name, module),) = project["entry-points"]["pytest11"].items()
+    metadata = tmp_path_factory.mktemp("site") / "plugin-1.dist-info"
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Name: plugin\nVersion: 1\n")
+    (metadata / "entry_points.txt").write_text(f"[pytest11]\n{name} = {module}\n")
+    monkeypatch.setenv("PYTHONPATH", str(metadata.parent), prepend=os.pathsep)
 
 
 def finish(process, code=0):

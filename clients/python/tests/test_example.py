@@ -11,7 +11,7 @@ from conftest import finish, rows, wait_until
 EXAMPLE = Path(__file__).parents[3] / "examples/python"
 
 
-def test_the_order_service_runs(empty_url, python, tmp_path, monkeypatch):
+def test_the_order_service_runs(empty_url, python, tmp_path, monkeypatch, plugin):
     project = shutil.copytree(EXAMPLE, tmp_path / "shop")
     if venv := os.environ.get("VTQ_PYTHON_VENV"):
         monkeypatch.setattr(sys, "executable", f"{venv}/bin/python")
@@ -20,6 +20,7 @@ def test_the_order_service_runs(empty_url, python, tmp_path, monkeypatch):
         monkeypatch.delenv("VTQ_BINARY")
 
     assert "1 passed" in finish(python("", "-m", "pytest", cwd=project))
+    assert "vtq_run_jobs" in finish(python("", "-m", "pytest", "--fixtures", cwd=project))
     finish(python(empty_url, "shop.py", cwd=project))
     with psycopg.connect(empty_url, autocommit=True) as db:
         db.execute("SELECT vtq.schedule_run('nightly_report')")

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from conftest import finish, rows
+from conftest import finish, rows, wait_until
 
 ROOT = Path(__file__).parents[3]
 
@@ -13,29 +13,34 @@ def blocks(page):
 
 
 def code(page):
-    """The fan-out example is a separate program."""
-    return "\n".join(block for block in blocks(page) if "vtq.fan_out(" not in block)
+    return "\n".join(blocks(page))
 
 
-def test_the_guide_runs(url, db, python, tmp_path):
-    db.execute("CREATE TABLE purchase (id integer); CREATE TABLE receipt (purchase integer, total numeric)")
-    (tmp_path / "shop.py").write_text(code("docs/manual/python.md"))
+def test_the_guide_runs(url, db, python, tmp_path, plugin):
+    db.execute("CREATE TABLE purchase (id integer); CREATE TABLE receipt (purchase integer)")
+    # A block that starts with a file name begins that file, or continues it. The others continue shop.py.
+    for block in blocks("docs/manual/python.md"):
+        name = re.match(r"# (\w+\.py)\n", block)
+        with open(tmp_path / (name[1] if name else "shop.py"), "a") as file:
+            file.write(block)
+    uses = """
+import os, psycopg, shop, vtq.testing
+with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
+    shop.charge_later(conn, 1), shop.withdraw(conn, 1), shop.charge_all(conn, [2, 3]), shop.refund(conn, 2)
+    shop.write_receipt.enqueue(conn, 4), shop.welcome.enqueue(conn, "ann@example.com"), shop.retry_declined(conn)
+"""
 
     finish(python(url, "-m", "vtq", "migrate", "shop", cwd=tmp_path))
-    # The guide's fixture must remove this leftover job.
-    db.execute("""SELECT vtq.send('orders', '{"purchase": 1, "total": 1}', '{"vtq_kind": "write_receipt"}')""")
+    assert "2 passed" in finish(python(url, "-m", "pytest", cwd=tmp_path))
+    finish(python(url, "-c", uses, cwd=tmp_path))
+    worker = python(url, "-m", "vtq", "start", "shop", cwd=tmp_path)
+    finish(python(url, "-c", f"{uses.split('shop.charge_later')[0]}assert shop.quote(conn, 100) == 119", cwd=tmp_path))
+    wait_until(lambda: not rows(db, "SELECT FROM vtq.metrics_all() AS m, vtq.find(m.queue_name)"))
+    worker.terminate()
 
-    assert "3 passed" in finish(python(url, "-m", "pytest", "shop.py", cwd=tmp_path))
-    assert rows(db, "SELECT purchase, total::text FROM receipt") == [(8, "19.90")]
-
-
-def test_the_fan_out_example_sends_one_summary_after_100_jobs(url, python):
-    (example,) = (block for block in blocks("docs/manual/python.md") if "vtq.fan_out(" in block)
-
-    before, _ = finish(python(url, "-c", example)).split("Rome is ready")
-
-    assert len(example.splitlines()) <= 15
-    assert before.count("resized photo") == 100
+    output = finish(worker)
+    assert output.count("charging ") == 2 and "Welcome, ann" in output and "purchase.refunded: 2" in output
+    assert "all purchases are charged" in output and rows(db, "SELECT * FROM receipt") == [(4,)]
 
 
 def test_the_readme_snippet_runs(url, db, python):

@@ -1,6 +1,6 @@
-"""Checked by mypy, and never run. Strict mode reports each `type: ignore` below if its error disappears."""
+"""Checked by mypy and pyright, and never run. Both report each `type: ignore` below if its error disappears."""
 
-from typing import assert_type
+from typing import Any, assert_type
 
 import vtq
 
@@ -21,6 +21,52 @@ async def count() -> int:
     return 1
 
 
+@app.job
+def takes_object(data: object, shelf: int) -> None: ...
+
+
+@app.job(queue="orders")
+async def takes_any(data: Any, shelf: int) -> None: ...
+
+
+@app.declare(queue="mail", keep_result=True)
+def welcome(user: int, tags: dict[str, Any] | None = None) -> str:
+    raise NotImplementedError
+
+
+@app.declare
+def remind(user: int) -> None: ...
+
+
+@welcome.handler
+async def send_welcome(ctx: vtq.Context, user: int, tags: dict[str, Any] | None = None) -> str:
+    return ""
+
+
+@remind.handler
+def send_reminder(user: int) -> None: ...
+
+
+def wrong_type(user: str) -> None: ...
+def wrong_name(person: int) -> None: ...
+def extra_parameter(ctx: vtq.Context, user: int, days: int) -> None: ...
+def missing_parameter(ctx: vtq.Context) -> None: ...
+def missing_default(user: int, tags: dict[str, Any] | None) -> str:
+    return ""
+
+
+async def wrong_result(user: int, tags: dict[str, Any] | None = None) -> int:
+    return 1
+
+
+remind.handler(wrong_type)  # type: ignore[arg-type]
+remind.handler(wrong_name)  # type: ignore[arg-type]
+remind.handler(extra_parameter)  # type: ignore[arg-type]
+remind.handler(missing_parameter)  # type: ignore[arg-type]
+welcome.handler(missing_default)  # type: ignore[arg-type]
+welcome.handler(wrong_result)  # type: ignore[arg-type]
+
+
 async def use(conn: object, ctx: vtq.Context) -> None:
     assert_type(plain(7), str)
     assert_type(await with_context.using(delay=1).aenqueue(conn, order=7), vtq.MsgId)
@@ -31,7 +77,14 @@ async def use(conn: object, ctx: vtq.Context) -> None:
     assert_type(count.result(conn, 1, timeout=5), int)
     assert_type(await count.aresult(conn, 1, timeout=5), int)
     assert_type(vtq.fan_out(conn, [plain.using(batch_id=ctx.batch_id).prepare(7)], on_end=count.prepare()), int)
+    assert_type(await welcome.aresult(conn, welcome.using(delay=1).enqueue(conn, user=7), timeout=5), str)
+    assert_type(remind.lookup(conn, 1), vtq.JobInfo | None)
+    send_reminder(7)
+    takes_object.prepare({"a": 1}, 2)
+    takes_any.prepare(data={"a": 1}, shelf=2)
 
+    takes_object.prepare(2)  # type: ignore[call-arg]
+    welcome.enqueue(conn, "7")  # type: ignore[arg-type]
     plain.result(conn, 1)  # type: ignore[call-arg]
     vtq.create_batch(conn, on_end=count)  # type: ignore[arg-type]
     plain.enqueue(conn, "7")  # type: ignore[arg-type]

@@ -160,7 +160,10 @@ class App:
         return define if stub is None else define(stub)
 
     def middleware(self, function: Function) -> Function:
-        """Adds a generator function that takes the context. The handler runs at its `yield`."""
+        """Adds a generator function that takes the context. The handler runs at its `yield`.
+
+        Synchronous middleware runs in the handler's thread. Asynchronous middleware runs on the event loop, and encloses it.
+        """
         self._middleware.add(function)
         return function
 
@@ -175,7 +178,8 @@ class App:
     def on_shutdown(self, function: Hook) -> Hook:
         """Like `on_startup`, but after the process's last job, and in reverse order. An exception is logged.
 
-        A handler process has the worker's grace period to run these hooks. They do not run if the startup has failed.
+        A handler process has the worker's grace period to run these hooks. They do not run if the startup has failed,
+        or if the process is killed because a handler is stuck.
         """
         self._hooks.on_shutdown.append(function)
         return function

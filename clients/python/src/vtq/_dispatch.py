@@ -78,7 +78,7 @@ class Dispatcher:
         """Call this after `read` has returned. A handler that ignores its cancellation is left running."""
         with suppress(TimeoutError):
             async with asyncio.timeout(CLEANUP_SECONDS):
-                while self.tasks or self._threads.is_busy():
+                while self.tasks or (self._hooks.on_shutdown and self._threads.is_busy()):
                     await asyncio.sleep(0.005)
 
     def _open_marker(self, path: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any, Literal, cast
 Connection = Any
 """A connection, session or pool of psycopg, psycopg2, asyncpg, SQLAlchemy or Django."""
 
-_Driver = Literal["psycopg", "psycopg2", "sqlalchemy", "django", "pool", "engine"]
+_Driver = Literal["psycopg", "sqlalchemy", "django", "pool", "engine"]
 
 _INVALID_SCHEMA_NAME = "3F000"
 _UNDEFINED_FUNCTION = "42883"
@@ -46,13 +46,12 @@ def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False
         case "psycopg":
             import psycopg
 
-            connection: Any = getattr(conn, "connection", conn)
-            with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+            with psycopg.Cursor(underlying(conn), row_factory=psycopg.rows.tuple_row) as cursor:
                 return _fetch_from_cursor(cursor, sql, parameter)
         case "psycopg2":
             # The connection's own cursor class may return dictionaries.
             plain = sys.modules["psycopg2.extensions"].cursor
-            with getattr(conn, "connection", conn).cursor(cursor_factory=plain) as cursor:
+            with underlying(conn).cursor(cursor_factory=plain) as cursor:
                 return _fetch_from_cursor(cursor, sql, parameter)
         case "sqlalchemy":
             from . import _sqlalchemy
@@ -74,8 +73,7 @@ async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool 
         case "psycopg":
             import psycopg
 
-            connection: Any = getattr(conn, "connection", conn)
-            async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+            async with psycopg.AsyncCursor(underlying(conn), row_factory=psycopg.rows.tuple_row) as cursor:
                 await cursor.execute(sql.replace("$1", "%s").encode(), [parameter])
                 return cast(str, (await cursor.fetchall())[0][0])
         case "asyncpg":
@@ -94,7 +92,7 @@ async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool 
                 return await _afetch(pooled, sql, parameter)
 
 
-def sync_driver(conn: Connection) -> _Driver:
+def sync_driver(conn: Connection) -> _Driver | Literal["psycopg2"]:
     """Identifies a synchronous connection, or raises `TypeError`."""
     if _is(conn, "psycopg", "Connection", "Cursor", "Transaction"):
         return "psycopg"
@@ -151,6 +149,11 @@ def unscoped(conn: Connection) -> Connection:
         conn, "sqlalchemy.ext.asyncio", "async_scoped_session"
     )
     return conn() if is_scoped else conn
+
+
+def underlying(conn: Connection) -> Connection:
+    """Returns the connection of a psycopg cursor or transaction."""
+    return getattr(conn, "connection", conn)
 
 
 def in_this_thread(conn: Connection) -> Connection:

@@ -307,7 +307,7 @@ class DeclaredJob(Job[Arguments, Arguments, Result]):
     ) -> Callable[Arguments, Coroutine[Any, Any, Result]]: ...
 
     @overload
-    def handler(self, function: Callable[Arguments, Result], /) -> Callable[Arguments, Result]: ...
+    def handler(self, function: Callable[Arguments, Result], /) -> Callable[Arguments, Result]: ...  # type: ignore[overload-overlap]
 
     @overload
     def handler(

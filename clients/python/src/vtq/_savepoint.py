@@ -36,7 +36,7 @@ def create(conn: Connection, *, is_async: bool) -> Savepoint:
         case "asyncpg":
             return _SQLSavepoint(conn.execute, lambda: conn.execute("ROLLBACK"))
         case _:
-            connection = getattr(conn, "connection", conn)
+            connection = _drivers.underlying(conn)
             if is_async:
                 return _SQLSavepoint(connection.execute, connection.rollback)
             return _SQLSavepoint(
@@ -109,7 +109,7 @@ class _SQLAlchemySavepoint(Savepoint):
         self._is_open = False
         self._is_plain = False
         self._nested: Any = None
-        session = getattr(conn, "sync_session", conn)
+        session: Any = getattr(conn, "sync_session", conn)
         outer: Any = getattr(session, "bind", None)
         self._is_idle_and_joined = (
             hasattr(outer, "in_transaction") and outer.in_transaction() and not session.in_transaction()
