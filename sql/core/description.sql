@@ -250,7 +250,7 @@ BEGIN
         PERFORM vtq._check_description_keys(fields, vtq._description_keys(), subject);
     END IF;
     queue := vtq._described_text(fields, 'queue', subject);
-    -- The server prepares each expression again in every transaction, so those of absent keys are skipped.
+    -- The server prepares each expression again in every transaction, so absent keys are skipped.
     IF fields ? 'delay' THEN
         delay := vtq._described_duration(fields, 'delay', subject);
     END IF;

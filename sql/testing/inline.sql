@@ -123,7 +123,7 @@ COMMENT ON FUNCTION vtq.inline_settle(jsonb, jsonb)
 
 -- vtq._inline_queues: the queues that have job kinds in a manifest, in the order of the manifest.
 --   queues   as in vtq.inline_read
---   returns  queue · kinds: those of all entries that match it. A name that is not a pattern is returned even if it does not exist
+--   returns  queue · kinds: from all entries that match it. A name that is not a pattern is returned even if it does not exist
 CREATE OR REPLACE FUNCTION vtq._inline_queues(queues jsonb)
 RETURNS TABLE (queue text, kinds text[])
 LANGUAGE sql

@@ -185,11 +185,14 @@ def test_a_swallowed_sql_error_and_a_failing_hook_leave_the_transaction_usable(a
 def test_a_connection_without_a_transaction_works(app, url, db):
     job = app.job(lambda: None)
 
-    with psycopg_pool.ConnectionPool(url, min_size=1, open=False) as pool:
-        with engine_of(url, isolation_level="AUTOCOMMIT").connect() as autocommit, Session(autocommit) as session:
-            for conn in (db, pool, engine_of(url), autocommit, session):
-                job.enqueue(conn)
-                assert testing.run_jobs(conn, app) == vtq.Summary(done=1)
+    with (
+        psycopg_pool.ConnectionPool(url, min_size=1, open=False) as pool,
+        engine_of(url, isolation_level="AUTOCOMMIT").connect() as autocommit,
+        Session(autocommit) as session,
+    ):
+        for conn in (db, pool, engine_of(url), autocommit, session):
+            job.enqueue(conn)
+            assert testing.run_jobs(conn, app) == vtq.Summary(done=1)
 
 
 def test_handlers_middleware_and_hooks_run_in_a_synchronous_test(app, db, adapter, monkeypatch):

@@ -93,9 +93,11 @@ def test_a_session_without_a_default_bind_uses_its_only_database(app, url, db):
         job.enqueue(session)
         assert len(testing.enqueued(session, job)) == 2
         assert testing.run_jobs(session, app).done == 2
-    with Session(binds={table: engine_of(url) for table in TABLES}) as session:
-        with pytest.raises(sqlalchemy.exc.UnboundExecutionError, match="2 PostgreSQL binds and no default"):
-            job.enqueue(session)
+    with (
+        Session(binds={table: engine_of(url) for table in TABLES}) as session,
+        pytest.raises(sqlalchemy.exc.UnboundExecutionError, match="2 PostgreSQL binds and no default"),
+    ):
+        job.enqueue(session)
 
 
 def test_a_session_works_after_the_mappers_are_cleared(url, python):

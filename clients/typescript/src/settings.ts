@@ -1,4 +1,4 @@
-// Converts the connection settings of node-postgres and postgres.js to those of the engine, which follows libpq.
+// Converts the connection settings of node-postgres and postgres.js to the engine's settings, which follow libpq.
 
 import { readFileSync } from 'node:fs';
 import tls from 'node:tls';

@@ -71,7 +71,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         if msg_id.outcome != "skipped":
             signals.task_enqueued.send(type(self), task_result=result)
         elif self.supports_get_result:
-            # The ID is that of the task that has the unique key.
+            # The ID belongs to the task that has the unique key.
             with suppress(TaskResultDoesNotExist):
                 return self.get_result(result.id)
         return result

@@ -44,7 +44,7 @@ around_call = contextmanager(close_old_connections)
 
 
 def around_hook(hook: FailureHook) -> FailureHook:
-    """Returns a hook whose connections are managed like those of a job."""
+    """Returns a hook whose connections are managed like a job's connections."""
 
     @functools.wraps(hook)
     def call(failure: Failure) -> object:

@@ -44,7 +44,7 @@ def options(**given: Unpack[TaskOptions]) -> Callable[[Function], Function]:
         raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {given['schedule']!r}")
 
     def decorate(target: Function) -> Function:
-        function = cast(Any, target).func if isinstance(target, base.Task) else target
+        function: Any = cast(Any, target).func if isinstance(target, base.Task) else target
         for name, key in _key_functions(given).items():
             _check_key(name, key, function)
         function._vtq_options = {**getattr(function, "_vtq_options", {}), **given}

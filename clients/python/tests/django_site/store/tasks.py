@@ -37,9 +37,7 @@ def slow():
 
 
 @task(takes_context=True)
-@options(
-    unique_key=lambda account, region: f"{region}:{account}", unique_for=3600, exclusive_key=lambda region: region
-)
+@options(unique_key=lambda account, region: f"{region}:{account}", unique_for=3600, exclusive_key=lambda region: region)
 def sync(context, account, region="eu", note=None):
     pass
 
