@@ -1,6 +1,7 @@
 """Tests that pytest-django runs with settings_store."""
 
 import os
+import sys
 from datetime import timedelta
 from urllib.parse import urlsplit
 
@@ -151,6 +152,21 @@ def test_keys_depend_on_the_arguments_however_they_are_passed(db):
     assert rows("SELECT unique_key, exclusive_key FROM vtq.find('default')") == [("us:7", "us"), ("eu:7", "eu")]
     with pytest.raises(TypeError, match="store.tasks.sync.*'account'"):
         tasks.sync.enqueue()
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations immediately")
+def test_the_types_of_a_task_may_be_imported_only_for_type_checking(db):
+    def key(account: Missing) -> Missing:  # noqa: F821
+        return str(account)
+
+    @options(unique_key=key)
+    def function(account: Missing) -> Missing: ...  # noqa: F821
+
+    function.__qualname__ = "annotated"
+    task = framework.task(function)
+    task.enqueue(7)
+
+    testing.assert_enqueued(connection, task, account=7)
 
 
 def test_invalid_options_are_rejected():

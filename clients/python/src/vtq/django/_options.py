@@ -11,6 +11,7 @@ from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import Backoff, Schedule, SendOptions
 from .._options import Duration, reject_unknown
+from .._signature import parameters_of
 from ._tasks import base
 
 Function = TypeVar("Function")
@@ -59,7 +60,7 @@ def for_call(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> SendO
     chosen.pop("schedule", None)
     for name, key in _key_functions(chosen).items():
         arguments = named_arguments(task, args, kwargs, with_defaults=True)
-        needed = inspect.signature(key).parameters
+        needed = [parameter.name for parameter in parameters_of(key)]
         chosen[name] = key(**{parameter: arguments[parameter] for parameter in needed if parameter in arguments})
     return cast(SendOptions, chosen)
 
@@ -80,7 +81,7 @@ def named_arguments(
     task: Any, args: Sequence[Any], kwargs: Mapping[str, Any], *, with_defaults: bool = False
 ) -> dict[str, Any]:
     """Returns the arguments of a call by name. Raises `TypeError` if the task does not accept them."""
-    parameters = list(inspect.signature(task.func).parameters.values())[1 if task.takes_context else 0 :]
+    parameters = parameters_of(task.func)[1 if task.takes_context else 0 :]
     try:
         call = inspect.Signature(parameters).bind(*args, **kwargs)
     except TypeError as error:
@@ -98,9 +99,9 @@ def _key_functions(given: Mapping[str, Any]) -> dict[str, Callable[..., str | No
 
 
 def _check_key(name: str, key: Callable[..., object], function: Callable[..., object]) -> None:
-    available = inspect.signature(function).parameters
+    available = {parameter.name: parameter for parameter in parameters_of(function)}
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in available.values())
-    for parameter in inspect.signature(key).parameters.values():
+    for parameter in parameters_of(key):
         is_named = parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
         if not is_named or not (takes_any or parameter.name in available or parameter.default is not parameter.empty):
             raise TypeError(
