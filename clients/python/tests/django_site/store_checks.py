@@ -174,6 +174,10 @@ def test_invalid_options_are_rejected():
         options(retries=3)
     with pytest.raises(TypeError, match="schedule must be"):
         options(schedule=60)
+    with pytest.raises(TypeError, match="backoff must have the type Mapping"):
+        options(backoff=10)
+    with pytest.raises(TypeError, match="timeout must be a number of seconds"):
+        options(timeout="30s", unique_key=lambda: None)
     with pytest.raises(TypeError, match="has the parameter 'txt'.*: text, suffix"):
         options(unique_key=lambda txt: txt)(tasks.note)
 

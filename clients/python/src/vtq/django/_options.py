@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import Backoff, Schedule, SendOptions
-from .._options import Duration, reject_unknown
+from .._options import Duration, reject_unknown, to_sql
 from .._signature import parameters_of
 from ._tasks import base
 
@@ -43,6 +43,8 @@ def options(**given: Unpack[TaskOptions]) -> Callable[[Function], Function]:
     reject_unknown(given, TaskOptions)
     if not isinstance(given.get("schedule"), str | Schedule | None):
         raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {given['schedule']!r}")
+    # Tests with another backend never convert the values, so a wrong type would first fail in production.
+    to_sql({name: value for name, value in given.items() if name not in ("schedule", *_key_functions(given))})
 
     def decorate(target: Function) -> Function:
         function: Any = cast(Any, target).func if isinstance(target, base.Task) else target
