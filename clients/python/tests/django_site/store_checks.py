@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.db import connection
+from django.db import connection, connections
 from django.test import TestCase
 from django.utils import timezone
 from store import jobs, tasks
@@ -298,3 +298,23 @@ def test_flush_removes_messages_and_keeps_the_configuration(transactional_db, mo
     assert tasks.sync.enqueue(1).id != done.id
     assert run_jobs() == vtq.Summary(done=1)
     assert rows("SELECT name FROM vtq.schedule_list()") == [("store.tasks.report",)]
+
+
+def test_the_hooks_of_a_worker_can_query_the_database(transactional_db, monkeypatch):
+    used = []
+
+    def write():
+        used.append(connections["default"])
+        Note.objects.create(text=str(len(used)))
+
+    async def write_async():
+        await sync_to_async(write)()
+
+    for name in ("on_startup", "on_ready", "on_shutdown"):
+        monkeypatch.setattr(jobs.app._hooks, name, [write, write_async])
+    jobs.write_async.enqueue(connection, "job")
+
+    testing.drain(jobs.app)
+
+    assert notes() == [*"123456", "job"]
+    assert [each.connection for each in used] == [None] * 6

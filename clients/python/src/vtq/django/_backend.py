@@ -165,7 +165,7 @@ def _on_database(original: App, alias: str) -> App:
 
 
 def _with_django_connections(original: App, alias: str) -> App:
-    """Returns a copy of an app, which manages Django's connections around its jobs and failure hooks."""
+    """Returns a copy of an app, which manages Django's connections around its jobs and hooks."""
     original._import_modules()
     app = _on_database(original, alias)
     app._queue_options = dict(original._queue_options)
@@ -176,7 +176,9 @@ def _with_django_connections(original: App, alias: str) -> App:
     app._middleware._sync += original._middleware._sync
     app._middleware._async += original._middleware._async
     app._hooks = copy.copy(original._hooks)
-    vars(app._hooks).update({name: copy.copy(hooks) for name, hooks in vars(original._hooks).items()})
+    app._hooks.on_startup = list(map(_connections.around_worker_hook, app._hooks.on_startup))
+    app._hooks.on_ready = list(map(_connections.around_worker_hook, app._hooks.on_ready))
+    app._hooks.on_shutdown = list(map(_connections.around_worker_hook, app._hooks.on_shutdown))
     app._hooks.on_error = list(map(_connections.around_hook, app._hooks.on_error))
     app._hooks.on_dead_letter = list(map(_connections.around_hook, app._hooks.on_dead_letter))
     app._jobs = {key: copy.copy(job) for key, job in original._jobs.items()}

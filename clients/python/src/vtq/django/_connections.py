@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any, cast
 
@@ -30,11 +30,8 @@ async def own_thread(ctx: Context) -> AsyncIterator[None]:
     if _is_in_test(ctx):
         yield
         return
-    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call, unused-ignore]
-        try:
-            yield
-        finally:
-            await sync_to_async(db.connections.close_all)()
+    async with _thread():
+        yield
 
 
 # The connections of a coroutine are not in the event loop's thread, where synchronous middleware would look for them.
@@ -57,6 +54,29 @@ def around_hook(hook: FailureHook) -> FailureHook:
             await result
 
     return call
+
+
+def around_worker_hook(hook: Callable[[], object]) -> Callable[[], object]:
+    """Returns a hook that can query the database. Django rejects synchronous queries on an event loop."""
+
+    @functools.wraps(hook)
+    async def call() -> None:
+        async with _thread():
+            # sync_to_async rejects a coroutine function, but not a function that returns a coroutine.
+            if inspect.isawaitable(result := await sync_to_async(lambda: hook())()):  # noqa: PLW0108
+                await result
+
+    return call
+
+
+@asynccontextmanager
+async def _thread() -> AsyncIterator[None]:
+    """Gives `sync_to_async` a new thread, and closes that thread's connections afterwards."""
+    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call, unused-ignore]
+        try:
+            yield
+        finally:
+            await sync_to_async(db.connections.close_all)()
 
 
 def _is_in_test(ctx: Context) -> bool:
