@@ -318,3 +318,18 @@ def test_the_hooks_of_a_worker_can_query_the_database(transactional_db, monkeypa
 
     assert notes() == [*"123456", "job"]
     assert [each.connection for each in used] == [None] * 6
+
+
+def test_drain_closes_persistent_connections(transactional_db):
+    app, used = vtq.App(), []
+    app.middleware(close_old_connections)
+
+    @app.job
+    def query():
+        used.append(connections["default"])
+        notes()
+
+    query.enqueue(connection)
+    testing.drain(app)
+
+    assert [each.connection for each in used] == [None]

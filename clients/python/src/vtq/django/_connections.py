@@ -11,6 +11,7 @@ from django import db
 
 from .. import Context, Failure
 from .._hooks import FailureHook
+from . import _database
 
 
 def close_old_connections(ctx: Context) -> Iterator[None]:
@@ -22,7 +23,11 @@ def close_old_connections(ctx: Context) -> Iterator[None]:
     try:
         yield
     finally:
-        db.close_old_connections()
+        if _database.is_testing():
+            # A persistent connection would keep the test runner from dropping the test database.
+            db.connections.close_all()
+        else:
+            db.close_old_connections()
 
 
 async def own_thread(ctx: Context) -> AsyncIterator[None]:
