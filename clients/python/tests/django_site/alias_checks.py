@@ -39,6 +39,12 @@ class InTransaction(TestCase):
 
         assert run_jobs(queues="tenant_*").done == 1
 
+    def test_a_queue_that_was_only_named_is_ignored(self):
+        add.using(queue_name="never_created")
+        add.enqueue(1, 2)
+
+        assert run_jobs().done == 1
+
     async def test_aenqueue_accepts_the_connection_of_an_alias(self):
         await job.aenqueue(connections["jobs"])
 

@@ -32,7 +32,7 @@ def missing(using: str) -> list[str]:
         if not _engine.is_migrated(app._connection_string()):
             return ["vtq's schema is missing or out of date"]
         declared = [queue["name"] for queue in app._manifest()["queues"] if not is_pattern(queue["name"])]
-        existing = _queues(using)
+        existing = queue_names(using)
         sentences += [f"vtq's queue {name!r} is missing" for name in declared if name not in existing]
     return sentences
 
@@ -43,7 +43,7 @@ def flush(using: str) -> None:
         return
     connection = connections[using]
     with transaction.atomic(using), connection.cursor() as cursor:
-        tables = [*(table.format(queue) for queue in _queues(using) for table in _QUEUE_TABLES), *_SHARED_TABLES]
+        tables = [*(table.format(queue) for queue in queue_names(using) for table in _QUEUE_TABLES), *_SHARED_TABLES]
         cursor.execute("SELECT relname FROM pg_class WHERE relnamespace = to_regnamespace('vtq')")
         existing = {name for (name,) in cursor.fetchall()}
         # For the few rows of a test, DELETE is much faster than TRUNCATE.
@@ -64,7 +64,7 @@ def _backends(using: str) -> list[Backend]:
     return [backend for backend in configured() if backend.database == using]
 
 
-def _queues(using: str) -> list[str]:
+def queue_names(using: str) -> list[str]:
     with connections[using].cursor() as cursor:
         cursor.execute("SELECT to_regclass('vtq._queue') IS NOT NULL")
         if not cursor.fetchone()[0]:

@@ -8,6 +8,7 @@ from django.core.exceptions import ImproperlyConfigured
 from .. import Summary, testing
 from .._patterns import is_pattern
 from ._backend import configured
+from ._schema import queue_names
 
 __all__ = ["run_jobs"]
 
@@ -28,4 +29,8 @@ def run_jobs(
         raise ImproperlyConfigured(f"run_jobs needs vtq.django.Backend, but TASKS[{backend!r}] does not use it")
     names = [queues] if isinstance(queues, str) else queues or ()
     app = chosen.app(filter(is_pattern, names))
+    if queues is None:
+        # An earlier test may have named a queue with Task.using, or have created one and rolled it back.
+        existing = queue_names(chosen.database)
+        queues = [queue for queue in app._served_queues() if is_pattern(queue) or queue in existing]
     return testing.run_jobs(db.connections[chosen.database], app, queues=queues, skip_delays=skip_delays, limit=limit)
