@@ -62,7 +62,7 @@ def test_pytest_django_uses_the_test_database(url, real_job, python):
 def test_djangos_runner_uses_the_test_database_of_another_alias(url, real_job, python):
     output = finish(python(url, "-m", "django", "test", "--settings", "settings_with_alias", "alias_checks", cwd=SITE))
 
-    assert "Ran 7 tests" in output
+    assert "Ran 8 tests" in output
 
 
 def test_a_test_without_a_database_cannot_drain_the_real_one(url, real_job, python):

@@ -1,6 +1,7 @@
 """Keeps the caller's transaction usable when a handler that shares it has a SQL error."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 from . import _drivers
@@ -93,12 +94,18 @@ class _DjangoSavepoint(_SQLSavepoint):
         call = wrap(lambda function, *args: function(_drivers.in_this_thread(conn) if is_async else conn, *args))
         super().__init__(lambda sql: call(_execute, sql), lambda: call(lambda database: database.rollback()))
         self._call = call
+        self._others: list[tuple[Connection, str]] = []
+
+    async def begin(self) -> None:
+        await super().begin()
+        self._others = await self._call(_begin_in_other_databases)
 
     async def end(self) -> bool:
+        was_aborted = any(await self._call(lambda _: [_end_in_other_database(*other) for other in self._others]))
         if self._is_open and await self._call(_clear_needs_rollback):
             await self._undo()
             return True
-        return await super().end()
+        return await super().end() or was_aborted
 
 
 class _SQLAlchemySavepoint(Savepoint):
@@ -169,6 +176,25 @@ def _is_aborted(conn: Connection) -> bool:
     except (DBAPIError, PendingRollbackError):
         return True
     return False
+
+
+def _begin_in_other_databases(own: Connection) -> list[tuple[Connection, str]]:
+    """Django's tests have a transaction in each database, and the models need not be in the database of the jobs."""
+    from django.db import connections
+
+    others = [each for each in connections.all(initialized_only=True) if each.alias != own.alias]
+    return [(each, name) for each in others if each.in_atomic_block and (name := each.savepoint())]
+
+
+def _end_in_other_database(database: Connection, name: str) -> bool:
+    from django.db import DatabaseError
+
+    if not _clear_needs_rollback(database):
+        with suppress(DatabaseError):
+            database.savepoint_commit(name)
+            return False
+    database.savepoint_rollback(name)
+    return True
 
 
 def _clear_needs_rollback(database: Connection) -> bool:

@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 
-from django.db import connections
+from django.db import connections, transaction
 from django.test import TestCase, TransactionTestCase
 from django.utils import timezone
 from shop.tasks import add
@@ -44,6 +44,24 @@ class InTransaction(TestCase):
         add.enqueue(1, 2)
 
         assert run_jobs().done == 1
+
+    def test_a_failed_query_in_another_database_fails_only_its_attempt(self):
+        app = vtq.App()
+
+        def execute(sql):
+            # A model's save method opens such a block.
+            with transaction.atomic(savepoint=False), connections["default"].cursor() as cursor:
+                return cursor.execute(sql).fetchall()
+
+        @app.job
+        def write(ctx: vtq.Context):
+            execute("INSERT INTO missing VALUES (1)" if ctx.attempt == 1 else "INSERT INTO effect VALUES (1)")
+
+        execute("CREATE TABLE effect (n integer)")
+        write.enqueue(connections["jobs"])
+
+        assert testing.run_jobs(connections["jobs"], app, skip_delays=True) == vtq.Summary(done=1, retried=1)
+        assert execute("SELECT n FROM effect") == [(1,)]
 
     async def test_aenqueue_accepts_the_connection_of_an_alias(self):
         await job.aenqueue(connections["jobs"])
