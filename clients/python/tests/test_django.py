@@ -95,6 +95,23 @@ def test_one_worker_runs_tasks_and_jobs_after_a_checked_migration(empty_url, pyt
         assert "schema is missing" in run("django", "migrate", "--check", code=1)
 
 
+@pytest.mark.parametrize(
+    ("options", "message"), [({}, "no task was found"), ({"app": "jobs.app"}, "is declared, but has no handler")]
+)
+def test_an_incomplete_project_is_an_error_without_a_traceback(url, python, tmp_path, options, message):
+    (tmp_path / "jobs.py").write_text("import vtq\napp = vtq.App()\n@app.declare\ndef welcome(): ...")
+    (tmp_path / "incomplete.py").write_text(f"""
+INSTALLED_APPS = ["vtq.django"]
+DATABASES = {{"default": {{"ENGINE": "django.db.backends.postgresql", "NAME": "unused"}}}}
+TASKS = {{"default": {{"BACKEND": "vtq.django.Backend", "OPTIONS": {options}}}}}
+""")
+
+    output = finish(python(url, "-m", "django", "vtq_worker", "--settings", "incomplete", cwd=tmp_path), 2)
+
+    assert message in output
+    assert "Traceback" not in output
+
+
 def test_the_engine_reads_connection_settings_as_django_does(empty_url, python, tmp_path, monkeypatch):
     server = conninfo_to_dict(empty_url)
     role = f"{server['dbname']} owner"

@@ -8,6 +8,7 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import connections
 
 from vtq import EngineError, WorkerOptions, _command
+from vtq._errors import AppError
 from vtq._patterns import is_pattern
 from vtq.django import Backend
 from vtq.django._tasks import framework
@@ -33,8 +34,10 @@ class Command(BaseCommand):
         if options["queues"]:
             worker["queues"] = options["queues"]
         patterns = [name for name in re.split(r"[\s,;:]+", options["queues"] or "") if is_pattern(name)]
-        app = backend.app(patterns)
         try:
+            app = backend.app(patterns)
+            if not app._jobs:
+                raise AppError("no task was found: define tasks in the module `tasks` of an app in INSTALLED_APPS")
             if getattr(self, "_called_from_command_line", False):
                 connections.close_all()
                 _command.start(app, worker)
@@ -43,3 +46,5 @@ class Command(BaseCommand):
                 app.run(**worker)
         except EngineError as error:
             raise CommandError(str(error), returncode=error.exit_code) from error
+        except AppError as error:
+            raise CommandError(str(error), returncode=2) from error
