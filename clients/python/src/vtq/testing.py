@@ -97,7 +97,7 @@ def run(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     The arguments pass through JSON, and the middleware runs. The first argument may be a `context()`. If the job has
     `keep_result`, the result also passes through JSON.
     """
-    job._app._import_modules()
+    _load(job)
     if job._app._middleware.needs_loop(job):
         return asyncio.run(arun(job, *args, **kwargs))
     ctx, payload = _deliver(job, args, kwargs)
@@ -171,8 +171,17 @@ async def adrain(app: App, **options: Unpack[WorkerOptions]) -> Summary:
     return await Worker(app, {"flags": ["--quiet"], **options, "once": True}).arun(signals=False)
 
 
-def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Context, Any]:
+def _load(job: AnyJob) -> None:
+    if not isinstance(job, Job):
+        raise TypeError(
+            f"job must be a vtq.Job, not {type(job).__name__}. "
+            "For a Django task, use its call method or vtq.django.testing.run_jobs."
+        )
     job._app._import_modules()
+
+
+def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Context, Any]:
+    _load(job)
     job._check()
     if args and isinstance(args[0], Context):
         ctx, args = args[0], args[1:]

@@ -217,6 +217,12 @@ def test_enqueued_names_the_arguments_of_a_task(db):
         testing.assert_enqueued(connection, tasks.note, text="b")
 
 
+def test_run_names_the_alternatives_for_a_task():
+    for run in (testing.run, async_to_sync(testing.arun)):
+        with pytest.raises(TypeError, match="For a Django task, use its call method"):
+            run(tasks.note, "a")
+
+
 @pytest.mark.parametrize(
     "url", [None, REAL_URL, urlsplit(REAL_URL)._replace(scheme="postgresql+asyncpg").geturl()], ids=str
 )
