@@ -112,6 +112,29 @@ TASKS = {{"default": {{"BACKEND": "vtq.django.Backend", "OPTIONS": {options}}}}}
     assert "Traceback" not in output
 
 
+def test_flush_knows_every_table(url, db, python):
+    source = "from vtq.django._schema import _QUEUE_TABLES, _SHARED_TABLES; print(*_QUEUE_TABLES, *_SHARED_TABLES)"
+    flushed = [table.format("default") for table in finish(python(url, "-c", source)).split()]
+    configuration = [
+        "_default",
+        "_former",
+        "_migration",
+        "_queue",
+        "_schedule",
+        "_subscription",
+        "_token",
+        "_token_queue",
+    ]
+    activity = ["_audit", "_figure", "_hand_in", "_sleeper", "_tick", "_worker"]
+    tables = rows(
+        db,
+        "SELECT relname FROM pg_class WHERE relnamespace = 'vtq'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition",
+    )
+
+    # If the rows of a new table belong to messages, add it to vtq/django/_schema.py. Otherwise, add it above.
+    assert sorted(name for (name,) in tables) == sorted([*flushed, *configuration, *activity])
+
+
 def test_the_engine_reads_connection_settings_as_django_does(empty_url, python, tmp_path, monkeypatch):
     server = conninfo_to_dict(empty_url)
     role = f"{server['dbname']} owner"
