@@ -10,6 +10,7 @@ from conftest import finish, rows
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from test_drivers import sqlalchemy_url
+from test_run_jobs import Effect
 
 import vtq
 from vtq import testing
@@ -110,3 +111,15 @@ with sqlalchemy.orm.Session(sqlalchemy.create_engine({sqlalchemy_url(url, "psyco
     print("ID", job.enqueue(session))
 """
     assert "ID 2" in finish(python(url, "-c", program))
+
+
+def test_enqueue_flushes_a_session_only_if_a_text_statement_does(app, url):
+    job = app.job(kind="job")(lambda: None)
+
+    def pending_after(call):
+        with Session(engine_of(url)) as session:
+            session.add(Effect(n=1))
+            call(session)
+            return len(session.new)
+
+    assert pending_after(job.enqueue) == pending_after(lambda session: session.execute(sqlalchemy.text("SELECT 1")))

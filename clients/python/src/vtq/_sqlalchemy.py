@@ -4,7 +4,19 @@ import functools
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
-from sqlalchemy import Column, Connection, Integer, MetaData, Table, TextClause, Update, inspect, null, text
+from sqlalchemy import (
+    Column,
+    Connection,
+    Integer,
+    MetaData,
+    Table,
+    TextClause,
+    Update,
+    __version__,
+    inspect,
+    null,
+    text,
+)
 from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.orm import Session, registry
@@ -12,7 +24,10 @@ from sqlalchemy.sql.compiler import SQLCompiler
 
 Value = TypeVar("Value")
 
-_NO_SYNCHRONIZATION = {"synchronize_session": False, "dml_strategy": "core_only"}
+_NO_SYNCHRONIZATION: dict[str, Any] = {"synchronize_session": False, "dml_strategy": "core_only"}
+if __version__.startswith("2.0."):
+    # A write must flush the session only if a text statement does, which is the case since SQLAlchemy 2.1.
+    _NO_SYNCHRONIZATION["autoflush"] = False
 
 
 class _Write(Update):
