@@ -262,6 +262,22 @@ def test_a_timeout_cancels_the_attempt(app, db, adapter):
     assert errors == [TimeoutError, TimeoutError]
 
 
+def test_a_timeout_that_closes_the_connection_is_explained(app, url):
+    async def main():
+        engine = create_async_engine(sqlalchemy_url(url, "asyncpg"), poolclass=sqlalchemy.NullPool)
+        async with engine.connect() as conn:
+
+            @app.job(timeout=1)
+            async def query():
+                await conn.exec_driver_sql("SELECT pg_sleep(60)")
+
+            await query.aenqueue(conn)
+            await testing.arun_jobs(conn, app)
+
+    with pytest.raises(RuntimeError, match="if a job's timeout interrupts a query"):
+        asyncio.run(main())
+
+
 def test_the_limit_stops_a_job_that_always_defers(app, db):
     @app.job
     def wait():

@@ -116,6 +116,7 @@ class _SQLAlchemySavepoint(Savepoint):
         self._is_open = False
         self._is_plain = False
         self._nested: Any = None
+        self._connection: Any = None
         session: Any = getattr(conn, "sync_session", conn)
         outer: Any = getattr(session, "bind", None)
         self._is_idle_and_joined = (
@@ -136,7 +137,7 @@ class _SQLAlchemySavepoint(Savepoint):
     def _begin(self, conn: Connection) -> None:
         from . import _sqlalchemy
 
-        connection = _sqlalchemy.connection(conn)
+        self._connection = connection = _sqlalchemy.connection(conn)
         self._is_open = not getattr(connection.connection.dbapi_connection, "autocommit", False)
         if not self._is_open:
             return
@@ -151,6 +152,11 @@ class _SQLAlchemySavepoint(Savepoint):
         self._nested = conn.get_nested_transaction()
 
     def _end(self, conn: Connection) -> bool:
+        if self._connection.invalidated:
+            raise RuntimeError(
+                "SQLAlchemy has closed the test's connection, as it does if a job's timeout interrupts a query: raise "
+                "the timeout, or test this job with vtq.testing.adrain"
+            )
         is_aborted, current = _is_aborted(conn), conn.get_nested_transaction()
         if current is not self._nested:
             # The handler has ended the savepoint, or has left a later one open.
