@@ -70,6 +70,15 @@ class InTestCase(TestCase):
         with psycopg.connect(REAL_URL, dbname=connection.settings_dict["NAME"]) as other:
             assert other.execute("SELECT * FROM store_note").fetchall() == []
 
+    def test_the_commit_callbacks_of_a_job_can_be_captured(self):
+        app = vtq.App()
+        app.job(kind="later")(lambda: connection.on_commit(lambda: tasks.note.enqueue("later"))).enqueue(connection)
+
+        with self.captureOnCommitCallbacks(execute=True):
+            testing.run_jobs(connection, app)
+
+        testing.assert_enqueued(connection, tasks.note, text="later")
+
     async def test_an_asynchronous_test_runs_jobs(self):
         result = await tasks.note_async.aenqueue("a")
         await jobs.write_async.aenqueue(connection, "b")
