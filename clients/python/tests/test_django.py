@@ -10,6 +10,8 @@ from conftest import finish, on_server, rows, send
 from django import VERSION
 from psycopg.conninfo import conninfo_to_dict
 
+import vtq
+
 SITE = Path(__file__).parent / "django_site"
 ROOT = Path(__file__).parents[3]
 PYTEST = ("-m", "pytest", "-p", "no:cacheprovider", "-p", "pytest_vtq", "--noconftest")
@@ -100,9 +102,10 @@ def test_one_worker_runs_tasks_and_jobs_after_a_checked_migration(empty_url, pyt
 )
 def test_an_incomplete_project_is_an_error_without_a_traceback(url, python, tmp_path, options, message):
     (tmp_path / "jobs.py").write_text("import vtq\napp = vtq.App()\n@app.declare\ndef welcome(): ...")
+    shutil.copy(SITE / "settings.py", tmp_path)
     (tmp_path / "incomplete.py").write_text(f"""
+from settings import DATABASES
 INSTALLED_APPS = ["vtq.django"]
-DATABASES = {{"default": {{"ENGINE": "django.db.backends.postgresql", "NAME": "unused"}}}}
 TASKS = {{"default": {{"BACKEND": "vtq.django.Backend", "OPTIONS": {options}}}}}
 """)
 
@@ -112,27 +115,20 @@ TASKS = {{"default": {{"BACKEND": "vtq.django.Backend", "OPTIONS": {options}}}}}
     assert "Traceback" not in output
 
 
-def test_flush_knows_every_table(url, db, python):
+def test_flush_knows_every_table(empty_url, python):
+    vtq.App(empty_url, queues={"default": {}}).migrate()
     source = "from vtq.django._schema import _QUEUE_TABLES, _SHARED_TABLES; print(*_QUEUE_TABLES, *_SHARED_TABLES)"
-    flushed = [table.format("default") for table in finish(python(url, "-c", source)).split()]
-    configuration = [
-        "_default",
-        "_former",
-        "_migration",
-        "_queue",
-        "_schedule",
-        "_subscription",
-        "_token",
-        "_token_queue",
-    ]
+    flushed = [table.format("default") for table in finish(python(empty_url, "-c", source)).split()]
+    settings = ["_default", "_former", "_migration", "_queue", "_schedule", "_subscription", "_token", "_token_queue"]
     activity = ["_audit", "_figure", "_hand_in", "_sleeper", "_tick", "_worker"]
-    tables = rows(
-        db,
-        "SELECT relname FROM pg_class WHERE relnamespace = 'vtq'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition",
-    )
+    with psycopg.connect(empty_url) as db:
+        tables = db.execute("""
+            SELECT relname FROM pg_class
+            WHERE relnamespace = 'vtq'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
+        """).fetchall()
 
     # If the rows of a new table belong to messages, add it to vtq/django/_schema.py. Otherwise, add it above.
-    assert sorted(name for (name,) in tables) == sorted([*flushed, *configuration, *activity])
+    assert sorted(name for (name,) in tables) == sorted([*flushed, *settings, *activity])
 
 
 def test_the_engine_reads_connection_settings_as_django_does(empty_url, python, tmp_path, monkeypatch):

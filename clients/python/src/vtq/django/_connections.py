@@ -68,7 +68,7 @@ def around_worker_hook(hook: Callable[[], object]) -> Callable[[], object]:
     async def call() -> None:
         async with _thread():
             # sync_to_async rejects a coroutine function, but not a function that returns a coroutine.
-            if inspect.isawaitable(result := await sync_to_async(lambda: hook())()):  # noqa: PLW0108
+            if inspect.isawaitable(result := await sync_to_async(lambda: hook())()):
                 await result
 
     return call
