@@ -6,9 +6,9 @@ import type { DeclaredJob } from './declaration.js';
 import { migrate } from './engine.js';
 import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
-import { Definition, type Handler, type Job, type JobOptions, type Middleware, type ScheduleFor } from './job.js';
+import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
-import { checkOptions, type QueueOptions, toSql } from './options.js';
+import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
 import type { SurvivesJson } from './payload.js';
 import { PROTOCOL } from './protocol.js';
 import { databaseOf, type DatabaseSettings } from './settings.js';
@@ -48,16 +48,17 @@ export class App {
   }
 
   /** Defines a job whose payload is validated by a Standard Schema, such as one from Zod or Valibot. */
-  job<Schema extends StandardSchemaV1, Result = unknown>(
+  job<Schema extends StandardSchemaV1, Result = unknown, Given = Schedule>(
     kind: string,
     options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>> &
-      ScheduleFor<StandardSchemaV1.InferInput<Schema>> & { schema: Schema },
+      InferSchedule<Given> &
+      NoInfer<ScheduleFor<StandardSchemaV1.InferInput<Schema>, Given>> & { schema: Schema },
     handler: Handler<StandardSchemaV1.InferOutput<Schema>, Result>,
   ): Job<StandardSchemaV1.InferInput<Schema>, Awaited<Result>>;
   /** Defines a job whose payload has the type of the handler's first parameter. */
-  job<Payload = void, Result = unknown, Known = SoFar<Payload>>(
+  job<Payload = void, Result = unknown, Known = SoFar<Payload>, Given = Schedule>(
     kind: string & NoInfer<SurvivesJson<Payload>>,
-    options: JobOptions<NoInfer<Known>> & NoInfer<ScheduleFor<Payload>>,
+    options: JobOptions<NoInfer<Known>> & InferSchedule<Given> & NoInfer<ScheduleFor<Payload, Given>>,
     handler: Handler<Payload, Result>,
   ): Job<Payload, Awaited<Result>>;
   job<Payload = void, Result = unknown>(

@@ -21,7 +21,7 @@ import {
 } from './options.js';
 import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type Scope } from './operations.js';
 import { isPattern, matches } from './patterns.js';
-import { Codec, decodeResult, type Json, MISSING } from './payload.js';
+import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
@@ -46,12 +46,20 @@ export interface JobOptions<Payload = unknown, Decoded = Payload>
   onDeadLetter?: (payload: Decoded, error: unknown, ctx: Context) => unknown;
 }
 
-/** Requires a schedule to have a payload, unless the job can run without one. */
-export type ScheduleFor<Payload> = undefined extends Payload
-  ? unknown
-  : Record<string, never> extends Payload
-    ? unknown
-    : { schedule?: { payload: Payload } };
+/**
+ * Requires a schedule to have a payload, unless the job can run without one. `Given` is the type of the option `schedule`.
+ * The requirement is waived if that type allows a payload, as the type `JobOptions` does.
+ */
+export type ScheduleFor<Payload, Given = never> = Unless<
+  true,
+  (undefined extends Payload ? true : never) | (Record<string, never> extends Payload ? true : never) | AllowsPayload<Given>,
+  { schedule?: { payload: Payload } | undefined }
+>;
+
+type AllowsPayload<Given> = Given extends unknown ? ('payload' extends keyof Given ? true : never) : never;
+
+/** Lets the compiler infer `Given` from the option `schedule`, without accepting unknown properties in it. */
+export type InferSchedule<Given> = [Given] extends [unknown] ? unknown : { schedule?: Given };
 
 export interface WaitOptions {
   /** With a timeout of 0, the result is checked once. */

@@ -3,26 +3,44 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { PayloadError } from './errors.js';
 import { parse, stringify } from './json.js';
 
+/** Types that need no conversion. The compiler could not finish converting a recursive one. */
+type Plain = string | number | boolean | null | undefined | readonly Plain[] | { readonly [key: string]: Plain };
+
 /** The type of a value after it has passed through JSON. A `Date` becomes a string. */
 export type Json<Value> = Value extends { toJSON(): infer Converted }
   ? Converted
-  : Value extends object
-    ? { [Key in keyof Value]: Json<Value[Key]> }
-    : Value;
+  : Value extends Plain
+    ? Value
+    : Value extends object
+      ? { [Key in keyof Value]: Json<Value[Key]> }
+      : Value;
+
+/**
+ * Is `Requirement` if `Actual` is known not to extend `Expected`. Generic code, where that is undecided, meets it.
+ * This works because the compiler ignores a branch of type `any` in the constraint of an undecided conditional type.
+ */
+export type Unless<Actual, Expected, Requirement> = ({ met: unknown } & Record<string, Requirement>)[
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- See above.
+  [Actual] extends [Expected] ? 'met' : any
+];
 
 /** Rejects a payload type that JSON does not preserve. The compiler's error shows the text. */
-export type SurvivesJson<Payload> = [Arrived<Payload>] extends [Payload]
-  ? unknown
-  : { 'the payload arrives as JSON, so a Date is a string: use JSON types, or give the job a schema': never };
+export type SurvivesJson<Payload> = Unless<
+  Arrived<Payload>,
+  Payload,
+  { 'the payload arrives as JSON, so a Date is a string: use JSON types, or give the job a schema': never }
+>;
 
 /** Like `Json`, but also removes the values that a send rejects. The depth is limited for recursive types. */
 type Arrived<Value, Depth extends unknown[] = []> = Depth['length'] extends 8
   ? Value
   : Value extends { toJSON(): infer Converted }
-    ? Converted
+    ? unknown extends Converted
+      ? Value
+      : Converted
     : Value extends bigint | symbol | ((...args: never[]) => unknown)
       ? null
-      : Value extends string | number | boolean
+      : Value extends Plain
         ? Value
         : Value extends object
           ? { [Key in keyof Value]: Arrived<Value[Key], [...Depth, unknown]> }

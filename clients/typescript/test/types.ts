@@ -1,6 +1,6 @@
 // tsc checks this file, and nothing runs it. Each @ts-expect-error fails the check unless the next line is rejected.
 
-import type { PrismaClient } from '@prisma/client';
+import type { Prisma, PrismaClient } from '@prisma/client';
 import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
 import type { PostgresJsDatabase } from 'drizzle-orm/postgres-js';
 import type { Knex } from 'knex';
@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Sql } from 'postgres';
 import type { Sequelize } from 'sequelize';
 import type { DataSource } from 'typeorm';
-import { App, createBatch, declareJob, fanOut } from 'vtq-postgres';
+import { App, createBatch, declareJob, fanOut, type Handler, type Job, type JobOptions, type Schedule } from 'vtq-postgres';
 import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -123,3 +123,25 @@ app.handle(ship, ({ id }) => id);
 declareJob<{ at: Date }>('date');
 // @ts-expect-error: The schedule lacks the payload.
 declareJob<{ id: number }>('bare', { schedule: '@daily' });
+
+// Generic code cannot prove that its payload survives JSON, or that its schedule has a payload.
+export function define<Payload>(kind: string, options: JobOptions<Payload>, handler: Handler<Payload>): Job<Payload>[] {
+  declareJob<Payload>(kind, { queue: 'generic' });
+  return [app.job(kind, handler), app.job(kind, options, handler), app.job<Payload>(kind, { queue: 'generic' }, handler)];
+}
+export function defineForTenant<Payload extends { tenant: string }>(kind: string, handler: Handler<Payload>): Job<Payload> {
+  return app.job(kind, { groupKey: ({ tenant }) => tenant }, handler);
+}
+
+declare const options: JobOptions<{ id: number }>;
+declare const schedule: Schedule<{ id: number }>;
+app.job('options', options, (order: { id: number }) => order.id);
+app.job<{ id: number }>('explicit', options, (order) => order.id);
+app.job('schedule', { schedule }, (order: { id: number }) => order.id);
+app.job('schema', { ...options, schema: z.object({ id: z.number() }) }, (order) => order.id);
+// @ts-expect-error: A schedule has no such property.
+app.job('zone', { schedule: { cron: '@daily', payload: 1, zone: 'UTC' } }, (id: number) => id);
+
+type Value = string | number | boolean | null | Value[] | { [key: string]: Value };
+(await app.job('recursive', (value: Value) => value).result(pool, '1', wait)) satisfies Value;
+app.job('prisma', (value: Prisma.InputJsonValue) => value);
