@@ -117,7 +117,7 @@ export class App {
     return { database, manifest: await this.#manifest(), jobs: this.#jobs, hooks: this.#hooks };
   }
 
-  async #manifest(): Promise<object> {
+  async #manifest(): Promise<Application['manifest']> {
     const options = new Map(Object.entries(this.#options.queues ?? {}));
     const queues = Array.from(new Set([...options.keys(), ...this.#jobs.keys()]), (name) => ({
       name,
@@ -136,7 +136,7 @@ export class App {
     }
     const subscriptions = jobs.flatMap((job) => job.describeSubscriptions());
     const manifest = { protocol: PROTOCOL, queues, schedules: [...schedules.values()] };
-    return subscriptions.length > 0 ? { ...manifest, subscriptions } : manifest;
+    return { ...manifest, ...(subscriptions.length > 0 && { subscriptions }) };
   }
 }
 

@@ -51,7 +51,7 @@ async function main([command, path, ...flags]: string[]): Promise<void> {
   } else if (path === undefined || path.startsWith('-') || !(command === 'start' || (command === 'migrate' && flags.length === 0))) {
     throw new UsageError(`the arguments are not valid\n\n${USAGE}`);
   } else if (command === 'migrate') {
-    await (await load(path)).migrate();
+    await (await load(path, { needsJobs: false })).migrate();
     // The module may have opened a pool.
     process.exit(0);
   } else {
@@ -107,7 +107,7 @@ function optionsOf(words: string[]): WorkerOptions {
   return { queues, concurrency: Number(concurrency), flags };
 }
 
-async function load(path: string): Promise<LoadedApp> {
+async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp> {
   const [, file = path, name] = /^(.*):([\w$]+)$/s.exec(path) ?? [];
   if (!existsSync(file)) throw new UsageError(`the file ${file} does not exist`);
   const module = (await import(pathToFileURL(resolve(file)).href)) as Record<string, Record<string, unknown> | undefined>;
@@ -115,7 +115,9 @@ async function load(path: string): Promise<LoadedApp> {
   const candidates = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
   const app = candidates.find((candidate) => TAKE_PART in Object(candidate));
   if (!app) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
-  if ((await (app as LoadedApp)[APPLICATION]?.())?.jobs.size === 0) {
+  const application = await (app as LoadedApp)[APPLICATION]?.();
+  // An app can configure the queues of a worker in another language.
+  if (application?.jobs.size === 0 && (needsJobs || application.manifest.queues.length === 0)) {
     throw new UsageError(`the App in ${file} has no job: that file must import every module that calls app.job or app.handle`);
   }
   return app as LoadedApp;

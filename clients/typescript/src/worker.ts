@@ -23,7 +23,7 @@ export const APPLICATION = Symbol.for('vtq.application');
 /** What a worker needs to know about its app. */
 export interface Application {
   database: Database;
-  manifest: object;
+  manifest: { queues: object[] };
   jobs: Jobs;
   hooks: Hooks;
 }

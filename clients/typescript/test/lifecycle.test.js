@@ -64,3 +64,12 @@ test('the commands reject an app without a job', async () => {
 
   for (const name of ['migrate', 'start']) await assert.rejects(cli(name, 'empty.js'), /error: the App in empty\.js has no job: .* import/);
 });
+
+test('migrate accepts an app that has only queue options', async () => {
+  await write('queues.js', 'export const app = new App({ queues: { foreign: { maxAttempts: 2 } } });');
+
+  await cli('migrate', 'queues.js');
+
+  await pool.query("SELECT vtq.send('foreign', '{}'::jsonb)");
+  await assert.rejects(cli('start', 'queues.js'), /has no job/);
+});
