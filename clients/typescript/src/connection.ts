@@ -64,6 +64,18 @@ export async function query<Row>(connection: Connection, sql: string, values: Va
 
 /** Returns a function that runs a statement on the connection. Throws `TypeError` for any other value. */
 export function executorOf(connection: unknown): Executor {
+  const executor = findExecutor(connection);
+  if (executor) return executor;
+  throw new TypeError(
+    'the first argument must be a client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM',
+  );
+}
+
+export function isConnection(value: unknown): boolean {
+  return findExecutor(value) !== undefined;
+}
+
+function findExecutor(connection: unknown): Executor | undefined {
   const db = Object(connection) as NodePostgres & PostgresJs & Drizzle & Kysely & Prisma & Knex;
   if (hasMethod(db, '$queryRawUnsafe')) return (sql, values) => db.$queryRawUnsafe(sql, ...values);
   if (hasMethod(db, 'unsafe')) return onPostgresJs(db);
@@ -76,9 +88,7 @@ export function executorOf(connection: unknown): Executor {
     // `execute` takes an `SQLWrapper`, and compiles it with `toQuery`.
     return (sql, params) => db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) });
   }
-  throw new TypeError(
-    'the first argument must be a client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM',
-  );
+  return undefined;
 }
 
 export function hasMethod(object: object, name: string): boolean {

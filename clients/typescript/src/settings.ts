@@ -4,6 +4,8 @@ import { readFileSync } from 'node:fs';
 import tls from 'node:tls';
 import { inspect } from 'node:util';
 
+import { isConnection } from './connection.js';
+
 /** The settings object of node-postgres or postgres.js. Settings for the driver's pool, types and statements are ignored. */
 export type DatabaseSettings = object;
 
@@ -21,13 +23,20 @@ type Settings = Record<string, unknown>;
 
 const SSL_TRUE = /([?&])ssl=(?:true|1|verify-full)(?=&|$)/;
 const SSL_MODES: Record<string, string> = { disable: 'disable', allow: 'require', prefer: 'prefer', require: 'require', 'no-verify': 'require' };
+/** With one of these, node-postgres verifies the certificate, and ignores the setting `ssl`. */
+const IMPLIES_TLS = /[?&](?:ssl(?:rootcert|cert|key)=[^&]|sslnegotiation=direct)/;
+/** The settings in which Drizzle, Knex, Sequelize and TypeORM keep the address or the certificates. */
+const ORM_SETTINGS = ['url', 'client', 'dialectOptions', 'replication', 'extra'];
 const UNSUPPORTED = ['stream', 'socket'];
 const UNSUPPORTED_TLS = ['checkServerIdentity', 'pfx', 'passphrase', 'secureContext', 'crl'];
 
 export function databaseOf(settings: string | DatabaseSettings | undefined): Database {
   if (settings instanceof URL) return databaseOf(settings.href);
-  if (typeof settings === 'object') return fromSettings(settings as Settings);
-  return { ...fromUrl(settings ?? process.env.DATABASE_URL), isExplicit: settings !== undefined };
+  if (typeof settings === 'function' || isConnection(settings)) {
+    throw new TypeError('database takes a URL or settings, not a client or a pool, because the worker connects from another process');
+  }
+  if (settings && typeof settings === 'object') return fromSettings(settings as Settings);
+  return { ...fromUrl(settings ?? process.env.DATABASE_URL), isExplicit: typeof settings === 'string' };
 }
 
 /** Both drivers verify the certificate for `ssl=true`. `sslmode` takes precedence, and keeps the meaning that libpq gives it. */
@@ -39,10 +48,16 @@ function fromUrl(url: string | undefined): Omit<Database, 'isExplicit'> {
 
 function fromSettings(settings: Settings): Database {
   rejectUnsupported(settings, UNSUPPORTED, '');
+  // Ignoring one would select the default database, or skip the verification of the certificate.
+  const foreign = ORM_SETTINGS.find((name) => settings[name] !== undefined);
+  if (foreign) {
+    throw new TypeError(`the database setting ${foreign} belongs to an ORM: pass a URL, or the settings of node-postgres or postgres.js`);
+  }
   const { connectionString, ssl, connectionTimeoutMillis: milliseconds } = settings;
-  const base = fromUrl(typeof connectionString === 'string' && connectionString !== '' ? connectionString : undefined);
+  const given = typeof connectionString === 'string' && connectionString !== '' ? connectionString : undefined;
+  const base = fromUrl(given && IMPLIES_TLS.test(given) && !/[?&]sslmode=/.test(given) ? withParameter(given, 'ssl', 'true') : given);
   // In node-postgres, the URL overrides the other settings.
-  const { sslmode, certificates } = /[?&]ssl\w*=/.test(base.url ?? '') ? { ...base, sslmode: undefined } : tlsOf(ssl);
+  const { sslmode, certificates } = /[?&]ssl(?:mode)?=/.test(base.url ?? '') ? { ...base, sslmode: undefined } : tlsOf(ssl);
   const parameters = {
     ...(base.url === undefined && addressOf(settings)),
     sslmode,
@@ -60,9 +75,14 @@ function fromSettings(settings: Settings): Database {
 
 function addressOf(settings: Settings): Settings {
   const [, directory, port] = /^(.*)\/\.s\.PGSQL\.(\d+)$/.exec(typeof settings.path === 'string' ? settings.path : '') ?? [];
+  const given = (directory ?? settings.hostname ?? settings.host ?? process.env.PGHOST ?? 'localhost') as string | string[];
+  const hosts = String(given).split(',');
+  // In postgres.js, each host can have its own port.
+  const targets = hosts.map((host) => /^([^:/]+):(\d+)$/.exec(host)?.slice(1) ?? [host]);
+  const shared = port ?? settings.port;
   return {
-    host: directory ?? settings.hostname ?? settings.host ?? process.env.PGHOST ?? 'localhost',
-    port: port ?? settings.port,
+    host: targets.map(([host]) => host),
+    port: targets.some(([, own]) => own) ? targets.map(([, own]) => own ?? shared ?? process.env.PGPORT ?? 5432) : shared,
     dbname: settings.database ?? settings.db,
     user: settings.user ?? settings.username,
     password: settings.pass ?? settings.password,
@@ -70,8 +90,8 @@ function addressOf(settings: Settings): Settings {
 }
 
 function withParameter(url: string, name: string, value: unknown): string {
-  if (value === undefined || value === null || value === '' || new RegExp(`[?&]${name}=`).test(url)) return url;
   const text = Array.isArray(value) ? value.join() : value;
+  if (text === undefined || text === null || text === '' || new RegExp(`[?&]${name}=`).test(url)) return url;
   if (typeof text !== 'string' && typeof text !== 'number') {
     throw new TypeError(`the database setting ${name} has the type ${typeof text}: a worker needs a string or a number`);
   }

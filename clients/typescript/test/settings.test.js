@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import net from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -19,6 +19,7 @@ const cwd = await mkdtemp(join(import.meta.dirname, '../../../settings-'));
 const SUBJECT = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost'];
 await command('openssl', ['req', '-new', '-x509', '-days', '1', '-nodes', ...SUBJECT, '-out', 'cert', '-keyout', 'key'], { cwd });
 const [cert, key] = await Promise.all(['cert', 'key'].map((name) => readFile(join(cwd, name), 'utf8')));
+await chmod(join(cwd, 'key'), 0o600);
 const ignore = () => {};
 const upstream = server.host.startsWith('/') ? { path: `${server.host}/.s.PGSQL.${server.port}` } : { host: server.host, port: server.port };
 let clientName;
@@ -56,8 +57,12 @@ const CASES = {
   'a CA as text': ['pg', { ...address, max: 2, ssl: { ca: cert } }, true],
   'a CA beside a URL': ['pg', { connectionString: url, ssl: { ca: [Buffer.from(cert)] } }, true],
   'a URL that overrides ssl': ['pg', { connectionString: `${url}?ssl=true`, ssl: { ca: cert } }, false],
+  'a client certificate in the URL': ['pg', { connectionString: `${url}?sslcert=${cwd}/cert&sslkey=${cwd}/key`, ssl: true }, false],
+  'a CA in the URL': ['pg', { connectionString: `${url}?sslrootcert=${cwd}/cert` }, true],
+  'ssl: true beside sslnegotiation': ['pg', { connectionString: `${url}?sslnegotiation=postgres`, ssl: true }, false],
   'rejectUnauthorized: false': ['pg', { ...address, ssl: { rejectUnauthorized: false } }, true],
   "ssl: 'require'": ['postgres', { ...address, user: undefined, username: address.user, ssl: 'require' }, true],
+  'a host with a port': ['postgres', { ...address, host: `localhost:${address.port}`, port: undefined, ssl: 'require' }, true],
   "ssl: 'verify-full'": ['postgres', { ...address, ssl: 'verify-full' }, false],
 };
 
@@ -86,5 +91,14 @@ test('the worker command uses a CA and a client certificate that are given as te
 test('settings that cannot reach the engine are rejected', async () => {
   for (const settings of [{ password: () => 'token' }, { ssl: { checkServerIdentity: ignore } }, { ssl: { ca: 'ca.pem' } }]) {
     await assert.rejects(new App({ database: { ...address, ...settings } }).migrate(), /^TypeError: the database setting/);
+  }
+});
+
+test("an ORM's settings and a pool are rejected", async () => {
+  for (const settings of [{ type: 'postgres', url }, { client: 'pg', connection: url }, { dialectOptions: { ssl: true } }]) {
+    await assert.rejects(new App({ database: { ...address, ...settings } }).migrate(), /^TypeError: the database setting \w+ belongs to an ORM/);
+  }
+  for (const pool of [new pg.Pool(address), postgres(address)]) {
+    await assert.rejects(new App({ database: pool }).migrate(), /^TypeError: database takes a URL or settings, not a client or a pool/);
   }
 });
