@@ -11,6 +11,7 @@ import { checkOptions } from './options.js';
 import { reportOf } from './outcome.js';
 import { matches } from './patterns.js';
 import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
+import { isInTransaction, USE_SAVEPOINTS } from './rollback.js';
 import { APPLICATION, checkHasJobs, type Summary } from './worker.js';
 
 export interface RunJobsOptions {
@@ -72,13 +73,6 @@ function selectQueues(jobs: Jobs, queues: unknown = [...jobs.keys()]): { name: s
     if (found.length === 0) throw new TypeError(`the app has no job in the queue ${inspect(queue)}`);
     return found.map(([defined, kinds]) => ({ name: matches(defined, queue) ? queue : defined, kinds: [...kinds.keys()] }));
   });
-}
-
-/** A local setting outlives its statement only in a transaction. */
-async function isInTransaction(connection: Connection): Promise<boolean> {
-  await query(connection, "SELECT set_config('vtq.in_test', 'on', true)", []);
-  const [row] = await query<{ value: string | null }>(connection, "SELECT current_setting('vtq.in_test', true) AS value", []);
-  return row?.value === 'on';
 }
 
 /** The engine's side of the protocol, for one call at a time. */
@@ -169,7 +163,9 @@ class Runner implements Link {
       await execute('RELEASE SAVEPOINT vtq_attempt', []);
       return { line, isAborted: false };
     } catch {
-      await execute('ROLLBACK TO SAVEPOINT vtq_attempt', []);
+      await execute('ROLLBACK TO SAVEPOINT vtq_attempt', []).then(undefined, (cause: unknown) => {
+        throw new Error(`a handler or a hook has ended the transaction of runJobs: ${USE_SAVEPOINTS}`, { cause });
+      });
       await execute('RELEASE SAVEPOINT vtq_attempt', []);
       return { line, isAborted: true };
     }

@@ -173,6 +173,25 @@ for (const [queue, open] of Object.entries(libraries)) {
     assert.equal((await runJobs(db, app)).done, 1);
   });
 
+  test(`${queue} rolls back a nested withRollback separately`, async (t) => {
+    // Kysely has no nested transactions.
+    if (queue === 'kysely') return;
+    const { db, close } = await open(main);
+    t.after(() => close?.());
+    const app = new App({ databaseUrl });
+    const job = app.job('job', { queue: `${queue}-nested` }, () => {});
+    await app.migrate();
+
+    await withRollback(db, async (tx) => {
+      await job.enqueue(tx, 1);
+      assert.equal((await withRollback(tx, (inner) => job.enqueue(inner, 2))).outcome, 'sent');
+      await job.enqueue(tx, 3);
+      assert.deepEqual(await enqueued(tx, job), [1, 3]);
+    });
+
+    assert.deepEqual(await enqueued(db, job), []);
+  });
+
   test(`${queue} reports that the schema must be migrated`, async (t) => {
     const { db, close } = await open(unmigrated);
     t.after(() => close?.());
@@ -183,6 +202,18 @@ for (const [queue, open] of Object.entries(libraries)) {
     for (const text of [error.message, error.stack]) assert.match(text, /call app\.migrate\(\) first/);
   });
 }
+
+test('withRollback includes the nested transactions of a TypeORM query runner', async (t) => {
+  const { db, close } = await libraries.typeorm(main);
+  t.after(close);
+  const app = new App({ databaseUrl });
+  const job = app.job('job', { queue: 'runner' }, () => {});
+  await app.migrate();
+
+  await withRollback(db.createQueryRunner(), (manager) => manager.transaction((tx) => job.enqueue(tx)));
+
+  assert.deepEqual(await enqueued(db, job), []);
+});
 
 test('a first argument that is no connection is rejected', async () => {
   const job = new App().job('copy', { schema: z.string() }, () => {});

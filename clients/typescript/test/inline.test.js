@@ -84,6 +84,20 @@ test('a job that always defers reaches the limit, and stays queued', () =>
     await assert.rejects(runJobs(tx, app, { queues: ['other'] }), /no job in the queue 'other'/);
   }));
 
+test('withRollback rejects if the test commits, but not if it provokes an error', async () => {
+  await assert.rejects(withRollback(pool, (tx) => tx.query('BEGIN; COMMIT')), /the test has ended the transaction .* savepoint/);
+
+  await withRollback(pool, (tx) => assert.rejects(tx.query('SELECT 1 / 0')));
+  await withRollback(pool, (tx) => tx.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE'));
+});
+
+test('runJobs rejects if a handler commits', async () => {
+  const handler = (_, ctx, tx) => ctx.complete(tx).then(() => tx.query('COMMIT'));
+  const check = ({ app, job, tx }) => job.enqueue(tx).then(() => runJobs(tx, app));
+
+  await assert.rejects(withJob({ queue: 'commits' }, handler, check), /a handler or a hook has ended the transaction .* savepoint/);
+});
+
 const SUITE = `
   const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
   const app = new App({ onError: () => {} });
