@@ -138,7 +138,7 @@ def test_the_engine_reads_connection_settings_as_django_does(empty_url, python, 
     monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
     (tmp_path / "service_settings.py").write_text(f"""
 INSTALLED_APPS = ["vtq.django"]
-OPTIONS = {{"service": "shop", "assume_role": {role!r}, "pool": {{"min_size": 1}}, "sslmode": "prefer", "sslrootcert": None}}
+OPTIONS = {{"service": "shop", "assume_role": {role!r}, "sslmode": "prefer", "sslrootcert": None}}
 DATABASES = {{"default": {{"ENGINE": "django.db.backends.postgresql", "OPTIONS": {{**OPTIONS, "isolation_level": 4}}}}}}
 TASKS = {{"default": {{"BACKEND": "vtq.django.Backend"}}}}
 """)
@@ -170,6 +170,8 @@ def test_the_guide_runs(example, python):
     page = (ROOT / "docs/manual/django.md").read_text()
     for name, code in re.findall(r"^```python\n# (\S+)\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
         (example / name).write_text(((example / name).read_text() if name == "settings.py" else "") + code)
+    # The example's view imports a task that the guide has replaced.
+    (example / "shop/urls.py").write_text("urlpatterns = []")
     tasks = example / "shop/tasks.py"
     tasks.write_text(tasks.read_text().replace("django.tasks", "django.tasks" if VERSION >= (6, 0) else "django_tasks"))
 

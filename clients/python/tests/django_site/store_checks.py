@@ -88,7 +88,7 @@ class InTestCase(TestCase):
         assert result.status == "SUCCESSFUL"
 
 
-def test_the_fixture_needs_no_configuration(vtq_run_jobs):
+def test_the_fixture_needs_no_configuration(db, vtq_run_jobs):
     tasks.note.using(run_after=timezone.now() + timedelta(days=1)).enqueue("later")
 
     assert vtq_run_jobs().done == 0
