@@ -54,7 +54,7 @@ function fromSettings(settings: Settings): Database {
     throw new TypeError(`the database setting ${foreign} belongs to an ORM: pass a URL, or the settings of node-postgres or postgres.js`);
   }
   const { connectionString, ssl, connectionTimeoutMillis: milliseconds } = settings;
-  const given = typeof connectionString === 'string' && connectionString !== '' ? connectionString : undefined;
+  const given = typeof connectionString === 'string' && connectionString !== '' ? asNodePostgres(connectionString) : undefined;
   const base = fromUrl(given && IMPLIES_TLS.test(given) && !/[?&]sslmode=/.test(given) ? withParameter(given, 'ssl', 'true') : given);
   // In node-postgres, the URL overrides the other settings.
   const { sslmode, certificates } = /[?&]ssl(?:mode)?=/.test(base.url ?? '') ? { ...base, sslmode: undefined } : tlsOf(ssl);
@@ -71,6 +71,12 @@ function fromSettings(settings: Settings): Database {
   };
   const url = Object.entries(parameters).reduce((text, [name, value]) => withParameter(text, name, value), base.url ?? 'postgres://');
   return { url, isExplicit: true, certificates };
+}
+
+/** Unless it is told to follow libpq, node-postgres verifies the certificate in these modes. */
+function asNodePostgres(url: string): string {
+  if (/[?&]uselibpqcompat=true/.test(url)) return url;
+  return url.replace(/([?&])sslmode=(?:prefer|require|verify-ca)(?=&|$)/, '$1ssl=true');
 }
 
 function addressOf(settings: Settings): Settings {

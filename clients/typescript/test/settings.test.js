@@ -58,6 +58,8 @@ const CASES = {
   'a CA beside a URL': ['pg', { connectionString: url, ssl: { ca: [Buffer.from(cert)] } }, true],
   'a URL that overrides ssl': ['pg', { connectionString: `${url}?ssl=true`, ssl: { ca: cert } }, false],
   'a client certificate in the URL': ['pg', { connectionString: `${url}?sslcert=${cwd}/cert&sslkey=${cwd}/key`, ssl: true }, false],
+  'sslmode=require in connectionString': ['pg', { connectionString: `${url}?sslmode=require`, ssl: { ca: cert } }, false],
+  uselibpqcompat: ['pg', { connectionString: `${url}?sslmode=require&uselibpqcompat=true` }, true],
   'a CA in the URL': ['pg', { connectionString: `${url}?sslrootcert=${cwd}/cert` }, true],
   'ssl: true beside sslnegotiation': ['pg', { connectionString: `${url}?sslnegotiation=postgres`, ssl: true }, false],
   'rejectUnauthorized: false': ['pg', { ...address, ssl: { rejectUnauthorized: false } }, true],
