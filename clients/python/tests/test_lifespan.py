@@ -80,6 +80,14 @@ def test_each_handler_process_runs_the_hooks(url, db, python, tmp_path):
     assert [[name for name, pid in events if pid == each] for each in workers] == [["startup", "job", "shutdown"]] * 2
 
 
+def test_a_slow_shutdown_hook_is_reported(url, python, tmp_path):
+    (tmp_path / "shop.py").write_text(MODULE + "import time; app.on_shutdown(lambda: time.sleep(60))")
+
+    output = finish(python(url, "-m", "vtq", "start", "shop", "--once", "--grace=1s", cwd=tmp_path))
+
+    assert "it has not exited within --grace" in output
+
+
 def test_a_failed_startup_stops_the_worker_and_uses_no_attempt(app, url, db, python, tmp_path):
     (tmp_path / "shop.py").write_text(MODULE)
     (tmp_path / "broken").touch()

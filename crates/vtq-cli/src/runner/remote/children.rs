@@ -287,6 +287,11 @@ impl Connection {
                 Err(error) => violation = Some(error),
             },
         }
+        let is_dismissed_idle = remote.with(id, |process| process.end.is_some() && !process.has_calls());
+        if child.is_running() && is_dismissed_idle == Some(true) {
+            let text = format!("killing handler process {}: it has not exited within --grace", child.pid());
+            remote.0.log.emit(Line::warn("process_killed", text).with("process_id", child.pid()));
+        }
         let status = child.kill().await;
         if let Some(error) = violation {
             return End::Crashed {
