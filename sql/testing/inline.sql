@@ -27,6 +27,7 @@ BEGIN
     IF jsonb_typeof(queues) IS DISTINCT FROM 'array' THEN
         RAISE EXCEPTION 'queues must be an array, such as [{"name": "orders", "kinds": ["charge"]}]' USING ERRCODE = '22023';
     END IF;
+    PERFORM vtq._no_queue(q.queue) FROM vtq._inline_queues(queues) AS q WHERE q.queue NOT IN (SELECT known.queue FROM vtq._queue AS known);
     LOOP
         FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
             job := vtq._inline_job(served.queue, served.kinds);

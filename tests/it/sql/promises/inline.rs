@@ -50,6 +50,11 @@ async fn paused_queue_runs_nothing_and_a_missing_queue_is_an_error() {
 
     assert_eq!(run_all(&s, &json!([{"name": "q", "kinds": ["a"]}]), true).await, [""; 0]);
     assert_eq!(s.code(r#"SELECT vtq.inline_read('[{"name": "typo", "kinds": ["a"]}]')"#).await, "VT001");
+
+    s.run("SELECT vtq.resume('q'), vtq.send('q', '2')").await;
+    let second =
+        r#"SELECT vtq.inline_read('[{"name": "q", "kinds": ["a"]}, {"name": "typo", "kinds": ["a"]}]')"#;
+    assert_eq!(s.code(second).await, "VT001");
 }
 
 #[tokio::test]
