@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
-from . import _json, _unset
+from . import _json, _plain, _unset
 from ._compare import Difference, Path, check_validated, compare
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
@@ -44,16 +44,21 @@ class Codec:
     def __init__(self, annotation: Any, root: str, owner: str) -> None:
         self._adapter = _ANY if annotation is Any else TypeAdapter[Any](annotation)
         self._shape = Shape([annotation])
+        self._is_plain = _plain.is_plain(getattr(self._adapter, "core_schema", None))
         self._root = root
         self._owner = owner
 
     def encode(self, value: Any) -> Encoded:
         """Returns the first JSON form from which `decode` restores the value."""
+        if self._is_plain and (text := _plain.dumps(value, self._adapter)):
+            return Encoded(text, [])
         text, models = self._encode(value, self._validate_passed(value))
         return Encoded(text, _unset.header(models))
 
     def encode_without_header(self, value: Any) -> str:
         """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
+        if self._is_plain and (text := _plain.dumps(value, self._adapter)):
+            return text
         validated = self._validate_passed(value)
         text, models = self._encode(value, validated)
         if exclude := _unset.exclusions(models):
@@ -167,6 +172,8 @@ class Codec:
 
 def encode_by_value(value: Any, owner: str) -> Encoded:
     """Encodes a payload that has no annotation. Its models and dataclasses must survive as their own classes."""
+    if text := _plain.dumps(value, _ANY):
+        return Encoded(text, [])
     if (annotation := _annotation(value)) is not Any and (codec := _codec(annotation, owner)):
         return codec.encode(value)
     return Encoded(Codec(Any, "payload", owner).write(value), [])
