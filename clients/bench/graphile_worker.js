@@ -1,12 +1,12 @@
 import { Logger, makeWorkerUtils, run } from 'graphile-worker';
 
-import { handle, main } from './participant.js';
+import { handle, main, slots } from './participant.js';
 
 const logger = new Logger(() => () => {});
-// The settings of the project's own benchmark: https://worker.graphile.org/docs/performance
+// Apart from the slots, these are the settings of the project's own benchmark: https://worker.graphile.org/docs/performance
 const worker = {
   connectionString: process.env.DATABASE_URL,
-  concurrentJobs: 24,
+  concurrentJobs: slots || 24,
   maxPoolSize: 25,
   localQueue: { size: 500 },
   completeJobBatchDelay: 0,
@@ -14,11 +14,14 @@ const worker = {
 };
 
 await main({
-  async fill(payloads) {
+  async connect() {
     const utils = await makeWorkerUtils({ logger, preset: { worker } });
     await utils.migrate();
-    await utils.addJobs(payloads.map((payload) => ({ identifier: 'empty', payload })));
-    await utils.release();
+    return {
+      sendOne: (payload) => utils.addJob('empty', payload),
+      sendMany: (payloads) => utils.addJobs(payloads.map((payload) => ({ identifier: 'empty', payload }))),
+      close: () => utils.release(),
+    };
   },
   work: () => run({ logger, preset: { worker }, taskList: { empty: handle } }),
   ping: `SELECT graphile_worker.add_job('empty', '{"n": -1}')`,

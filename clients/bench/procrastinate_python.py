@@ -1,31 +1,29 @@
-"""The benchmark participant for Procrastinate. run.js describes its commands."""
+"""The benchmark participant for Procrastinate."""
 
-import itertools
-import os
-import sys
+import asyncio
+from typing import Any
 
+import participant
 import procrastinate
 
-app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=os.environ.get("DATABASE_URL", "")))
-counter = itertools.count(1)
+app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=participant.url))
 
 
 @app.task(name="empty", queue="bench")
-async def empty(n: int) -> None:
-    if n < 0:
-        print("ping", flush=True)
-    elif (count := next(counter)) in (1, total):
-        print("first" if count == 1 else "last", flush=True)
+async def empty(n: int, event: dict[str, Any] | None = None) -> None:
+    participant.count(n)
 
 
-command, total = sys.argv[1], int(os.environ["JOBS"])
-if command == "fill":
-    with app.open():
-        app.schema_manager.apply_schema()
-        empty.batch_defer(*({"n": n} for n in range(total)))
-elif command == "work":
-    # Procrastinate's settings for throughput are a coroutine handler and a concurrency above its default of 1.
-    app.run_worker(concurrency=30)
+async def send() -> None:
+    async with app.open_async():
+        await app.schema_manager.apply_schema_async()
+        await participant.send(lambda payload: empty.defer_async(**payload), lambda batch: empty.batch_defer_async(*batch))
+
+
+if participant.command(__name__) == "send":
+    asyncio.run(send())
+elif participant.command(__name__) == "work":
+    app.run_worker(concurrency=participant.slots)
 else:
     print("""INSERT INTO procrastinate_jobs (queue_name, task_name, args) VALUES ('bench', 'empty', '{"n": -1}')""")
     print("SELECT count(*) FROM procrastinate_jobs WHERE status IN ('todo', 'doing')")
