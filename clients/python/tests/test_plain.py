@@ -1,6 +1,8 @@
 """The fast path for plain values must agree with the general path."""
 
 import enum
+import inspect
+import json
 import random
 from collections import OrderedDict
 from decimal import Decimal
@@ -46,26 +48,8 @@ class Validated(TypedDict):
         return value * 2
 
 
-SCALARS = [
-    None,
-    True,
-    False,
-    0,
-    1,
-    -7,
-    2**53 + 1,
-    10**30,
-    0.1,
-    1.0,
-    -0.0,
-    1e-7,
-    1e15,
-    "",
-    "1",
-    "é😀",
-    'e+5 "\\',
-    "\\u0000",
-]
+NUMBERS = [0, 1, -7, 2**53 + 1, 10**30, 0.1, 1.0, -0.0, 1e-7, 1.5e-5, 1e15, 9999999999999998.0]
+SCALARS = [None, True, False, *NUMBERS, "", "1", "é😀", 'e+5 "\\', "\\u0000"]
 TRAPS = [1e16, -1.5e300, float("nan"), float("inf"), "\0", "\ud800", b"a", Decimal("1.10"), Level.HIGH, Name("a")]
 KEYS = ["a", "b", "1"] * 6 + [1, None, True, "\0", Name("c")]
 TYPES = [Any, Any, Any, None, bool, int, float, str, list, dict, Point]
@@ -86,8 +70,13 @@ def random_type(rng, depth):
     return rng.choice([list[first], dict[str, first], dict[int, first], list[first] | dict[str, second] | str | None])
 
 
+def stored(text):
+    """Keeps the digits of each number, as PostgreSQL does."""
+    return repr(json.loads(text, parse_float=lambda number: Decimal(f"{Decimal(number):f}")))
+
+
 @pytest.mark.parametrize("seed", range(4))
-def test_the_fast_path_writes_the_same_text_or_declines(seed):
+def test_the_fast_path_writes_the_same_json_or_declines(seed):
     rng, accepted = random.Random(seed), 0
     for _ in range(60):
         annotation = random_type(rng, 2)
@@ -98,7 +87,7 @@ def test_the_fast_path_writes_the_same_text_or_declines(seed):
             value = random_value(rng, 3)
             if (text := _plain.dumps(value, codec._adapter)) is not None:
                 accepted += 1
-                assert codec.encode(value) == (text, []), (annotation, value)
+                assert stored(text) == stored(codec.encode(value).text), (annotation, value)
     assert accepted > 500
 
 
@@ -119,3 +108,21 @@ def test_an_ordinary_job_takes_the_fast_path(monkeypatch):
 
     monkeypatch.delattr(Codec, "_encode")
     assert store.prepare(1, {"a": [1.5, "é"]}, tag=None)._payload == '{"n":1,"event":{"a":[1.5,"é"]},"tag":null}'
+
+
+def test_the_fast_path_does_not_consume_an_iterator():
+    assert Codec(list[int], "payload", "test").encode(iter([1, 2])).text == "[1,2]"
+
+
+@pytest.mark.parametrize("function", [lambda a, b=2, *, c, d=4: 0, lambda a, **rest: 0, lambda: 0])
+def test_arguments_are_bound_as_python_binds_them(function):
+    job, rng = vtq.App().job(kind="test")(function), random.Random(0)
+    for _ in range(500):
+        args, kwargs = range(rng.randrange(4)), dict.fromkeys(rng.sample("abcde", rng.randrange(4)), 9)
+        try:
+            expected = inspect.signature(function).bind(*args, **kwargs).arguments
+        except TypeError:
+            with pytest.raises(TypeError, match="invalid arguments"):
+                job.prepare(*args, **kwargs)
+        else:
+            assert json.loads(job.prepare(*args, **kwargs)._payload) == expected.pop("rest", {}) | expected

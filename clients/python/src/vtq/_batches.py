@@ -113,10 +113,10 @@ async def abatch_status(conn: Connection, batch_id: int) -> BatchStatus:
 
 
 def _fan_out(messages: list[Message], options: BatchOptions) -> str:
-    members = _send.describe_all(messages)
+    defaults, members = _send.describe_all(messages)
     if other := next((m for m in messages if "batch_id" in m._options or BATCH_HEADER in m._headers), None):
         raise TypeError(f"fan_out creates a new batch, so job {other.kind!r} cannot have the option batch_id")
-    return f"{{{_arguments(options)},{members}}}"
+    return f'{{{_arguments(options)},"defaults":{defaults},"messages":{members}}}'
 
 
 def _arguments(options: BatchOptions) -> str:

@@ -4,15 +4,17 @@ A statement has one text parameter, written `$1`, and returns one text value. Ty
 that the caller has configured therefore have no effect. This module imports no driver that the caller has not imported.
 """
 
+import functools
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any, Literal, cast
+from collections.abc import Callable
+from typing import Any, Literal, TypeVar, cast
+from weakref import WeakKeyDictionary
 
 Connection = Any
 """A connection, session or pool of psycopg, psycopg2, asyncpg, SQLAlchemy or Django."""
 
 _Driver = Literal["psycopg", "sqlalchemy", "django", "pool", "engine"]
+_Name = TypeVar("_Name", bound=str)
 
 _INVALID_SCHEMA_NAME = "3F000"
 _UNDEFINED_FUNCTION = "42883"
@@ -21,24 +23,36 @@ _MIGRATE = "run `python -m vtq migrate MODULE` or app.migrate()"
 
 def fetch(conn: Connection, sql: str, parameter: str) -> str:
     """Runs a statement that only reads."""
-    with _explain_missing_schema():
+    try:
         return _fetch(conn, sql, parameter)
+    except Exception as error:
+        _explain_missing_schema(error)
+        raise
 
 
 async def afetch(conn: Connection, sql: str, parameter: str) -> str:
-    with _explain_missing_schema():
+    try:
         return await _afetch(conn, sql, parameter)
+    except Exception as error:
+        _explain_missing_schema(error)
+        raise
 
 
 def write(conn: Connection, sql: str, parameter: str) -> str:
     """Like `fetch`, for a statement that writes."""
-    with _explain_missing_schema():
+    try:
         return _fetch(conn, sql, parameter, is_write=True)
+    except Exception as error:
+        _explain_missing_schema(error)
+        raise
 
 
 async def awrite(conn: Connection, sql: str, parameter: str) -> str:
-    with _explain_missing_schema():
+    try:
         return await _afetch(conn, sql, parameter, is_write=True)
+    except Exception as error:
+        _explain_missing_schema(error)
+        raise
 
 
 def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False) -> str:
@@ -92,6 +106,18 @@ async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool 
                 return await _afetch(pooled, sql, parameter)
 
 
+def _per_class(identify: Callable[[Connection], _Name]) -> Callable[[Connection], _Name]:
+    """Caches the result for each class. A tracing proxy reports the class of the connection that it wraps."""
+    known: WeakKeyDictionary[type, _Name] = WeakKeyDictionary()
+
+    @functools.wraps(identify)
+    def cached(conn: Connection) -> _Name:
+        return known.get(conn.__class__) or known.setdefault(conn.__class__, identify(conn))
+
+    return cached
+
+
+@_per_class
 def sync_driver(conn: Connection) -> _Driver | Literal["psycopg2"]:
     """Identifies a synchronous connection, or raises `TypeError`."""
     if _is(conn, "psycopg", "Connection", "Cursor", "Transaction"):
@@ -112,6 +138,7 @@ def sync_driver(conn: Connection) -> _Driver | Literal["psycopg2"]:
     )
 
 
+@_per_class
 def async_driver(conn: Connection) -> _Driver | Literal["asyncpg"]:
     """Identifies an asynchronous connection, or raises `TypeError`."""
     if _is(conn, "psycopg", "AsyncConnection", "AsyncCursor", "AsyncTransaction"):
@@ -167,16 +194,11 @@ def sqlstate(error: BaseException) -> str | None:
     return next(filter(None, codes), None)
 
 
-@contextmanager
-def _explain_missing_schema() -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:
-        if sqlstate(error) == _INVALID_SCHEMA_NAME:
-            error.add_note(f"vtq is not installed in this database: {_MIGRATE}")
-        elif sqlstate(error) == _UNDEFINED_FUNCTION and "vtq." in str(error).partition("\n")[0]:
-            error.add_note(f"vtq's schema in this database is older than this package: {_MIGRATE}")
-        raise
+def _explain_missing_schema(error: Exception) -> None:
+    if sqlstate(error) == _INVALID_SCHEMA_NAME:
+        error.add_note(f"vtq is not installed in this database: {_MIGRATE}")
+    elif sqlstate(error) == _UNDEFINED_FUNCTION and "vtq." in str(error).partition("\n")[0]:
+        error.add_note(f"vtq's schema in this database is older than this package: {_MIGRATE}")
 
 
 def _is(conn: Connection, module_name: str, *class_names: str) -> bool:

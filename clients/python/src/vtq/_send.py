@@ -1,5 +1,6 @@
 """Sends messages with SQL."""
 
+import functools
 import json
 import re
 from collections.abc import Iterable, Sequence
@@ -13,9 +14,10 @@ from ._headers import BATCH_HEADER, KIND_HEADER
 from ._options import json_default
 
 _SEND = "SELECT r.msg_id || ' ' || r.outcome FROM vtq.enqueue($1::text::jsonb) AS r"
+# The two arguments are separate lines, because taking them out of one JSON object would copy every payload.
 _SEND_MANY = """
 SELECT coalesce(string_agg(r.msg_id || ' ' || r.outcome, ',' ORDER BY r.place), '')
-FROM jsonb_to_record($1::text::jsonb) AS a (messages jsonb, defaults jsonb), vtq.enqueue(a.messages, a.defaults) AS r
+FROM string_to_array($1::text, chr(10)) AS a (lines), vtq.enqueue(a.lines[2]::jsonb, a.lines[1]::jsonb) AS r
 """
 
 _NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
@@ -49,12 +51,12 @@ async def asend(conn: Connection, message: Message) -> MsgId:
 
 def enqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Enqueues the results of `Job.prepare` atomically, and returns their IDs in input order."""
-    return _parse_ids(_drivers.write(conn, _SEND_MANY, f"{{{describe_all(list(messages))}}}"))
+    return _parse_ids(_drivers.write(conn, _SEND_MANY, "\n".join(describe_all(list(messages)))))
 
 
 async def aenqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Like `enqueue_batch`, for an asynchronous connection."""
-    return _parse_ids(await _drivers.awrite(conn, _SEND_MANY, f"{{{describe_all(list(messages))}}}"))
+    return _parse_ids(await _drivers.awrite(conn, _SEND_MANY, "\n".join(describe_all(list(messages)))))
 
 
 def to_json(value: object) -> str:
@@ -66,25 +68,32 @@ def describe(message: Message) -> str:
     return f'{_settings(message)[:-1]},"payload":{_payload(message)}}}'
 
 
-def describe_all(messages: Sequence[Message]) -> str:
-    """Returns the JSON members `messages` and `defaults`. Settings that all messages share are written once."""
+def describe_all(messages: Sequence[Message]) -> tuple[str, str]:
+    """Returns `defaults` and `messages` as JSON text. Settings that all messages share are written once."""
     settings = list(map(_settings, messages))
     if len(set(settings)) == 1:
         defaults, descriptions = settings[0], [f'{{"payload":{_payload(message)}}}' for message in messages]
     else:
         pairs = zip(settings, messages, strict=True)
         defaults, descriptions = "{}", [f'{text[:-1]},"payload":{_payload(message)}}}' for text, message in pairs]
-    return f'"defaults":{defaults},"messages":[{",".join(descriptions)}]'
+    return defaults, f"[{','.join(descriptions)}]"
 
 
 def _settings(message: Message) -> str:
     if not isinstance(message, Message):
         raise TypeError(f"a batch consists of the results of Job.prepare, not {type(message).__name__}")
+    if message._headers.keys() == {KIND_HEADER} and "backoff" not in message._options:
+        return _scalar_settings(queue=message.queue, kind=message.kind, **message._options)
     # Headers that were copied from another message must not contradict the keys.
     replaced = (KIND_HEADER, BATCH_HEADER) if "batch_id" in message._options else (KIND_HEADER,)
     headers = {name: value for name, value in message._headers.items() if name not in replaced}
     settings = {"queue": message.queue, "kind": message.kind, **message._options}
     return to_json(settings | {"headers": headers} if headers else settings)
+
+
+@functools.lru_cache(maxsize=256, typed=True)
+def _scalar_settings(**settings: object) -> str:
+    return to_json(settings)
 
 
 def _payload(message: Message) -> str:

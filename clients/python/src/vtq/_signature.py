@@ -28,6 +28,9 @@ class Signature:
         self._signature = inspect.Signature(parameters)
         self._whole = next((p for p in parameters if p.kind is Parameter.POSITIONAL_ONLY), None)
         self._rest = next((p.name for p in parameters if p.kind is Parameter.VAR_KEYWORD), None)
+        self._positional = [p.name for p in parameters if p.kind is Parameter.POSITIONAL_OR_KEYWORD]
+        self._names = {p.name for p in parameters}
+        self._required = {p.name for p in parameters if p.default is Parameter.empty}
 
         if any(types[p.name] is Context for p in parameters):
             raise TypeError(f"the Context of job {kind!r} must be its first parameter")
@@ -51,8 +54,13 @@ class Signature:
 
     def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Encoded:
         """Returns the payload for a call, after checking that the handler would get the same arguments."""
+        payload: Any = dict(zip(self._positional, args, strict=False), **kwargs)
+        is_valid = len(payload) == len(args) + len(kwargs) and self._required <= payload.keys() <= self._names
+        # `bind` takes longer than encoding a small payload.
+        if is_valid and not self._whole and not self._rest:
+            return self._payload.encode(payload)
         try:
-            payload: Any = self._signature.bind(*args, **kwargs).arguments
+            payload = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
             raise TypeError(f"invalid arguments for job {self._kind!r}: {error}") from None
         if self._whole:
