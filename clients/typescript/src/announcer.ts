@@ -10,6 +10,8 @@ export class Announcer {
   /** The engine's marker, which is much cheaper to write than the socket. */
   #marker: number | undefined;
   #lastId = 0;
+  /** The position of the word that has the last call. */
+  #lastPool = 0;
 
   constructor(channel: Link) {
     this.#channel = channel;
@@ -28,8 +30,10 @@ export class Announcer {
     this.#marker = undefined;
   }
 
-  start(id: number): void {
+  start(id: number, pool = 0): void {
+    if (pool !== this.#lastPool) this.#mark(0);
     this.#lastId = id;
+    this.#lastPool = pool;
     if (!this.#mark(1)) this.#channel.sendNow(`{"type":"started","id":${id},"on":"stack"}`);
   }
 
@@ -43,7 +47,7 @@ export class Announcer {
     const word = this.#lastId * 2 + onStack;
     this.#word.writeUInt32LE(word >>> 0, 0);
     this.#word.writeUInt32LE(Math.floor(word / 2 ** 32), 4);
-    writeSync(this.#marker, this.#word, 0, 8, 0);
+    writeSync(this.#marker, this.#word, 0, 8, this.#lastPool * 8);
     return true;
   }
 }

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
 
 // Fake timers in an application's tests replace the global function.
-const nextTurn = setImmediate;
+export const nextTurn = setImmediate;
 
 /** What a dispatcher needs to exchange frames. */
 export type Link = Pick<Channel, 'listen' | 'send' | 'sendNow'>;

@@ -3,7 +3,7 @@ import { LeaseLost } from './errors.js';
 import { parse } from './json.js';
 import { encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
-import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelFrame, TOPIC_HEADER } from './protocol.js';
+import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCause, TOPIC_HEADER } from './protocol.js';
 
 /** The counts of a batch when its follow-up was enqueued. */
 export interface BatchSummary {
@@ -137,7 +137,7 @@ export class Attempt implements Context {
     return this.isCancelled && [error, error instanceof Error ? error.cause : undefined].includes(this.signal.reason);
   }
 
-  cancel(cause: CancelFrame['cause']): void {
+  cancel(cause: CancelCause): void {
     if (cause === 'timeout') this.abort(new DOMException('the attempt timed out', 'TimeoutError'));
     else if (cause !== 'lease_lost') this.abort(new DOMException('the worker is shutting down', 'AbortError'));
     // The engine sees a committed acknowledgement as a lost lease.

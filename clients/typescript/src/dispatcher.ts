@@ -10,6 +10,7 @@ import { outcomeOf, reportOf } from './outcome.js';
 import { matches } from './patterns.js';
 import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame } from './protocol.js';
 import { inJobScope, loadSentry, type Sentry } from './sentry.js';
+import { Slots } from './slots.js';
 import { inSendersTrace, loadTracing, type Tracing } from './tracing.js';
 
 /** The jobs of an app, by queue and kind. */
@@ -44,6 +45,9 @@ export class Dispatcher {
   readonly #integrations: Integrations;
   readonly #channel: Link;
   readonly #announcer: Announcer;
+  readonly #slots = new Slots(() => {
+    this.#announcer.leaveStack();
+  });
 
   constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Link) {
     this.reporter = new Reporter(hooks, integrations.sentry);
@@ -61,6 +65,7 @@ export class Dispatcher {
   async close(reason: Error): Promise<void> {
     const runs = [...this.#runs.values()];
     this.#runs.clear();
+    this.#slots.clear();
     this.#announcer.close();
     for (const { ctx } of runs) ctx.abort(reason);
     for (const { ctx, scope, failure } of runs) {
@@ -74,11 +79,14 @@ export class Dispatcher {
         // On Node.js 20, `AsyncLocalStorage.enterWith` would otherwise change the context of the socket.
         const run = { ctx: new Attempt(frame, this.#channel.send), scope: new AsyncResource('vtq.job') };
         this.#runs.set(frame.id, run);
-        void run.scope.runInAsyncScope(() => this.#start(frame, run));
+        this.#slots.add(frame, () => void run.scope.runInAsyncScope(() => this.#start(frame, run)));
         break;
       }
       case 'cancel':
-        this.#runs.get(frame.id)?.ctx.cancel(frame.cause);
+        if (this.#slots.remove(frame.id)) {
+          this.#runs.delete(frame.id);
+          this.#channel.sendNow(`{"type":"returned","id":${frame.id}}`);
+        } else if (frame.cause !== 'recall') this.#runs.get(frame.id)?.ctx.cancel(frame.cause);
         break;
       case 'outcome':
         void this.#report(frame);
@@ -110,7 +118,7 @@ export class Dispatcher {
     let outcome: Outcome | undefined;
     let result = '';
     let isDecoded = false;
-    this.#announcer.start(id);
+    this.#announcer.start(id, frame.pool);
     try {
       const job = this.#find(frame);
       // A replacement process may have loaded code that differs from the worker's manifest.
@@ -132,6 +140,7 @@ export class Dispatcher {
     this.#channel.send(
       outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`,
     );
+    this.#slots.free(frame);
   }
 
   /** Runs the hooks for an outcome. */

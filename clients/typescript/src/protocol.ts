@@ -24,6 +24,9 @@ export interface AttemptFields {
 
 export interface JobFrame extends AttemptFields {
   type: 'job';
+  /** If set, the job waits until fewer than `slots` jobs of this pool are running. */
+  pool?: number;
+  slots?: number;
 }
 
 /** What the database has recorded for an attempt. After a failure, it is usually `retry` or `dead`. */
@@ -45,10 +48,13 @@ export interface LogFrame {
   fields: Record<string, unknown>;
 }
 
+export type CancelCause = 'timeout' | 'lease_lost' | 'shutdown';
+
 export interface CancelFrame {
   type: 'cancel';
   id: number;
-  cause: 'timeout' | 'lease_lost' | 'shutdown';
+  /** `recall` applies only to a job that has not started. */
+  cause: CancelCause | 'recall';
 }
 
 export interface StoppedFrame {

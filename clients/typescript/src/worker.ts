@@ -107,7 +107,7 @@ async function serve(app: Application, args: string[], integrations: Integration
 }
 
 export function workerManifest({ manifest, hooks }: Application, { ownsProcess = false } = {}): string {
-  const worker = { has_logger: hooks.logger !== undefined, owns_process: ownsProcess };
+  const worker = { has_logger: hooks.logger !== undefined, owns_process: ownsProcess, holds_spares: true };
   return stringify({ ...manifest, worker }, 'the option', true);
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct WorkerEntry {
     pub(crate) has_logger: bool,
     /// Whether the process exists only to run this worker.
     pub(crate) owns_process: bool,
+    /// Whether the process holds a job until its pool has a free slot.
+    pub(crate) holds_spares: bool,
 }
 
 #[derive(Debug, Deserialize)]

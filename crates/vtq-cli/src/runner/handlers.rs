@@ -75,7 +75,10 @@ impl Handlers {
             let capsule = Capsule::new(&spec.queues, Logged { runner: runner.clone(), log: log.clone() });
             let capsule = match runner {
                 // A pattern must not take the queues of another application.
-                Runner::Remote(pool) => capsule.allow_only(pool.queues()).location(pool.location()),
+                Runner::Remote(pool) => capsule
+                    .allow_only(pool.queues())
+                    .location(pool.location())
+                    .holds_spares(pool.holds_spares()),
                 _ => capsule,
             };
             handlers.capsules.push(capsule.concurrency(spec.slots));

@@ -30,7 +30,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
 use vtq::worker::{Location, Stopped, WorkerHealth};
 
-use self::frame::{Inbound, Outbound};
+use self::frame::{Inbound, Limit, Outbound};
 use self::outbox::Outbox;
 pub(super) use self::pool::Pool;
 use self::process::{Call, Process, Reply};
@@ -69,6 +69,7 @@ struct Inner {
 struct State {
     processes: Vec<Process>,
     last_id: u64,
+    last_pool: usize,
     is_closed: bool,
     /// Whether the checks have paused, because nothing is in flight.
     is_idle: bool,
@@ -156,28 +157,35 @@ impl Remote {
     }
 
     /// Sends a call to the least busy process, or to `preferred` if that can still run it. Waits until there is a
-    /// process, and returns `None` if there will be none. `write` gets the process and the ID of the call.
+    /// process, and returns `None` if there will be none. `write` gets the process, the ID of the call, and its
+    /// limit without the slots that other processes may be using.
     async fn send(
         &self,
         call: Call,
         preferred: Option<u64>,
-        write: impl FnOnce(&mut Process, u64),
+        write: impl FnOnce(&mut Process, u64, Option<Limit>),
     ) -> Option<Sent> {
         loop {
             let added = {
                 let mut state = self.state();
                 let State { processes, last_id, is_closed, is_idle, .. } = &mut *state;
                 let is_preferred = |process: &Process| Some(process.id) == preferred;
-                let usable = |process: &&mut Process| match is_preferred(process) {
+                let usable = |(_, process): &(usize, &Process)| match is_preferred(process) {
                     true => process.is_responsive(),
                     false => process.accepts_calls() && !*is_closed,
                 };
-                let least_busy =
-                    processes.iter_mut().filter(usable).min_by_key(|one| (!is_preferred(one), one.load()));
-                if let Some(process) = least_busy {
+                let candidates = processes.iter().enumerate().filter(usable);
+                if let Some((chosen, _)) = candidates.min_by_key(|(_, one)| (!is_preferred(one), one.load()))
+                {
+                    let limit = call.limit.map(|Limit { pool, slots }| {
+                        let others = processes.iter().enumerate().filter(|(other, _)| *other != chosen);
+                        let in_use = others.map(|(_, other)| other.jobs_of(pool)).sum();
+                        Limit { pool, slots: slots.saturating_sub(in_use) }
+                    });
+                    let process = &mut processes[chosen];
                     *last_id += 1;
                     let reply = process.expect(*last_id, call, self.0.grace);
-                    write(process, *last_id);
+                    write(process, *last_id, limit);
                     if std::mem::take(is_idle) {
                         self.0.outbox.changed.notify_one();
                     }
@@ -221,6 +229,7 @@ impl Remote {
                     anyhow::ensure!(is_expected, "protocol error: job {id} is not running");
                 }
                 ("started", Some(id)) => process.start(id, frame.runs_on, now),
+                ("returned", Some(id)) => process.take_back(id),
                 ("blocking", id) => process.set_blocker(id),
                 ("pong", _) => process.answered(),
                 ("logged", Some(id)) => self.0.outbox.confirm(id),
@@ -248,6 +257,7 @@ impl Remote {
                 self.0.outbox.send(&state.processes);
                 for process in &mut state.processes {
                     check(&self, process, Instant::now());
+                    process.recall_spares(Instant::now(), self.0.shutdown.has_begun());
                 }
                 state.is_idle = state.processes.iter().all(Process::is_idle);
                 state.is_idle

@@ -30,6 +30,7 @@ pub struct Capsule {
     pub(super) allowed: Option<Vec<QueuePattern>>,
     pub(super) concurrency: usize,
     pub(super) location: Location,
+    pub(super) holds_spares: bool,
     pub(super) handler: Arc<dyn AnyHandler>,
     /// The job types that the handler dispatches to. It is empty for any other handler.
     pub(super) jobs: Kinds,
@@ -50,6 +51,7 @@ impl Capsule {
             allowed: None,
             concurrency: 10,
             location: Location::Local,
+            holds_spares: false,
             handler: Arc::new(handler),
             jobs: Kinds::default(),
             has_custom_concurrency: false,
@@ -67,6 +69,13 @@ impl Capsule {
     #[doc(hidden)]
     pub fn location(mut self, location: Location) -> Self {
         self.location = location;
+        self
+    }
+
+    /// Declares that the handler enforces the concurrency itself, and can hold further messages. For `vtq start`.
+    #[doc(hidden)]
+    pub fn holds_spares(mut self, holds_spares: bool) -> Self {
+        self.holds_spares = holds_spares;
         self
     }
 

@@ -36,9 +36,19 @@ pub(super) struct Job<'a> {
     pub(super) wants_result: bool,
     pub(super) enqueued_at: DateTime<Utc>,
     pub(super) headers: Option<&'a str>,
+    #[serde(flatten)]
+    pub(super) limit: Option<Limit>,
     /// Only in protocol 1. Later, the payload follows the frame, and needs no escaping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) payload: Option<&'a str>,
+}
+
+/// How many jobs of a worker pool a process that holds spares may run at once.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(super) struct Limit {
+    /// Counted from 1. It is also the position of the pool's word in the marker.
+    pub(super) pool: usize,
+    pub(super) slots: usize,
 }
 
 /// What the database has recorded for an attempt.

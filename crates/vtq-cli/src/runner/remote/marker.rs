@@ -1,4 +1,5 @@
-//! A word of shared memory, in which a handler process stores the last call that it has started on its event loop.
+//! Words of shared memory, in which a handler process stores the last calls that it has started on its event loop.
+//! A process that holds spares starts only the jobs of one pool in order, so each pool has a word.
 //!
 //! The worker must learn of a start even if the process then crashes or blocks. A frame for each start would wake the
 //! worker, which halves the rate of short jobs.
@@ -23,15 +24,16 @@ impl Marker {
         Some(format!("/proc/{}/fd/{}", pid.display(), self.0.as_raw_fd()))
     }
 
-    /// Returns the call's ID, and whether the call is on the stack.
-    pub(super) fn read(&self) -> Option<(u64, bool)> {
-        let read = || {
-            let mut bytes = [0; 8];
-            self.0.read_exact_at(&mut bytes, 0).ok().map(|()| u64::from_le_bytes(bytes))
-        };
+    /// Returns a call's ID for each of the first `count` words, and whether that call is on the stack.
+    pub(super) fn read(&self, count: usize) -> Option<impl Iterator<Item = (u64, bool)> + use<>> {
+        // A word that the process has not written yet is beyond the end of the file, and stays 0.
+        let mut words = vec![[0; 8]; 2 * count];
         // A concurrent write could tear one read.
-        let word = read()?.min(read()?);
-        Some((word >> 1, word & 1 == 1))
+        for half in words.chunks_mut(count) {
+            self.0.read_at(half.as_flattened_mut(), 0).ok()?;
+        }
+        let word = move |at: usize| u64::from_le_bytes(words[at]).min(u64::from_le_bytes(words[count + at]));
+        Some((0..count).map(word).map(|word| (word >> 1, word & 1 == 1)))
     }
 }
 

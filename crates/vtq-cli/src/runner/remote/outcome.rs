@@ -82,6 +82,7 @@ impl Attempt {
             wants_result: self.wants_result,
             enqueued_at: self.enqueued_at,
             headers: self.headers.as_deref().map(RawValue::get),
+            limit: None,
             payload: None,
         }
     }
@@ -161,9 +162,9 @@ impl Remote {
         let preferred = origin.as_ref().map(|origin| origin.process);
         for _ in 0..3 {
             let sending = self.send(
-                Call { job: None, timeout: Some(HOOK_TIMEOUT), is_isolated: false },
+                Call { job: None, timeout: Some(HOOK_TIMEOUT), is_isolated: false, limit: None },
                 preferred,
-                |process, id| {
+                |process, id, _| {
                     let job_id = origin
                         .as_ref()
                         .filter(|origin| origin.process == process.id)

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_kind};
 use vtq::{Context, Failure, Message};
 
-use super::frame::Outbound;
+use super::frame::{Limit, Outbound};
 use super::outcome::{Attempt, Origin};
 use super::process::{Call, End, Link, Reply};
 use super::{Remote, Sent};
@@ -28,6 +28,8 @@ pub(in crate::runner) struct Pool {
     defer: Duration,
     /// The number of jobs after which a process is replaced.
     max_jobs: Option<u64>,
+    /// Set if the process enforces the concurrency.
+    limit: Option<Limit>,
 }
 
 impl Pool {
@@ -44,7 +46,19 @@ impl Pool {
                 "cannot process queue `{queue}`: the application defines no job for it"
             );
         }
-        Ok(Self { remote: remote.clone(), kinds, defer: args.defer, max_jobs: args.max_jobs })
+        // Several processes share the slots, so none of them knows when one is free.
+        let has_one_process = args.processes.unwrap_or(1) == 1;
+        // Two spares can overtake each other, and a single slot must run its messages in order.
+        let limit = (manifest.worker.holds_spares && has_one_process && spec.slots > 1).then(|| {
+            let mut state = remote.state();
+            state.last_pool += 1;
+            Limit { pool: state.last_pool, slots: spec.slots }
+        });
+        Ok(Self { remote: remote.clone(), kinds, defer: args.defer, max_jobs: args.max_jobs, limit })
+    }
+
+    pub(in crate::runner) fn holds_spares(&self) -> bool {
+        self.limit.is_some()
     }
 
     /// The queues and patterns for which the application defines jobs.
@@ -69,7 +83,12 @@ impl Pool {
         let attempt = Arc::new(Attempt::new(message, kind, context));
         let mut has_seen_crash = false;
         loop {
-            let call = Call { job: Some(context.clone()), timeout, is_isolated: attempt.is_suspect };
+            let call = Call {
+                job: Some(context.clone()),
+                timeout,
+                is_isolated: attempt.is_suspect,
+                limit: self.limit,
+            };
             let Some(mut run) = self.send(call, &attempt, context).await else {
                 return context
                     .cancelled()
@@ -88,6 +107,7 @@ impl Pool {
                         continue;
                     }
                 },
+                Reply::Returned => released("no slot became free in time"),
                 Reply::Stuck => cancelled(CancelCause::TimedOut),
                 Reply::Lost(end, blame) => lost(end, blame, context),
             };
@@ -101,9 +121,9 @@ impl Pool {
     /// Returns `None` if the attempt is cancelled first, or if no process will run it.
     async fn send(&self, call: Call, attempt: &Attempt, context: &Context) -> Option<Run> {
         let is_inline = self.remote.0.protocol == 1;
-        let sending = self.remote.send(call, None, |process, id| {
+        let sending = self.remote.send(call, None, |process, id, limit| {
             let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
-            job.payload = payload.filter(|_| is_inline);
+            (job.limit, job.payload) = (limit, payload.filter(|_| is_inline));
             process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {

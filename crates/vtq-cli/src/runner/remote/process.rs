@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use vtq::Context;
 use vtq::worker::{Blame, CancelCause};
 
-use super::frame::{Outbound, RunsOn};
+use super::frame::{Limit, Outbound, RunsOn};
 use super::marker::Marker;
 use super::socket::Writer;
 
@@ -26,6 +26,8 @@ const IDLE_BLOCKED_LIMIT: Duration = Duration::from_secs(120);
 /// How long a process is kept for the outcome of a stuck job, whose hooks need the job's context. The worker records that
 /// outcome within a second, unless the message has a key.
 const OUTCOME_WAIT: Duration = Duration::from_secs(2);
+/// How long a spare may wait for a slot before it returns to its queue.
+const SPARE_LIMIT: Duration = Duration::from_secs(1);
 
 /// A job, or the hooks for an outcome.
 #[derive(Debug)]
@@ -34,6 +36,8 @@ pub(super) struct Call {
     pub(super) timeout: Option<Duration>,
     /// Whether the worker runs no other job.
     pub(super) is_isolated: bool,
+    /// Set for a job that the process may hold as a spare.
+    pub(super) limit: Option<Limit>,
 }
 
 #[derive(Debug)]
@@ -42,6 +46,9 @@ struct InFlight {
     timeout: Option<Duration>,
     grace: Duration,
     is_isolated: bool,
+    pool: Option<usize>,
+    /// When the job is recalled if it has not started.
+    recall_at: Option<Instant>,
     reply: oneshot::Sender<Reply>,
     /// `None` until the handler has started.
     runs_on: Option<RunsOn>,
@@ -58,6 +65,8 @@ struct InFlight {
 pub(super) enum Reply {
     /// The result frame. The process is kept while the link exists.
     Result(Vec<u8>, Arc<Link>),
+    /// The process has returned a spare without starting it.
+    Returned,
     /// The process has ended, and the handler had not started.
     NotStarted(End),
     /// The handler was stuck, and its process has ended.
@@ -123,8 +132,8 @@ pub(super) struct Process {
     is_frozen: bool,
     blocker: Option<u64>,
     marker: Option<Marker>,
-    /// The calls that the marker has not passed, with the times at which they were sent.
-    unmarked: VecDeque<(u64, Instant)>,
+    /// For each word of the marker, the calls that it has not passed, with the times at which they were sent.
+    unmarked: Vec<VecDeque<(u64, Instant)>>,
     /// The call that the marker shows on the stack.
     on_stack: Option<u64>,
     marker_read_at: Instant,
@@ -161,7 +170,7 @@ impl Process {
             is_frozen: false,
             blocker: None,
             marker,
-            unmarked: VecDeque::new(),
+            unmarked: vec![VecDeque::new()],
             on_stack: None,
             marker_read_at: now,
             checked_at: now,
@@ -200,9 +209,10 @@ impl Process {
 
     /// Registers a call that is about to be sent.
     pub(super) fn expect(&mut self, id: u64, call: Call, grace: Duration) -> oneshot::Receiver<Reply> {
-        let (Call { job, timeout, is_isolated }, (reply, receiver), now) =
+        let (Call { job, timeout, is_isolated, limit }, (reply, receiver), now) =
             (call, oneshot::channel(), Instant::now());
         let (runs_on, due_at, overdue_at, is_stuck, kept_until) = Default::default();
+        let pool = limit.map(|limit| limit.pool);
         self.calls.insert(
             id,
             InFlight {
@@ -210,6 +220,8 @@ impl Process {
                 timeout,
                 grace,
                 is_isolated,
+                pool,
+                recall_at: pool.map(|_| now + SPARE_LIMIT),
                 reply,
                 runs_on,
                 due_at,
@@ -222,24 +234,53 @@ impl Process {
         if self.is_legacy {
             self.start(id, RunsOn::Thread, now);
         } else if self.marker.is_some() {
-            self.unmarked.push_back((id, now));
+            let word = pool.unwrap_or_default();
+            self.unmarked.resize_with(self.unmarked.len().max(word + 1), VecDeque::new);
+            self.unmarked[word].push_back((id, now));
         }
         receiver
     }
 
     /// Starts the calls that the marker has passed.
     pub(super) fn read_marker(&mut self, now: Instant) {
-        let Some((last, is_on_stack)) = self.marker.as_ref().and_then(Marker::read) else { return };
-        while let Some(&(id, sent_at)) = self.unmarked.front() {
-            let is_waiting = self.calls.get(&id).is_some_and(|call| call.runs_on.is_none());
-            if is_waiting && id > last {
-                break;
-            } else if is_waiting {
-                self.start(id, RunsOn::Loop, sent_at.max(self.marker_read_at));
+        let Some(words) = self.marker.as_ref().and_then(|marker| marker.read(self.unmarked.len())) else {
+            return;
+        };
+        self.on_stack = None;
+        for (word, (last, is_on_stack)) in words.enumerate() {
+            while let Some(&(id, sent_at)) = self.unmarked[word].front() {
+                let is_waiting = self.calls.get(&id).is_some_and(|call| call.runs_on.is_none());
+                if is_waiting && id > last {
+                    break;
+                } else if is_waiting {
+                    self.start(id, RunsOn::Loop, sent_at.max(self.marker_read_at));
+                }
+                self.unmarked[word].pop_front();
             }
-            self.unmarked.pop_front();
+            self.on_stack = self.on_stack.or(is_on_stack.then_some(last));
         }
-        (self.on_stack, self.marker_read_at) = (is_on_stack.then_some(last), now);
+        self.marker_read_at = now;
+    }
+
+    /// Returns the number of a pool's jobs in flight.
+    pub(super) fn jobs_of(&self, pool: usize) -> usize {
+        self.calls.values().filter(|call| call.pool == Some(pool)).count()
+    }
+
+    /// Asks for the spares that have waited too long, or for all of them if the worker is stopping.
+    pub(super) fn recall_spares(&mut self, now: Instant, is_stopping: bool) {
+        for (id, call) in self.calls.iter_mut().filter(|(_, call)| call.runs_on.is_none()) {
+            if call.recall_at.take_if(|at| is_stopping || now >= *at).is_some() {
+                self.writer.send(&Outbound::Cancel { id: *id, cause: "recall" });
+            }
+        }
+    }
+
+    /// Ends the call of a spare that the process will not start.
+    pub(super) fn take_back(&mut self, id: u64) {
+        if let Some(call) = self.calls.remove(&id) {
+            let _ = call.reply.send(Reply::Returned);
+        }
     }
 
     pub(super) fn job(&self, id: u64) -> Option<&Context> {

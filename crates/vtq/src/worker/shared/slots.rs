@@ -29,6 +29,8 @@ pub(crate) struct Slots {
     pub(crate) allowed: Option<Vec<QueuePattern>>,
     pub(crate) concurrency: usize,
     pub(crate) location: Location,
+    /// Whether some prefetched messages may be passed to the handler, which starts them as its slots become free.
+    pub(crate) holds_spares: bool,
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// The permits that the pool shares with the engines of other shards, if there are any.
     pub(crate) permits: Option<Arc<Permits>>,
@@ -43,7 +45,10 @@ struct SlotState {
     /// Whether the last read returned a message on its last attempt. That suspends prefetching, because a crash would
     /// dead-letter such a message before it has started.
     has_last_attempts: bool,
+    /// The messages that the handler has. Those beyond the concurrency are spares.
     running: usize,
+    /// How many spares the handler may have.
+    max_spares: usize,
     /// How many of those that count as running still wait for a permit.
     unpermitted: usize,
     ended: u64,
@@ -67,6 +72,7 @@ impl Slots {
             low_water: 0,
             has_last_attempts: false,
             running: 0,
+            max_spares: 0,
             unpermitted: 0,
             ended: 0,
             rate: 0.0,
@@ -78,6 +84,7 @@ impl Slots {
             allowed: None,
             concurrency,
             location: Location::Local,
+            holds_spares: false,
             handler,
             permits: None,
             state: Mutex::new(state),
@@ -122,13 +129,27 @@ impl Slots {
     /// Takes a slot for the first message that waits; `None` when there is no slot or no message.
     pub(crate) fn take_slot(&self) -> Option<Delivery> {
         let mut state = lock(&self.state);
-        if state.running >= self.concurrency {
+        self.take_next(&mut state)
+    }
+
+    fn take_next(&self, state: &mut SlotState) -> Option<Delivery> {
+        if state.running >= self.concurrency && !self.takes_spare(state) {
             return None;
         }
         let delivery = state.waiting.pop_front()?;
         state.running += 1;
         state.unpermitted += usize::from(self.permits.is_some());
         Some(delivery)
+    }
+
+    /// Suspects and last attempts must not wait in a process that may crash. Shards share their slots, and have no spares.
+    fn takes_spare(&self, state: &mut SlotState) -> bool {
+        let is_ordinary = |next: &Delivery| !next.message.is_suspect && !next.message.is_last_attempt();
+        if !self.holds_spares || self.permits.is_some() || !state.waiting.front().is_some_and(is_ordinary) {
+            return false;
+        }
+        state.measure();
+        state.running - self.concurrency < state.max_spares.min(self.concurrency)
     }
 
     /// With shards, waits for a permit to run. Also returns whether it may be time to fetch more.
@@ -145,11 +166,8 @@ impl Slots {
     pub(crate) fn pass_slot_on(&self) -> (Option<Delivery>, bool) {
         let mut state = lock(&self.state);
         state.ended += 1;
-        let next = state.waiting.pop_front();
-        match next {
-            Some(_) => state.unpermitted += usize::from(self.permits.is_some()),
-            None => state.running -= 1,
-        }
+        state.running -= 1;
+        let next = self.take_next(&mut state);
         (next, state.unstarted() <= state.low_water)
     }
 
@@ -177,6 +195,8 @@ impl SlotState {
         }
         let now = (self.ended - self.measured_ended) as f64 / elapsed.as_secs_f64();
         self.rate = (self.rate + now) / 2.0;
+        // The latest rate applies immediately when the handlers become slow.
+        self.max_spares = (self.rate.min(now) * PREFETCH.as_secs_f64()) as usize;
         (self.measured_at, self.measured_ended) = (Instant::now(), self.ended);
     }
 }
@@ -219,6 +239,26 @@ mod tests {
         assert_eq!(slots(1000.0).room(7, 1, Some(10)), 3);
         // The slots may use what other workers leave, and the database enforces the limit.
         assert_eq!(slots(1000.0).room(7, 1, Some(2)), 4);
+    }
+
+    /// Returns how many of 20 waiting messages the handler gets, if the sixth is changed by `change`.
+    fn taken(holds_spares: bool, max_spares: usize, change: fn(&mut Message)) -> usize {
+        let mut slots = slots(0.0);
+        slots.holds_spares = holds_spares;
+        lock(&slots.state).max_spares = max_spares;
+        let mut messages: Vec<_> = (0..20).map(|id| Message::example(id, chrono::Utc::now(), 0)).collect();
+        messages.iter_mut().for_each(|message| message.max_attempts = 5);
+        change(&mut messages[5]);
+        slots.accept(messages.into_iter().map(|message| Delivery { queue: 0, message }));
+        std::iter::from_fn(|| slots.take_slot()).count()
+    }
+
+    #[test]
+    fn fast_handlers_get_at_most_one_ordinary_spare_for_each_slot() {
+        assert_eq!([taken(false, 30, |_| {}), taken(true, 0, |_| {})], [4, 4]);
+        assert_eq!([taken(true, 2, |_| {}), taken(true, 30, |_| {})], [6, 8]);
+        assert_eq!(taken(true, 30, |message| message.is_suspect = true), 5);
+        assert_eq!(taken(true, 30, |message| message.max_attempts = 1), 5);
     }
 
     #[test]

@@ -109,6 +109,7 @@ impl Shared {
         for capsule in capsules {
             let mut pool = Slots::new(capsule.concurrency, capsule.handler);
             (pool.allowed, pool.location) = (capsule.allowed, capsule.location);
+            pool.holds_spares = capsule.holds_spares;
             for (rank, entry) in capsule.queues.iter().enumerate() {
                 let pattern: QueuePattern = entry.parse()?;
                 match pattern.name() {

@@ -1,0 +1,95 @@
+// A process holds spare jobs while its handlers are fast.
+
+import assert from 'node:assert/strict';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { App } from 'vtq-postgres';
+
+import { command, database, until } from './support.js';
+
+const { databaseUrl, pool, rows } = await database();
+const numbers = (length) => Array.from({ length }, (_, number) => number);
+
+test('each pool runs as many jobs at once as it has slots, and a single slot keeps the order', async () => {
+  const app = new App({ database: databaseUrl });
+  const queues = { one: 1, two: 2, three: 3 };
+  const seen = Object.fromEntries(Object.keys(queues).map((queue) => [queue, { running: 0, most: 0, order: [] }]));
+  const jobs = Object.keys(queues).map((queue) =>
+    app.job('count', { queue }, async (number) => {
+      const own = seen[queue];
+      own.most = Math.max(own.most, ++own.running);
+      own.order.push(number);
+      await sleep(1);
+      own.running--;
+    }),
+  );
+  await app.migrate();
+  for (const job of jobs) await job.enqueueBatch(pool, numbers(500));
+
+  const { done } = await app.run({ queues, once: true });
+
+  assert.deepEqual([done, seen.one.most, seen.two.most, seen.three.most], [1500, 1, 2, 3]);
+  assert.deepEqual(seen.one.order, numbers(500));
+});
+
+test('spares return to the queue if the slots stay busy, and use no attempt', async () => {
+  const app = new App({ database: databaseUrl });
+  let [gate, runs] = [undefined, 0];
+  const attempts = new Set();
+  const job = app.job('gated', { queue: 'gated' }, async (_, ctx) => {
+    attempts.add(ctx.attempt);
+    runs++;
+    await (gate ?? sleep(1));
+  });
+  await app.migrate();
+  await job.enqueueBatch(pool, numbers(3000));
+  const returned = () => rows('SELECT read_ct, refunded_ct, started_read_ct FROM vtq.gated WHERE refunded_ct > 0');
+
+  const worker = app.run({ concurrency: 2, once: true });
+  let spares = [];
+  // The process has no spare at the moment of a read, so this may take another try.
+  while (spares.length === 0 && runs < 3000) {
+    const goal = Math.min(runs + 100, 3000);
+    await until(() => runs >= goal);
+    gate = sleep(2500);
+    await gate;
+    spares = await returned();
+    gate = undefined;
+  }
+
+  assert.ok(spares.length > 0 && spares.every((row) => row.started_read_ct === 0), JSON.stringify(spares));
+  assert.deepEqual([(await worker).done, runs, [...attempts]], [3000, 3000, [1]]);
+});
+
+test('a crash neither charges a spare nor repeats the job before it', async (t) => {
+  const cwd = await mkdtemp(join(import.meta.dirname, '../spares-'));
+  t.after(() => rm(cwd, { recursive: true }));
+  const source = `
+    import { appendFileSync } from 'node:fs';
+    import { App } from 'vtq-postgres';
+
+    export const app = new App();
+    app.job('crash', { queue: 'crash' }, (number, ctx) => {
+      // With one slot occupied, the other jobs run one after the other.
+      if (number === 0 && ctx.readCt === 1) return new Promise(() => {});
+      if (number === 299 && ctx.attempt === 1) process.kill(process.pid, 'SIGKILL');
+      appendFileSync('runs', number + ' ' + ctx.attempt + '\\n');
+    });`;
+  await writeFile(join(cwd, 'jobs.mjs'), source);
+  const vtq = (...args) =>
+    command(process.execPath, [join(import.meta.dirname, '../dist/command.js'), ...args], { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
+  await vtq('migrate', 'jobs.mjs');
+  await rows(`SELECT vtq.send('crash', to_jsonb(n), policy => '{"backoff": {"base": 0.001}}') FROM generate_series(0, 399) AS n`);
+
+  await until(async () => {
+    await vtq('start', 'jobs.mjs', '--concurrency', '2', '--once');
+    return (await rows('SELECT FROM vtq.crash')).length === 0;
+  });
+
+  const runs = (await readFile(join(cwd, 'runs'), 'utf8')).trim().split('\n');
+  // The culprit is charged for both crashes: beside the first job, and in isolation.
+  assert.deepEqual(runs.sort(), numbers(400).map((number) => `${number} ${number === 299 ? 3 : 1}`).sort());
+});
