@@ -11,7 +11,8 @@ use crate::peer::{OnAck, Peer};
 use crate::scenario::{ConsumerConfig, Scenario};
 
 const BATCH: usize = 100;
-/// Slots of a peer with a worker of its own.
+/// vtq's worker has its default number of slots. The other workers get more.
+const VTQ_SLOTS: usize = 10;
 const SLOTS: usize = 200;
 
 const DELETE: &str = "delete on ack";
@@ -39,7 +40,7 @@ pub(super) fn section(args: &Args) -> Section {
         title: "Throughput in batches",
         about: format!(
             "{} producers send 200-byte messages in batches of {BATCH}, as fast as possible, with at most 5,000 waiting. \
-             Peers with a worker use {SLOTS} slots. The others use {} pollers that read {BATCH} messages each. The peer \"{}\" \
+             vtq's worker has its default of {VTQ_SLOTS} slots, and other workers have {SLOTS}. The remaining peers use {} pollers that read {BATCH} messages each. The peer \"{}\" \
              passes read positions to `vtq.read`, and commits its reads asynchronously. The peer \"{}\" loses messages in a \
              crash, so it is only a baseline. In the case \"{SENDS}\", nothing reads.",
             args.producers,
@@ -76,8 +77,9 @@ async fn sends(bench: &Bench, args: &Args, peer: Peer) -> Result<Vec<(Metric, f6
 async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Result<Vec<(Metric, f64)>> {
     let mut scenario = Scenario::fresh(bench, peer, on_ack).await?;
     scenario.flat_out(args.producers.into(), BATCH).await?;
+    let concurrency = if peer == Peer::VtqWorker { VTQ_SLOTS } else { SLOTS };
     let config =
-        ConsumerConfig { pollers: args.pollers.into(), batch: BATCH, concurrency: SLOTS, long_polls: false };
+        ConsumerConfig { pollers: args.pollers.into(), batch: BATCH, concurrency, long_polls: false };
     scenario.consume(config, scenario.handler(Duration::ZERO));
     let reading = scenario.measure(args.span()).await?;
     scenario.end().await?;
