@@ -22,9 +22,10 @@ use std::io::Write;
 use std::panic;
 use std::process::ExitCode;
 
+use tokio::runtime::{Builder, Runtime};
 use vtq::Vtq;
 
-use crate::args::{Args, Usage};
+use crate::args::{Args, Command, Usage};
 use crate::exit::Exit;
 use crate::output::{BrokenPipe, clean_lines, print, print_error};
 
@@ -46,7 +47,7 @@ fn start() -> Exit {
         Err(usage) => return print_usage(&usage),
     };
     log::start(&args.global);
-    let runtime = match tokio::runtime::Runtime::new() {
+    let runtime = match runtime(&args.command) {
         Ok(runtime) => runtime,
         Err(error) => {
             print_error(&format!("cannot start: {error}"));
@@ -57,6 +58,18 @@ fn start() -> Exit {
     // A thread that still waits for standard input must not keep the process.
     runtime.shutdown_background();
     exit
+}
+
+fn runtime(command: &Command) -> std::io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    // Passing jobs to a handler process takes less time than waking another thread for it.
+    if let Command::Start(start) = command
+        && (start.spawn.is_some() || start.socket_fd.is_some())
+        && start.processes.unwrap_or(1) == 1
+    {
+        builder.worker_threads(1);
+    }
+    builder.enable_all().build()
 }
 
 fn print_usage(usage: &Usage) -> Exit {
