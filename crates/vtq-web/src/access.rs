@@ -1,4 +1,9 @@
 //! What the caller of a request may do. Actions and views of sensitive data are recorded under the caller's name.
+//!
+//! `fields.rs` classifies stored text, and `reveal.rs` hands it to a response.
+
+mod fields;
+mod reveal;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -7,6 +12,8 @@ use serde_json::{Value, json};
 use vtq::admin::{Scope, Token};
 use vtq::{MessageId, QueueName};
 
+pub(crate) use self::fields::Field;
+pub(crate) use self::reveal::Reveal;
 use crate::audit::{Audit, Entry};
 use crate::{Rights, lock};
 
@@ -72,7 +79,8 @@ impl fmt::Display for Denied {
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
     caller: Arc<Caller>,
-    audit: Arc<Audit>,
+    /// `None` for a local process, which has the database's credentials anyway.
+    audit: Option<Arc<Audit>>,
     /// The request's path, and the queue that it names.
     path: Arc<str>,
     queue: Option<QueueName>,
@@ -84,7 +92,20 @@ pub(crate) struct Access {
 
 impl Access {
     pub(crate) fn new(caller: Arc<Caller>, audit: Arc<Audit>, path: &str, queue: Option<QueueName>) -> Self {
-        Self { caller, audit, path: path.into(), queue, views: Arc::default(), lacks_token: false }
+        Self {
+            caller,
+            audit: Some(audit),
+            path: path.into(),
+            queue,
+            views: Arc::default(),
+            lacks_token: false,
+        }
+    }
+
+    /// The permissions of `vtq mcp`. Like other commands, it writes no audit log.
+    pub(crate) fn local(rights: Rights) -> Self {
+        let caller = Arc::new(Caller::with_rights("local", Kind::Anonymous, rights));
+        Self { caller, audit: None, path: "".into(), queue: None, views: Arc::default(), lacks_token: false }
     }
 
     /// The name that the audit log records.
@@ -138,7 +159,7 @@ impl Access {
         details: Value,
     ) -> Result<(), Denied> {
         self.require(Scope::Operate, queue)?;
-        let _ = self.audit.record(self.entry(action, Some(queue), ids, details)).await;
+        self.record(self.entry(action, Some(queue), ids, details)).await;
         Ok(())
     }
 
@@ -146,13 +167,23 @@ impl Access {
     pub(crate) async fn record_traffic(&self, action: &'static str, queue: &str, ids: &[MessageId]) {
         if !ids.is_empty() {
             let entry = Entry { is_traffic: true, ..self.entry(action, Some(queue), ids, json!({})) };
-            let _ = self.audit.record(entry).await;
+            self.record(entry).await;
         }
+    }
+
+    /// Reveals the stored text of these messages. `ids` is empty for text that describes the queue as a whole.
+    pub(crate) fn reveal<'a>(&'a self, queue: &'a str, ids: &'a [MessageId]) -> Reveal<'a> {
+        Reveal { access: self, queue: Some(queue), ids }
+    }
+
+    /// Reveals stored text of the queue in the request's path. Without one, it needs access to all queues.
+    pub(crate) fn reveal_in_path(&self) -> Reveal<'_> {
+        Reveal { access: self, queue: self.queue.as_ref().map(QueueName::as_str), ids: &[] }
     }
 
     /// Returns whether the response may contain an error message or a key, and if so notes the view.
     pub(crate) fn reveals_error(&self) -> bool {
-        self.reveals_error_in(self.queue.as_ref().map(QueueName::as_str), &[])
+        self.reveal_in_path().allows(Field::Error)
     }
 
     /// Like [`reveals_error`](Self::reveals_error), for a given queue or for all queues.
@@ -186,10 +217,20 @@ impl Access {
     /// Records the views of this request. The result completes when they are stored.
     pub(crate) fn record_views(&self) -> impl Future<Output = ()> + use<> {
         let views = std::mem::take(&mut *lock(&self.views));
-        let new = views.into_iter().filter(|view| self.audit.is_new_view(view));
-        let writes: Vec<_> = new.map(|view| self.audit.record(view)).collect();
+        let is_new = |view: &Entry| self.audit.as_ref().is_some_and(|audit| audit.is_new_view(view));
+        let writes: Vec<_> = views.into_iter().filter(is_new).map(|view| self.record(view)).collect();
         async move {
             for stored in writes {
+                stored.await;
+            }
+        }
+    }
+
+    /// Starts to write an entry. The result completes when it is stored.
+    fn record(&self, entry: Entry) -> impl Future<Output = ()> + use<> {
+        let stored = self.audit.as_ref().map(|audit| audit.record(entry));
+        async move {
+            if let Some(stored) = stored {
                 let _ = stored.await;
             }
         }

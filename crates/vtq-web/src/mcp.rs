@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use rmcp::handler::server::router::tool::ToolRouter;
-use rmcp::handler::server::tool::IntoCallToolResult;
+use rmcp::handler::server::tool::{IntoCallToolResult, ToolCallContext};
 use rmcp::handler::server::wrapper::Parameters;
-use rmcp::model::{CallToolResponse, CallToolResult, Implementation, ServerCapabilities, ServerConfig};
+use rmcp::model::{
+    CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ServerCapabilities, ServerConfig,
+};
 use rmcp::schemars::{self, JsonSchema};
 use rmcp::service::RequestContext;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
@@ -107,21 +109,18 @@ impl Tools {
         Self { watch, rights, tool_router: Self::tool_router() }
     }
 
-    /// Returns whether the caller may read error messages. Over HTTP the token determines this, and the view is recorded.
-    fn may_read(&self, context: &RequestContext<RoleServer>, queue: Option<&str>) -> bool {
-        let access = context.extensions.get::<Parts>().and_then(|parts| parts.extensions.get::<Access>());
-        access.map_or(self.rights.may_read, |access| access.reveals_error_in(queue, &[]))
+    /// Returns whether a tool concerns one queue. The other tools ignore an argument `queue`.
+    fn takes_queue(&self, tool: &str) -> bool {
+        let properties = self.tool_router.get(tool).and_then(|tool| tool.input_schema.get("properties"));
+        properties.is_some_and(|properties| properties.get("queue").is_some())
     }
 
     #[tool(
         description = "Checks the server, workers and queues for problems. Returns each problem with its impact and a suggested fix.",
         annotations(read_only_hint = true)
     )]
-    async fn doctor(&self, context: RequestContext<RoleServer>) -> Answer {
-        let mut findings = self.watch.findings().await?.to_vec();
-        if !self.may_read(&context, None) {
-            findings.iter_mut().for_each(|finding| finding.error_message = None);
-        }
+    async fn doctor(&self) -> Answer {
+        let findings = self.watch.findings().await?;
         list("findings", findings.iter().map(|finding| json!(finding)))
     }
 
@@ -130,10 +129,9 @@ impl Tools {
                        completed in the last minute, number of workers, and health (state, start time, cause and last error).",
         annotations(read_only_hint = true)
     )]
-    async fn queues(&self, context: RequestContext<RoleServer>) -> Answer {
-        let may_read = self.may_read(&context, None);
+    async fn queues(&self) -> Answer {
         let snapshot = self.watch.snapshot().await?;
-        let queues: Vec<Value> = snapshot.queues.iter().map(|queue| queue_json(queue, may_read)).collect();
+        let queues: Vec<Value> = snapshot.queues.iter().map(queue_json).collect();
         Ok(CallToolResult::structured(json!({ "at": snapshot.at, "queues": queues })))
     }
 
@@ -156,33 +154,23 @@ impl Tools {
         description = "Groups a queue's dead letters by cause, largest group first. Returns each cause's count, time range and an example.",
         annotations(read_only_hint = true)
     )]
-    async fn causes(
-        &self,
-        Parameters(of): Parameters<OfQueue>,
-        context: RequestContext<RoleServer>,
-    ) -> Answer {
-        let may_read = self.may_read(&context, Some(&of.queue));
+    async fn causes(&self, Parameters(of): Parameters<OfQueue>) -> Answer {
         let dlq_summary = self.watch.dlq_summary(&self.watch.vtq.queue(&of.queue)?).await?;
-        list("causes", dlq_summary.causes.iter().map(|cause| cause_json(cause, may_read)))
+        list("causes", dlq_summary.causes.iter().map(cause_json))
     }
 
     #[tool(
         description = "Lists a queue's dead letters, newest first, optionally filtered by cause.",
         annotations(read_only_hint = true)
     )]
-    async fn dead_letters(
-        &self,
-        Parameters(of): Parameters<OfCause>,
-        context: RequestContext<RoleServer>,
-    ) -> Answer {
-        let may_read = self.may_read(&context, Some(&of.queue));
+    async fn dead_letters(&self, Parameters(of): Parameters<OfCause>) -> Answer {
         let filter = of.cause.iter().fold(RedriveFilter::new(), RedriveFilter::cause);
         let letters = self.watch.vtq.queue(&of.queue)?.dlq_find(&filter, limit(of.limit), None).await?;
         let letter = |letter: &DeadLetter| {
             json!({
                 "msg_id": letter.id, "dead_lettered_at": letter.dead_lettered_at, "attempts": letter.attempts,
                 "reason": letter.reason, "error_class": letter.error_class,
-                "error_message": letter.error_message.as_ref().filter(|_| may_read),
+                "error_message": letter.error_message,
             })
         };
         list("dead_letters", letters.iter().map(letter))
@@ -192,11 +180,7 @@ impl Tools {
         description = "Lists a queue's messages, newest first, optionally filtered by state. Dead letters are not included.",
         annotations(read_only_hint = true)
     )]
-    async fn messages(
-        &self,
-        Parameters(of): Parameters<OfState>,
-        context: RequestContext<RoleServer>,
-    ) -> Answer {
+    async fn messages(&self, Parameters(of): Parameters<OfState>) -> Answer {
         let filter = of.state.iter().fold(MessageFilter::new(), MessageFilter::state);
         let queue = self.watch.vtq.queue(&of.queue)?;
         let found = queue.find(&filter, limit(of.limit), None, Payload::Without).await?;
@@ -209,11 +193,7 @@ impl Tools {
                 "error_class": message.error_class, "error_message": message.error_message,
             })
         };
-        let mut messages: Vec<Value> = found.iter().map(message).collect();
-        if !self.may_read(&context, Some(&of.queue)) {
-            messages.iter_mut().for_each(redact);
-        }
-        list("messages", messages.into_iter())
+        list("messages", found.iter().map(message))
     }
 
     #[tool(
@@ -251,22 +231,37 @@ impl Tools {
         description = "Explains a message's current state, its attempt history, and what will happen to it next.",
         annotations(read_only_hint = true)
     )]
-    async fn explain(
-        &self,
-        Parameters(of): Parameters<OfMessage>,
-        context: RequestContext<RoleServer>,
-    ) -> Answer {
+    async fn explain(&self, Parameters(of): Parameters<OfMessage>) -> Answer {
         let facts = self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?;
-        let mut document = serde_json::from_str(facts.get()).unwrap_or(Value::Null);
-        if !self.may_read(&context, Some(&of.queue)) {
-            redact(&mut document);
-        }
-        Ok(CallToolResult::structured(document))
+        Ok(CallToolResult::structured(serde_json::from_str(facts.get()).unwrap_or_default()))
     }
 }
 
 #[tool_handler(router = self.tool_router)]
 impl ServerHandler for Tools {
+    /// Passes the result of every tool through the guard. Over HTTP the token determines what remains.
+    async fn call_tool(
+        &self,
+        request: CallToolRequestParams,
+        context: RequestContext<RoleServer>,
+    ) -> Result<CallToolResponse, rmcp::ErrorData> {
+        let access = context.extensions.get::<Parts>().and_then(|parts| parts.extensions.get::<Access>());
+        let access = access.cloned().unwrap_or_else(|| Access::local(self.rights));
+        let arguments = Value::Object(request.arguments.clone().unwrap_or_default());
+        let ids = Vec::from_iter(arguments["msg_id"].as_i64());
+        let reveal = match arguments["queue"].as_str().filter(|_| self.takes_queue(&request.name)) {
+            Some(queue) => access.reveal(queue, &ids),
+            None => access.reveal_in_path(),
+        };
+        match self.tool_router.call(ToolCallContext::new(self, request, context)).await? {
+            CallToolResponse::Complete(result) if result.is_error != Some(true) => {
+                let document = reveal.document(result.structured_content.unwrap_or_default());
+                Ok(CallToolResult::structured(document).into())
+            }
+            failure => Ok(failure),
+        }
+    }
+
     fn get_info(&self) -> ServerConfig {
         ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
             .with_server_info(Implementation::new("vtq", env!("CARGO_PKG_VERSION")))
@@ -284,9 +279,7 @@ fn limit(asked: Option<u16>) -> u16 {
     asked.unwrap_or(20).clamp(1, 100)
 }
 
-fn queue_json(queue: &QueueSnapshot, may_read: bool) -> Value {
-    let mut health = queue.health.clone();
-    health.last_error = health.last_error.filter(|_| may_read);
+fn queue_json(queue: &QueueSnapshot) -> Value {
     let metrics = &queue.metrics;
     let seconds = |age: Option<std::time::Duration>| age.map(|age| age.as_secs());
     json!({
@@ -294,47 +287,18 @@ fn queue_json(queue: &QueueSnapshot, may_read: bool) -> Value {
         "retrying": metrics.retrying, "waiting": metrics.waiting, "dead": metrics.dead,
         "oldest_ready_s": seconds(metrics.oldest_ready_age), "is_paused": metrics.is_paused,
         "pause_reason": metrics.pause_reason, "workers": queue.workers, "error": metrics.error,
-        "done_last_minute": queue.done_last_minute(), "health": health,
+        "done_last_minute": queue.done_last_minute(), "health": queue.health,
         "outage": queue.outage.as_ref().map(|outage| {
             json!({ "from": outage.from, "to": outage.to, "died": outage.died })
         }),
     })
 }
 
-fn cause_json(cause: &Cause, may_read: bool) -> Value {
+fn cause_json(cause: &Cause) -> Value {
     json!({
         "cause": cause.cause, "letters": cause.letters, "first_dead_at": cause.first_dead_at,
         "last_dead_at": cause.last_dead_at, "example": cause.example, "reason": cause.reason,
         "why": Reason::in_words(&cause.reason), "error_class": cause.error_class, "error_code": cause.error_code,
-        "error_message": cause.error_message.as_ref().filter(|_| may_read),
+        "error_message": cause.error_message,
     })
-}
-
-/// Removes the fields that may quote a message or identify a person.
-fn redact(document: &mut Value) {
-    const TEXTS: [&str; 7] =
-        ["error_message", "error_detail", "backtrace", "why", "group_key", "exclusive_key", "unique_key"];
-    const OF_ATTEMPT: [&str; 9] = [
-        "read_ct",
-        "attempt",
-        "outcome",
-        "started_at",
-        "ended_at",
-        "vt",
-        "error_class",
-        "error_code",
-        "worker",
-    ];
-    match document {
-        // An attempt comes with all its columns, so a new one stays hidden until it is listed here.
-        Value::Object(facts) if facts.contains_key("outcome") => {
-            facts.retain(|key, _| OF_ATTEMPT.contains(&key.as_str()))
-        }
-        Value::Object(facts) => {
-            facts.retain(|key, _| !TEXTS.contains(&key.as_str()));
-            facts.values_mut().for_each(redact);
-        }
-        Value::Array(all) => all.iter_mut().for_each(redact),
-        _ => {}
-    }
 }

@@ -15,6 +15,7 @@ use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam, optional_seconds, query, set, within};
 use super::problem::Problem;
+use crate::access::Field;
 
 const MAX_LISTED: u16 = 1_000;
 const MAX_CHANGED: u16 = 10_000;
@@ -48,7 +49,7 @@ impl DeadLetterFilter {
         // The matches reveal whether the text is there.
         let texts = [&self.error_contains, &self.unique_key, &self.group_key, &self.exclusive_key];
         if texts.iter().any(|text| text.is_some())
-            && !target.access.reveals_error_in(Some(target.name()), &[])
+            && !target.access.reveal(target.name(), &[]).allows(Field::Key)
         {
             target.access.require(Scope::Read, target.name())?;
         }
@@ -122,7 +123,7 @@ pub(super) async fn list_dead_letters(target: Target, uri: Uri) -> Result<Json<D
     let last = found.last().filter(|_| has_more);
     let next_cursor = last.map(|last| format!("{}_{}", last.dead_lettered_at.timestamp_micros(), last.id));
     let ids: Vec<i64> = found.iter().filter(|one| one.error_message.is_some()).map(|one| one.id).collect();
-    let may_read = !ids.is_empty() && target.access.reveals_error_in(Some(target.name()), &ids);
+    let reveal = target.access.reveal(target.name(), &ids);
     let dead_letters = found.into_iter().map(|one| DeadLetter {
         msg_id: one.id,
         kind: one.kind,
@@ -131,7 +132,7 @@ pub(super) async fn list_dead_letters(target: Target, uri: Uri) -> Result<Json<D
         enqueued_at: one.enqueued_at,
         dead_lettered_at: one.dead_lettered_at,
         error_class: one.error_class,
-        error_message: one.error_message.filter(|_| may_read),
+        error_message: reveal.text(Field::Error, one.error_message),
     });
     Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), next_cursor }))
 }

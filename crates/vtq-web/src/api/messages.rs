@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam};
 use super::problem::Problem;
+use crate::access::Field;
 
 /// A queued, dead-lettered or archived message.
 #[derive(Serialize, ToSchema)]
@@ -78,7 +79,8 @@ pub(super) async fn get_message(
     target: Target,
     Path(MessageParam { msg_id }): Path<MessageParam>,
 ) -> Result<Json<Message>, Problem> {
-    let (queue, access) = (target.name(), &target.access);
+    let (queue, ids) = (target.name(), [msg_id]);
+    let reveal = target.access.reveal(queue, &ids);
     let facts = target.queue.explain(msg_id).await?;
     let facts: Facts = serde_json::from_str(facts.get()).map_err(|error| {
         tracing::warn!("cannot decode the explanation of message {queue}/{msg_id}: {:?}", error.classify());
@@ -94,9 +96,8 @@ pub(super) async fn get_message(
         _ if facts.superseded_by.is_some() => "superseded".to_owned(),
         _ => "done".to_owned(),
     };
-    let may_read = access.reveals_payload(queue, &[msg_id]);
+    let may_read = reveal.allows(Field::Payload);
     let (headers, payload) = if may_read { target.queue.show(msg_id).await?.unzip() } else { (None, None) };
-    let reveal = |text: Option<String>| text.filter(|_| access.reveals_error_in(Some(queue), &[msg_id]));
     let attempts = facts.attempts.into_iter().map(|attempt| Attempt {
         attempt: attempt.attempt,
         outcome: attempt.outcome,
@@ -105,9 +106,9 @@ pub(super) async fn get_message(
         worker: attempt.worker,
         error_class: attempt.error_class,
         error_code: attempt.error_code,
-        error_message: reveal(attempt.error_message),
-        error_detail: reveal(attempt.error_detail),
-        reason: reveal(attempt.reason),
+        error_message: reveal.text(Field::Error, attempt.error_message),
+        error_detail: reveal.text(Field::Error, attempt.error_detail),
+        reason: reveal.text(Field::Error, attempt.reason),
     });
     Ok(Json(Message {
         msg_id,
@@ -117,7 +118,7 @@ pub(super) async fn get_message(
         next_at: facts.next_at,
         attempts: attempts.collect(),
         explanation: may_read.then_some(facts.why),
-        headers: headers.flatten(),
-        payload,
+        headers: headers.flatten().filter(|json| reveal.exact(Field::Headers, json.get()).is_some()),
+        payload: payload.filter(|json| reveal.exact(Field::Payload, json.get()).is_some()),
     }))
 }

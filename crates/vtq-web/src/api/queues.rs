@@ -15,7 +15,7 @@ use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam};
 use super::problem::Problem;
-use crate::access::Access;
+use crate::access::{Access, Field};
 
 /// A queue's health and message counts. Counts above 5000 are estimates, and a count that cannot be read is null.
 #[derive(Serialize, ToSchema)]
@@ -50,7 +50,7 @@ impl Queue {
             since: health.since,
             detail: health.detail,
             last_error_class: health.last_error_class,
-            last_error: health.last_error.filter(|_| access.reveals_error_in(Some(&metrics.queue), &[])),
+            last_error: access.reveal(&metrics.queue, &[]).text(Field::Error, health.last_error),
             paused: metrics.is_paused,
             workers: health.workers,
             ready: metrics.ready,

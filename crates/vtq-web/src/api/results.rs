@@ -14,6 +14,7 @@ use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, query};
 use super::problem::Problem;
+use crate::access::Field;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -65,12 +66,13 @@ pub(super) async fn get_result(
         }
         None => target.queue.results(&[msg_id]).await?.pop().ok_or_else(Problem::internal)?,
     };
-    let (queue, access) = (target.name(), &target.access);
+    let ids = [msg_id];
+    let reveal = target.access.reveal(target.name(), &ids);
     Ok(Json(JobResult {
         msg_id,
         state: found.state.as_str(),
-        result: found.result.filter(|_| access.reveals_payload(queue, &[msg_id])),
-        error: found.error.filter(|_| access.reveals_error_in(Some(queue), &[msg_id])),
+        result: found.result.filter(|json| reveal.exact(Field::Result, json.get()).is_some()),
+        error: reveal.text(Field::Error, found.error),
         ended_at: found.ended_at,
     }))
 }
