@@ -7,7 +7,7 @@
 --            outcomes, maintain the queue and run its schedules · fire: only send scheduled messages · plan: add and
 --            remove schedules and subscriptions, for all queues · operate: send, pause, cancel, redrive, purge · read: inspect ·
 --            batch: create batches, and send and count their members and follow-ups in this queue ·
---            serve: verify tokens, and write and search the audit log, for all queues
+--            serve: verify tokens, compare idempotent requests, and write and search the audit log, for all queues
 --   dry_run  only return the statements
 --   returns  the statements that were missing, in execution order; none if the role already has all the privileges
 --   raises   VT001, 22023; 42501 when the caller may not grant it
@@ -25,7 +25,7 @@ COMMENT ON FUNCTION vtq.grant(text, text, text, boolean)
     IS 'Grants a role the privileges on a queue for one purpose: `send`, `send_unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch` or `serve`. Returns the GRANT statements that were missing.';
 
 -- vtq._grant: vtq.grant for several queues.
---   queues   names of queues
+--   queues   names of queues; the purposes plan and serve need none
 --   role, purpose, dry_run, returns, raises   as in vtq.grant
 -- The privileges that all queues share are checked only once, under the name null. That check reads the privileges on
 -- every function, including all per-queue functions.
@@ -53,6 +53,10 @@ BEGIN
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
         RAISE EXCEPTION 'role "%" does not exist: create it with CREATE ROLE % LOGIN', role, quote_ident(role)
             USING ERRCODE = '22023';
+    END IF;
+    IF cardinality(queues) = 0 AND purpose IN ('plan', 'serve') THEN
+        -- No table has this name, so only the privileges on the catalog are granted.
+        queues := '{_nobody}';
     END IF;
     FOREACH name IN ARRAY NULL::text || queues LOOP
         is_changed := false;
@@ -184,6 +188,7 @@ BEGIN
         ('{serve}', '_token', '{SELECT}'),
         ('{serve}', '_token_queue', '{SELECT}'),
         ('{serve}', '_audit', '{SELECT,INSERT,DELETE}'),
+        ('{serve}', '_idempotency_key', '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{operate}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{operate}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{operate}', queue || '_attempts', '{SELECT,INSERT,UPDATE,DELETE}'),

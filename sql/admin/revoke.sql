@@ -92,7 +92,7 @@ BEGIN
         ORDER BY q.queue, c.relname
     LOOP
         -- The catalogue's tables have no queue, and are sorted last. Privileges on them remain if the role has another queue.
-        IF granted.queue <> ALL (queues) THEN
+        IF granted.queue IS NOT NULL AND granted.queue <> ALL (queues) THEN
             has_others := true;
         ELSIF granted.queue = ANY (queues) OR (granted.queue IS NULL AND NOT has_others) THEN
             RETURN NEXT granted.statement;

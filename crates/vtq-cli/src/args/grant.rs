@@ -17,8 +17,8 @@ pub(crate) struct GrantArgs {
     /// What the role needs to do
     #[arg(long, value_enum, value_name = "PURPOSE")]
     pub(crate) to: Purpose,
-    /// The queues to grant access to
-    #[arg(long = "queue", value_name = "QUEUE,...", value_delimiter = ',', value_parser = Item(str::parse::<QueueName>), required_unless_present = "all")]
+    /// The queues to grant access to. The purposes plan and serve need none
+    #[arg(long = "queue", value_name = "QUEUE,...", value_delimiter = ',', value_parser = Item(str::parse::<QueueName>))]
     pub(crate) queues: Vec<QueueName>,
     /// All existing queues
     #[arg(long, conflicts_with = "queues")]

@@ -12,9 +12,15 @@ use crate::output::Output;
 use crate::support::per_queue::NO_QUEUES;
 
 pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> anyhow::Result<Exit> {
+    let needs_queues = !matches!(args.to, Purpose::Plan | Purpose::Serve);
+    anyhow::ensure!(
+        !needs_queues || args.all || !args.queues.is_empty(),
+        "this purpose is granted per queue: add --queue <QUEUE,...> or --all"
+    );
     let vtq = global.connect().await?;
     let names = if args.all { vtq.queue_names().await? } else { args.queues.clone() };
     let mut statements = vtq.grant_many(&names, &args.role, purpose(args.to), args.dry_run).await?;
+    let lacks_queues = needs_queues && names.is_empty();
     // Grants on shared objects can be listed once per queue, so remove the duplicates.
     let mut seen = HashSet::new();
     statements.retain(|statement| seen.insert(statement.clone()));
@@ -23,7 +29,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> an
             &json!({"role": args.role, "queues": names.iter().map(QueueName::as_str).collect::<Vec<_>>(),
             "granted": !args.dry_run, "statements": statements}),
         )?;
-    } else if names.is_empty() {
+    } else if lacks_queues {
         output.remark(NO_QUEUES);
     } else if statements.is_empty() {
         output.remark(&format!("role `{}` already has the required privileges", args.role));
@@ -32,7 +38,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &GrantArgs) -> an
     } else {
         output.done(&statements.join("\n"), &())?;
     }
-    Ok(if names.is_empty() { Exit::Nothing } else { Exit::Done })
+    Ok(if lacks_queues { Exit::Nothing } else { Exit::Done })
 }
 
 pub(super) async fn revoke(global: &Global, output: Output, args: &RevokeArgs) -> anyhow::Result<Exit> {

@@ -83,6 +83,8 @@ impl Vtq {
     /// Grants a role privileges on several queues, and returns the GRANT statements that were needed; see
     /// [`Queue::grant`](crate::Queue::grant). With `is_dry`, the statements are not run.
     ///
+    /// [`Purpose::Plan`] and [`Purpose::Serve`] apply to all queues, so `queues` may be empty for them.
+    ///
     /// Each transaction covers 100 queues. After an error, the grants of earlier transactions remain.
     pub async fn grant_many(
         &self,
@@ -95,7 +97,8 @@ impl Vtq {
         let client = self.client().await?;
         let what = "grant privileges on queues";
         let mut statements = Vec::new();
-        for part in queues.chunks(BATCH) {
+        let is_for_all_queues = queues.is_empty() && matches!(purpose, Purpose::Plan | Purpose::Serve);
+        for part in queues.chunks(BATCH).chain(is_for_all_queues.then_some(queues)) {
             let names: Vec<&str> = part.iter().map(QueueName::as_str).collect();
             let params: Params<'_> = &[&names, &role, &purpose.word(), &is_dry];
             let granted = call::values::<_, String>(&*client, what, statement, params);
