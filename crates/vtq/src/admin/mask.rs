@@ -27,7 +27,8 @@ const WORDS: [&str; 5] = ["auth", "pwd", "cvv", "cvc", "ssn"];
 /// Replaces the values of keys such as `password` and `token` in JSON text with `"[masked]"`, at any depth.
 ///
 /// All other text is unchanged, as are the values `null`, `true` and `false`. The result is [`Cow::Borrowed`] if nothing
-/// was masked. Secrets under other keys, or inside strings, are not detected.
+/// was masked. A string that contains a JSON object or array, such as the body of a webhook, is masked in the same way.
+/// Secrets under other keys, or inside other strings, are not detected.
 ///
 /// # Examples
 /// ```
@@ -35,13 +36,38 @@ const WORDS: [&str; 5] = ["auth", "pwd", "cvv", "cvc", "ssn"];
 /// assert_eq!(shown, r#"{"user": "ann", "apiKey": "[masked]"}"#);
 /// ```
 pub fn mask_secrets(json: &str) -> Cow<'_, str> {
+    mask(json, mask_embedded)
+}
+
+/// Masks the JSON inside a string literal. It goes only one level deep, which keeps the time linear.
+fn mask_embedded(literal: &str) -> Option<String> {
+    if !literal.contains(['{', '[']) {
+        return None;
+    }
+    let Ok(text) = serde_json::from_str::<String>(literal) else {
+        // The literal is truncated, so its secrets cannot be found.
+        return literal[1..].trim_start().starts_with(['{', '[']).then(|| MASK.to_owned());
+    };
+    match text.trim_start().starts_with(['{', '[']).then(|| mask(&text, |_| None))? {
+        Cow::Owned(masked) => serde_json::to_string(&masked).ok(),
+        Cow::Borrowed(_) => None,
+    }
+}
+
+fn mask(json: &str, mask_string: fn(&str) -> Option<String>) -> Cow<'_, str> {
     // The text is scanned, because a parsed value would lose the order of its keys and has a depth limit.
     let mut masked = String::new();
     let (mut copied, mut position) = (0, 0);
     while let Some(offset) = json[position..].find('"') {
         let string = first_value(&json[position + offset..]);
         position += offset + string.len();
-        let Some(rest) = json[position..].trim_start().strip_prefix(':') else { continue };
+        let Some(rest) = json[position..].trim_start().strip_prefix(':') else {
+            if let Some(replacement) = mask_string(string) {
+                masked.extend([&json[copied..position - string.len()], &replacement]);
+                copied = position;
+            }
+            continue;
+        };
         if !serde_json::from_str::<String>(string).is_ok_and(|key| is_sensitive(&key)) {
             continue;
         }
@@ -109,6 +135,8 @@ mod tests {
             (r#"{"z":1.50, "token" : 1e400 ,"a":"é"}"#, r#"{"z":1.50, "token" : "[masked]" ,"a":"é"}"#),
             (r#"[{"secret": {"a": ["}"]}}, "token"]"#, r#"[{"secret": "[masked]"}, "token"]"#),
             (r#"{"pass\u0077ord": "a\"b"}"#, r#"{"pass\u0077ord": "[masked]"}"#),
+            (r#"{"body": "{\"token\":7,\"a\":1}"}"#, r#"{"body": "{\"token\":\"[masked]\",\"a\":1}"}"#),
+            (r#"{"body": "{\"token\":\"trunca"#, r#"{"body": "[masked]""#),
             (r#"{"token": "trunca"#, r#"{"token": "[masked]""#),
         ] {
             assert_eq!(mask_secrets(json), expected);
