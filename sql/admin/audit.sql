@@ -66,6 +66,63 @@ BEGIN
 END;
 $$;
 
+-- vtq._audit_complete: adds the outcome of an operation to its entry, which was written before the operation ran.
+--   entry    as it was given to vtq._audit_write. Of several equal entries, the newest is changed
+--   outcome  the keys to add to its details
+--   writes   vtq._audit, unless the session may not
+--   index    _audit_actions
+-- The purpose serve has no privilege to update entries, so the row is replaced.
+CREATE OR REPLACE FUNCTION vtq._audit_complete(entry jsonb, outcome jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF current_setting('transaction_read_only')::boolean
+        OR NOT (has_table_privilege('vtq._audit', 'INSERT') AND has_table_privilege('vtq._audit', 'DELETE'))
+    THEN
+        RETURN;
+    END IF;
+    WITH removed AS (
+        DELETE FROM vtq._audit AS a
+        WHERE a.id = (
+            SELECT e.id FROM vtq._audit AS e
+            WHERE e.action = entry ->> 'action' AND e.actor = entry ->> 'actor' AND e.queue_name = entry ->> 'queue'
+                AND e.details = entry -> 'details' AND to_jsonb(e.msg_ids) = entry -> 'msg_ids'
+            ORDER BY e.id DESC
+            LIMIT 1
+        )
+        RETURNING a.*
+    )
+    INSERT INTO vtq._audit (id, recorded_at, expires_at, actor, actor_type, action, queue_name, msg_ids, details)
+    OVERRIDING SYSTEM VALUE
+    SELECT r.id, r.recorded_at, r.expires_at, r.actor, r.actor_type, r.action, r.queue_name, r.msg_ids, r.details || outcome
+    FROM removed AS r;
+END;
+$$;
+
+-- vtq._audit_actors: who started operations through the HTTP API or the web UI.
+--   acts     operation IDs, as in vtq.acts
+--   returns  an object with the actor of each operation that has an entry; empty for a role that may not read the log
+--   index    _audit_actions
+CREATE OR REPLACE FUNCTION vtq._audit_actors(acts bigint[])
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF NOT has_table_privilege('vtq._audit', 'SELECT') THEN
+        RETURN '{}';
+    END IF;
+    RETURN (
+        SELECT coalesce(jsonb_object_agg(a.details ->> 'act', a.actor), '{}')
+        FROM vtq._audit AS a
+        WHERE a.action IN ('cancel', 'move', 'dlq_purge', 'dlq_retry', 'redrive_start') AND a.details ->> 'act' = ANY (acts::text[])
+    );
+END;
+$$;
+
 -- vtq._audit_role: records an action of the session's role, for 400 days.
 --   writes   vtq._audit
 CREATE OR REPLACE FUNCTION vtq._audit_role(action text, details jsonb)

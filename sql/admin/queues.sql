@@ -112,6 +112,7 @@ BEGIN
     DELETE FROM vtq._rate AS r WHERE r.queue = drop_queue.queue;
     DELETE FROM vtq._sleeper AS s WHERE s.queue = drop_queue.queue;
     DELETE FROM vtq._taken AS t WHERE t.queue = drop_queue.queue;
+    DELETE FROM vtq._idempotency_key AS k WHERE k.queue = drop_queue.queue;
     DELETE FROM vtq._token_queue AS t WHERE t.queue = drop_queue.queue;
     DELETE FROM vtq._subscription AS s WHERE s.queue = drop_queue.queue;
     PERFORM vtq._remove_stats(queue, is_gone => true);

@@ -101,7 +101,7 @@ fn is_read_only(command: &Command) -> bool {
 /// Tells whether a command handles the first Ctrl-C itself and reports its progress.
 fn stops_gracefully(command: &Command) -> bool {
     match command {
-        Command::Send(_) | Command::Bench(_) => true,
+        Command::Send(_) | Command::Bench(_) | Command::Serve(_) => true,
         Command::Batch(BatchCommand::Send(_)) => true,
         Command::Queues(args) => args.watch,
         Command::Undo(args) => args.word.as_ref().is_some_and(|word| word.contains('/')),
@@ -165,7 +165,7 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Bench(args) => bench::run(global, output, args, interrupt).await,
         Command::Completions(args) => completions::run(&args),
         Command::Start(args) => start::run(global, args).await,
-        Command::Serve(args) => serve::run(global, output, args).await,
+        Command::Serve(args) => serve::run(global, output, args, interrupt).await,
         Command::Token(command) => token::run(global, output, command).await,
         Command::Audit(args) => audit::run(global, output, args).await,
         Command::Mcp(args) => serve::mcp(global, &args).await,

@@ -61,16 +61,43 @@ pub(crate) struct Denied {
     /// The name of the caller's token, if it has one.
     pub(crate) token: Option<String>,
     pub(crate) scope: Scope,
-    /// Set if the caller has the scope, but not for this queue.
-    queue: Option<String>,
+    lack: Lack,
+}
+
+/// What a caller lacks.
+#[derive(Debug, Clone)]
+enum Lack {
+    Scope,
+    Queue(String),
+    AllQueues,
 }
 
 impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.token, &self.queue) {
-            (Some(token), Some(queue)) => write!(f, "token \"{token}\" does not apply to queue \"{queue}\""),
-            (Some(token), None) => write!(f, "token \"{token}\" lacks the scope {}", self.scope),
+        match (&self.token, &self.lack) {
+            (Some(token), Lack::Scope) => write!(f, "token \"{token}\" lacks the scope {}", self.scope),
+            (Some(token), Lack::Queue(queue)) => {
+                write!(f, "token \"{token}\" does not apply to queue \"{queue}\"")
+            }
+            (Some(token), Lack::AllQueues) => {
+                write!(f, "token \"{token}\" is limited to queues, so it may not add messages to a batch")
+            }
             (None, _) => write!(f, "this request needs a token with the scope {}", self.scope),
+        }
+    }
+}
+
+/// The audit entry of an action that is about to run.
+pub(crate) struct Recorded {
+    audit: Option<Arc<Audit>>,
+    entry: Entry,
+}
+
+impl Recorded {
+    /// Adds what is known only afterwards: `changed`, the number of messages, or `act`, the ID for an undo.
+    pub(crate) async fn complete(self, outcome: Value) {
+        if let Some(audit) = self.audit {
+            audit.complete(&self.entry, &outcome).await;
         }
     }
 }
@@ -113,6 +140,11 @@ impl Access {
         &self.caller.name
     }
 
+    /// How the caller was identified.
+    pub(crate) fn kind(&self) -> Kind {
+        self.caller.kind
+    }
+
     /// The queues that the caller is limited to, or `None` for all queues.
     pub(crate) fn queues(&self) -> Option<&[String]> {
         self.caller.queues.as_deref()
@@ -137,17 +169,17 @@ impl Access {
 
     /// Requires a scope, regardless of the queue.
     pub(crate) fn require_scope(&self, scope: Scope) -> Result<(), Denied> {
-        if self.has(scope) { Ok(()) } else { Err(self.denied(scope, None)) }
+        if self.has(scope) { Ok(()) } else { Err(self.denied(scope, Lack::Scope)) }
     }
 
     pub(crate) fn require(&self, scope: Scope, queue: &str) -> Result<(), Denied> {
         self.require_scope(scope)?;
-        if self.covers(queue) { Ok(()) } else { Err(self.denied(scope, Some(queue))) }
+        if self.covers(queue) { Ok(()) } else { Err(self.denied(scope, Lack::Queue(queue.to_owned()))) }
     }
 
-    fn denied(&self, scope: Scope, queue: Option<&str>) -> Denied {
+    fn denied(&self, scope: Scope, lack: Lack) -> Denied {
         let token = (self.caller.kind == Kind::Token).then(|| self.name().to_owned());
-        Denied { token, scope, queue: queue.map(str::to_owned) }
+        Denied { token, scope, lack }
     }
 
     /// Authorizes and records an operator's action. Call it before the change, so that a crash leaves no change unrecorded.
@@ -157,10 +189,18 @@ impl Access {
         queue: &str,
         ids: &[MessageId],
         details: Value,
-    ) -> Result<(), Denied> {
+    ) -> Result<Recorded, Denied> {
         self.require(Scope::Operate, queue)?;
-        self.record(self.entry(action, Some(queue), ids, details)).await;
-        Ok(())
+        let entry = self.entry(action, Some(queue), ids, details);
+        self.record(entry.clone()).await;
+        Ok(Recorded { audit: self.audit.clone(), entry })
+    }
+
+    /// Authorizes messages that join a batch. A member can keep its batch from succeeding, and the batch may belong to
+    /// other queues.
+    pub(crate) fn require_for_batch_members(&self) -> Result<(), Denied> {
+        self.require_scope(Scope::Send)?;
+        if self.queues().is_none() { Ok(()) } else { Err(self.denied(Scope::Send, Lack::AllQueues)) }
     }
 
     /// Records what a producer or worker has done.

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
-use vtq::{MessageId, Outgoing, Vtq};
+use tokio_util::task::TaskTracker;
+use vtq::admin::Act;
+use vtq::{MessageId, Outgoing, Queue, Vtq};
 
 use crate::lock;
 use crate::query_error::QueryError;
@@ -75,6 +77,8 @@ struct Pending {
 pub(crate) struct Audit {
     vtq: Vtq,
     retention: Duration,
+    /// A shutdown waits for these.
+    tasks: TaskTracker,
     pending: Mutex<Pending>,
     recent_views: Mutex<HashMap<String, Instant>>,
     purged_at: Mutex<Option<Instant>>,
@@ -82,10 +86,11 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
-    pub(crate) fn new(vtq: Vtq, retention: Duration) -> Self {
+    pub(crate) fn new(vtq: Vtq, retention: Duration, tasks: TaskTracker) -> Self {
         Self {
             vtq,
             retention,
+            tasks,
             pending: Mutex::default(),
             recent_views: Mutex::default(),
             purged_at: Mutex::default(),
@@ -106,9 +111,17 @@ impl Audit {
         }
         pending.waiters.push(waiter);
         if !std::mem::replace(&mut pending.is_writing, true) {
-            tokio::spawn(self.clone().write_pending());
+            self.tasks.spawn(self.clone().write_pending());
         }
         stored
+    }
+
+    /// Adds the keys of `outcome` to the details of a stored entry.
+    pub(crate) async fn complete(&self, entry: &Entry, outcome: &Value) {
+        tracing::info!(actor = entry.actor, queue = entry.queue, %outcome, "audit: {} finished", entry.action);
+        if let Err(error) = self.vtq.complete_audit(&entry.to_json(self.retention), outcome).await {
+            tracing::warn!("{}", QueryError::from(error));
+        }
     }
 
     /// Returns whether a view must be recorded, because no identical one was recorded recently.
@@ -179,4 +192,21 @@ impl Audit {
             }
         });
     }
+}
+
+/// Lists the operations that can be undone. Those that ran through a server have their token or user in place of its role.
+pub(crate) async fn acts_by_actor(vtq: &Vtq, queue: &Queue) -> vtq::Result<Vec<Act>> {
+    let mut acts = queue.acts().await?;
+    if acts.is_empty() {
+        return Ok(acts);
+    }
+    // The first shard stores the audit log, and may be unavailable.
+    let actors =
+        vtq.audit_actors(&acts.iter().map(|act| act.id).collect::<Vec<_>>()).await.unwrap_or_default();
+    for act in &mut acts {
+        if let Some(actor) = actors.get(&act.id.to_string()).and_then(Value::as_str) {
+            actor.clone_into(&mut act.role);
+        }
+    }
+    Ok(acts)
 }

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request};
-use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderName};
+use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
-use vtq::admin::Token;
+use tokio_util::task::TaskTracker;
+use vtq::admin::{Scope, Token};
 use vtq::{QueueName, Vtq};
 
 use crate::access::{Access, Caller, Kind};
@@ -89,8 +90,8 @@ pub(crate) struct Auth {
 }
 
 impl Auth {
-    pub(crate) fn new(vtq: Vtq, options: AuthOptions) -> Self {
-        let audit = Arc::new(Audit::new(vtq.clone(), options.audit_retention));
+    pub(crate) fn new(vtq: Vtq, options: AuthOptions, tasks: TaskTracker) -> Self {
+        let audit = Arc::new(Audit::new(vtq.clone(), options.audit_retention, tasks));
         Self { options, vtq, audit, lookups: Mutex::default() }
     }
 
@@ -167,6 +168,27 @@ impl Auth {
     pub(crate) fn shared_cookie_name(&self) -> String {
         let digest = self.options.shared_token.unwrap_or_default();
         format!("vtq_token_{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2])
+    }
+}
+
+/// Why a caller was rejected, as `WWW-Authenticate` states it (RFC 6750).
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Challenge {
+    MissingToken,
+    InvalidToken,
+    InsufficientScope(Scope),
+}
+
+impl Challenge {
+    pub(crate) fn add_to(self, headers: &mut HeaderMap) {
+        let error = match self {
+            Self::MissingToken => String::new(),
+            Self::InvalidToken => r#", error="invalid_token""#.to_owned(),
+            Self::InsufficientScope(scope) => format!(r#", error="insufficient_scope", scope="{scope}""#),
+        };
+        if let Ok(value) = HeaderValue::try_from(format!(r#"Bearer realm="vtq"{error}"#)) {
+            headers.append(WWW_AUTHENTICATE, value);
+        }
     }
 }
 

@@ -25,12 +25,22 @@ pub(crate) struct Guard {
 impl Guard {
     /// Returns whether the `Host` header is an IP address, `localhost` or a configured name.
     pub(crate) fn is_allowed_host(&self, headers: &HeaderMap) -> bool {
-        let Some(host) = text(headers, &header::HOST) else { return false };
-        let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
-        let name = name.map_or(host, |(name, _)| name).to_lowercase();
+        let Some(name) = host_name(headers) else { return false };
         let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         is_address || name == "localhost" || self.hosts.contains(&name)
     }
+
+    /// Returns whether the `Host` header is a configured name.
+    pub(crate) fn is_configured_host(&self, headers: &HeaderMap) -> bool {
+        host_name(headers).is_some_and(|name| self.hosts.contains(&name))
+    }
+}
+
+/// Returns the `Host` header in lowercase, without its port.
+fn host_name(headers: &HeaderMap) -> Option<String> {
+    let host = text(headers, &header::HOST)?;
+    let name = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()));
+    Some(name.map_or(host, |(name, _)| name).to_lowercase())
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {

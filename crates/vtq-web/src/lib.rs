@@ -14,7 +14,10 @@ mod query_error;
 mod redrive;
 mod routes;
 mod search;
+mod server;
+mod shutdown;
 mod sign_in;
+mod unread_body;
 mod view;
 mod watch;
 mod words;
@@ -23,8 +26,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::Router;
 use axum::http::HeaderName;
+use axum::{Router, middleware};
+use tokio::net::TcpListener;
 use vtq::Vtq;
 use vtq::worker::WorkerHealth;
 
@@ -33,6 +37,7 @@ pub use crate::proxy::PathPrefix;
 
 use crate::auth::{Auth, AuthOptions, TrustedProxy};
 use crate::guard::Guard;
+use crate::shutdown::Shutdown;
 use crate::watch::Watch;
 
 /// What a visitor may do in addition to viewing statistics.
@@ -91,8 +96,9 @@ impl Page {
 
     /// Grants `rights` in the web UI to the user that an authenticating proxy names in `header`.
     ///
-    /// The header is accepted only from the peers for which `is_proxy` returns true. To make the peer's address known,
-    /// serve the router with [`Router::into_make_service_with_connect_info`] for a `SocketAddr`.
+    /// The header is accepted only for the names given to [`Self::host`], and only from the peers for which `is_proxy`
+    /// returns true. To make the peer's address known, use [`Self::serve`], or serve the router with
+    /// [`Router::into_make_service_with_connect_info`] for a `SocketAddr`.
     #[must_use]
     pub fn user_header(
         mut self,
@@ -138,13 +144,29 @@ impl Page {
     ///
     /// If the web UI allows changes, a background task advances paced redrives until the router is dropped.
     pub fn router(self) -> Router {
+        self.build(Shutdown::default())
+    }
+
+    /// Serves requests until `stop` completes. It then ends long polls, finishes the accepted requests within 20 s, and
+    /// releases the messages that it could not deliver.
+    ///
+    /// # Errors
+    /// Returns an error if the listening socket cannot be closed cleanly.
+    pub async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> std::io::Result<()> {
+        let shutdown = Shutdown::default();
+        server::run(listener, self.build(shutdown.clone()), shutdown, stop).await
+    }
+
+    fn build(self, shutdown: Shutdown) -> Router {
         let watch = Arc::new(Watch::new(self.vtq.clone(), self.worker));
         if self.auth.allows_changes() {
             watch.redrives.start(&self.vtq);
         }
-        let auth = Arc::new(Auth::new(self.vtq, self.auth));
-        let routes = routes::router(watch, Arc::new(self.guard), auth);
+        let auth = Arc::new(Auth::new(self.vtq, self.auth, shutdown.tasks.clone()));
+        let routes = routes::router(watch, Arc::new(self.guard), auth, shutdown.clone());
         proxy::router(routes, self.path_prefix)
+            .layer(middleware::from_fn_with_state(shutdown, shutdown::run_to_completion))
+            .layer(middleware::map_request(unread_body::discard_later))
     }
 }
 

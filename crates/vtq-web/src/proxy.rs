@@ -17,7 +17,7 @@ use axum::response::{IntoResponse, Response};
 /// The HTML attributes that contain a URL.
 const URL_ATTRIBUTES: [&str; 4] = ["href", "action", "formaction", "src"];
 /// A proxy may or may not remove the prefix, so a request for one of these paths would be ambiguous.
-const OWN_PATHS: [&str; 12] = [
+const OWN_PATHS: &[&str] = &[
     "/api",
     "/api/v1",
     "/batches",
@@ -29,6 +29,7 @@ const OWN_PATHS: [&str; 12] = [
     "/readyz",
     "/schedules",
     "/search",
+    "/sign-out",
     "/workers",
 ];
 

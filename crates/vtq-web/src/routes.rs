@@ -19,15 +19,17 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use axum::{Router, middleware};
+use axum::{Extension, Router, middleware};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use tokio::time::timeout;
+use vtq::admin::Scope;
 
 use crate::access::Access;
 use crate::auth::Auth;
 use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
+use crate::shutdown::Shutdown;
 use crate::view::queue_list::Selection;
 use crate::view::{self, View, Visitor};
 use crate::watch::{Snapshot, Watch};
@@ -41,8 +43,8 @@ use self::rejection::Rejection;
 const FINDINGS_WAIT: Duration = Duration::from_secs(8);
 
 /// All routes, behind the guard.
-pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>) -> Router {
-    let api = api::router(watch.clone(), guard.clone(), auth.clone());
+pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {
+    let api = api::router(watch.clone(), guard.clone(), auth.clone(), shutdown);
     Router::new()
         .route("/", get(overview))
         .route("/go", get(go))
@@ -65,11 +67,13 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>) -> R
         .route("/q/{queue}/{id}/redrive", post(message::redrive))
         .route("/q/{queue}/{id}/run", post(message::run_now))
         .route("/q/{queue}/{id}/cancel", post(message::cancel))
+        .route_layer(middleware::from_fn(require_operate_for_changes))
         .nest_service("/mcp", mcp::service(watch.clone()))
         .fallback(not_found)
         .layer(middleware::from_fn_with_state(watch.clone(), render_rejection))
         .route("/metrics", get(metrics::show))
-        .layer(middleware::from_fn_with_state((guard.clone(), auth), sign_in::check))
+        .layer(middleware::from_fn_with_state((guard.clone(), auth.clone()), sign_in::check))
+        .route("/sign-out", post(sign_in::sign_out).with_state(auth))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         // The probes are outside the guard, because an orchestrator has no token. They reveal only a short status.
         .route("/livez", get(health::live))
@@ -77,6 +81,18 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>) -> R
         .with_state(watch)
         // The API checks its own tokens.
         .nest(api::PATH, api)
+}
+
+/// Rejects every change by a caller without the scope `operate`, before its handler runs.
+async fn require_operate_for_changes(
+    Extension(access): Extension<Access>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Rejection> {
+    if !request.method().is_safe() {
+        access.require_scope(Scope::Operate)?;
+    }
+    Ok(next.run(request).await)
 }
 
 impl FromRequestParts<Arc<Watch>> for Visitor {

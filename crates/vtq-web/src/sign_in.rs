@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{HeaderName, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
@@ -12,7 +12,7 @@ use vtq::QueueName;
 use vtq::admin::Scope;
 
 use crate::access::{Access, Caller};
-use crate::auth::{Auth, bearer, is_named_token};
+use crate::auth::{Auth, Challenge, bearer, is_named_token};
 use crate::guard::{Guard, cookie};
 use crate::query_error::QueryError;
 use crate::view;
@@ -34,11 +34,16 @@ pub(crate) async fn check(
     let needs_token =
         if path == "/metrics" { auth.options.has_private_metrics } else { auth.options.is_private };
     let credentials = Credentials::of(&guard, &auth, &request);
+    let has_bearer = credentials.bearer.is_some();
     let caller = match credentials.identify(&auth, needs_token).await {
         Ok(caller) => caller,
         Err(Failed::Missing) => {
             let text = "Open the link that vtq serve prints at startup, or add ?token=... to the address.";
-            return notice(StatusCode::UNAUTHORIZED, "Token required", html! { (text) });
+            let page = notice(StatusCode::UNAUTHORIZED, "Token required", html! { (text) });
+            return challenge(
+                if has_bearer { Challenge::InvalidToken } else { Challenge::MissingToken },
+                page,
+            );
         }
         Err(Failed::Revoked) => return invalid_token(),
         Err(Failed::Lookup(error)) => return lookup_failed(error),
@@ -79,8 +84,8 @@ impl Credentials {
             bearer: bearer(headers).map(str::to_owned),
             named_cookie: cookie(headers, NAMED_TOKEN_COOKIE),
             shared_cookie: cookie(headers, &auth.shared_cookie_name()),
-            // A site that rebinds its name to this address could otherwise set the header from a local browser.
-            user: auth.proxy_user(request).filter(|_| guard.is_allowed_host(headers)),
+            // A page in a local browser could otherwise set the header, and bypass the proxy.
+            user: auth.proxy_user(request).filter(|_| guard.is_configured_host(headers)),
         }
     }
 
@@ -108,14 +113,15 @@ impl Credentials {
     }
 }
 
-/// Returns the error page for a caller who may not view this path. Only `/q/NAME` and below concern a single queue.
+/// Returns the response for a caller who may not view this path. Only `/q/NAME` and below concern a single queue.
 fn forbidden(access: &Access, path: &str, queue: Option<&QueueName>) -> Option<Response> {
+    let deny = |title: &str, text: Markup| {
+        let page = notice(StatusCode::FORBIDDEN, title, text);
+        challenge(Challenge::InsufficientScope(Scope::View), page)
+    };
     if let Err(denied) = access.require_scope(Scope::View) {
-        return Some(notice(
-            StatusCode::FORBIDDEN,
-            "Access denied",
-            html! { (capitalize(&denied.to_string())) "." },
-        ));
+        let text = html! { (capitalize(&denied.to_string())) "." };
+        return Some(deny("Access denied", text));
     }
     let queues = access.queues()?;
     if path == "/go" || queue.is_some_and(|queue| access.allows(Scope::View, queue.as_str())) {
@@ -126,7 +132,12 @@ fn forbidden(access: &Access, path: &str, queue: Option<&QueueName>) -> Option<R
         @if queues.is_empty() { "has no queues left, because they were dropped." } @else { "can view only these queues:" }
         @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } }
     };
-    Some(notice(StatusCode::FORBIDDEN, "This token is limited to queues", text))
+    // The sign-in link leads to "/".
+    Some(match (path, queues) {
+        ("/", [only]) => Redirect::to(&format!("/q/{only}")).into_response(),
+        ("/", [_, ..]) => notice(StatusCode::OK, "Choose a queue", text),
+        _ => deny("This token is limited to queues", text),
+    })
 }
 
 fn queue_in(path: &str) -> Option<QueueName> {
@@ -160,14 +171,33 @@ async fn set_cookie(auth: &Auth, token: &str, location: &str) -> Response {
     let encoded = utf8_percent_encode(token, NON_ALPHANUMERIC);
     let cookies = AppendHeaders([
         (header::SET_COOKIE, format!("{name}={encoded}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000")),
-        (header::SET_COOKIE, format!("{other}=; Path=/; HttpOnly; SameSite=Lax; Max-Age=0")),
+        remove_cookie(other),
     ]);
     (cookies, Redirect::to(location)).into_response()
 }
 
+fn remove_cookie(name: &str) -> (HeaderName, String) {
+    (header::SET_COOKIE, format!("{name}=; Path=/; HttpOnly; SameSite=Lax; Max-Age=0"))
+}
+
+/// Removes the tokens from the browser. They stay valid.
+pub(crate) async fn sign_out(State(auth): State<Arc<Auth>>) -> Response {
+    let cookies = AppendHeaders([NAMED_TOKEN_COOKIE, &auth.shared_cookie_name()].map(remove_cookie));
+    let text = html! { "To sign in again, open a link with a token." };
+    (cookies, notice(StatusCode::OK, "You are signed out", text)).into_response()
+}
+
 fn invalid_token() -> Response {
     let text = "Open the link that vtq serve printed when it last started, or ask for a new named token.";
-    notice(StatusCode::UNAUTHORIZED, "Invalid or expired token", html! { (text) })
+    challenge(
+        Challenge::InvalidToken,
+        notice(StatusCode::UNAUTHORIZED, "Invalid or expired token", html! { (text) }),
+    )
+}
+
+fn challenge(challenge: Challenge, mut response: Response) -> Response {
+    challenge.add_to(response.headers_mut());
+    response
 }
 
 fn lookup_failed(error: vtq::Error) -> Response {

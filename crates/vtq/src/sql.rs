@@ -177,6 +177,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_STUCK_HANDLERS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 11,
+        name: "add_idempotency_keys",
+        files: files!("schema/vtq._idempotency_key"),
+        is_there: "true",
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -230,6 +237,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/values",
     "core/workers",
     "admin/audit",
+    "admin/idempotency",
     "admin/bulk",
     "admin/compaction",
     "admin/defaults",
@@ -325,6 +333,7 @@ pub(crate) const SEND: &str = "SELECT vtq.send($1, $2, $3, $4, $5, $6, $7, $8, $
 /// itself.
 pub(crate) const SEND_BATCH: &str = "SELECT ARRAY(SELECT vtq.send_batch($1, $2, $3, $4, $5, $6, $7, $8, $9))";
 pub(crate) const ENQUEUE: &str = "SELECT msg_id, outcome FROM vtq.enqueue($1, $2)";
+pub(crate) const ENQUEUE_ONCE: &str = "SELECT msg_id, outcome FROM vtq._enqueue_once($1, $2, $3)";
 pub(crate) const ENQUEUE_PARTS: &str = "\
 SELECT e.msg_id, e.outcome FROM unnest($1) WITH ORDINALITY AS p (part, n), vtq.enqueue(p.part, $2) AS e ORDER BY p.n, e.place";
 pub(crate) const BATCH_FINISH: &str = "SELECT vtq.batch_finish($1)";

@@ -225,6 +225,7 @@ async fn second_migration_changes_nothing() {
         "add_safeguards",
         "record_key_history",
         "record_stuck_handlers",
+        "add_idempotency_keys",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -18,6 +18,8 @@ use super::list::Item;
 ///
 /// The JSON API is at /api/v1, and /api/v1/openapi.json describes it. Its clients use named tokens from `vtq token create`,
 /// whose scopes do not depend on --allow. `vtq audit` shows who did what.
+///
+/// After SIGTERM or Ctrl-C, the server finishes the accepted requests within 20 s and exits with 0.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -47,7 +49,7 @@ pub(crate) struct PageArgs {
     pub(crate) require_token: bool,
     /// Take the user's name from this header of an authenticating proxy, such as X-Forwarded-User
     ///
-    /// These users need no token for the web UI. The proxy must set or remove the header in every request.
+    /// These users need no token for the web UI. The header counts only for the names in --host. The proxy must set or remove the header in every request.
     #[arg(long, value_name = "HEADER")]
     pub(crate) user_header: Option<HeaderName>,
     /// The addresses or networks from which --user-header is accepted [default: loopback]

@@ -69,7 +69,7 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
         progress.print_always(&what_next(&database, &facts, Some(&page.link)));
         let ended = tokio::select! {
             _ = signals.next() => Ok(()),
-            ended = page.run() => ended,
+            ended = page.run(std::future::pending()) => ended,
             // Keep a worker running for messages that the user redrives.
             error = supervisor.keep_running() => Err(error),
         };

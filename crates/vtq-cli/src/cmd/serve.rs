@@ -9,13 +9,19 @@ use vtq_web::Rights;
 use crate::args::Global;
 use crate::args::serve::{McpArgs, ServeArgs};
 use crate::exit::Exit;
+use crate::interrupt::Interrupt;
 use crate::output::Output;
 use crate::support::web_server::WebServer;
 
 /// How long a server keeps an unused connection. Scrapes at intervals of up to 30 s reuse theirs.
 const KEEP_CONNECTION: Duration = Duration::from_secs(35);
 
-pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    global: &Global,
+    output: Output,
+    args: ServeArgs,
+    interrupt: &Interrupt,
+) -> anyhow::Result<Exit> {
     // Each long poll holds a socket, and the usual limit of 1024 open files is too low for them.
     if let Err(error) = rlimit::increase_nofile_limit(16_384) {
         tracing::warn!("cannot raise the limit of open files: {error}");
@@ -24,7 +30,11 @@ pub(super) async fn run(global: &Global, output: Output, args: ServeArgs) -> any
     let vtq = on_demand(global)?;
     let served = WebServer::bind(&vtq, args.listen, &args.page).await?;
     output.remark(&format!("{}: open {}   (Ctrl-C to stop)", vtq.redacted(), served.link));
-    served.run().await?;
+    let stop = async {
+        interrupt.requested(1).await;
+        output.remark("stopping after the accepted requests; signal again to exit immediately");
+    };
+    served.run(stop).await?;
     Ok(Exit::Done)
 }
 

@@ -52,6 +52,11 @@ impl WebServer {
             page = page.private_metrics();
         }
         if let Some(header) = &args.user_header {
+            if args.host.is_empty() {
+                tracing::warn!(
+                    "--user-header has no effect without --host: add the proxy's public host name"
+                );
+            }
             let networks = args.trusted_proxy.clone();
             let is_proxy = move |peer: IpAddr| match networks.is_empty() {
                 true => peer.is_loopback(),
@@ -71,10 +76,9 @@ impl WebServer {
         self
     }
 
-    /// Serves requests until the future is dropped.
-    pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let service = self.page.router().into_make_service_with_connect_info::<SocketAddr>();
-        axum::serve(self.listener, service).await.context("cannot serve the web UI")
+    /// Serves requests until `stop` completes, and then finishes the accepted ones.
+    pub(crate) async fn run(self, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+        self.page.serve(self.listener, stop).await.context("cannot serve the web UI")
     }
 }
 

@@ -58,7 +58,7 @@ const PUBLIC: &[&str] = &[
     "outage.from", "outage.to", "ready_at", "reported_at", "retry_until", "since", "started_at", "until", "visible_at", "vt",
     // What vtq or an operator has written.
     "batch", "cron", "findings.code", "findings.object", "findings.remedy", "findings.says", "findings.severity",
-    "health.detail", "pause_reason", "queues.error", "timezone",
+    "health.detail", "pause_reason", "queues.error", "schedules.error", "timezone",
 ];
 
 /// Classifies a key of the object that is the value of `parent`, or an item of it. An unknown key counts as a payload.

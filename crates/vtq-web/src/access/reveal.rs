@@ -42,6 +42,11 @@ impl Reveal<'_> {
         Some(json)
     }
 
+    /// Returns whether the caller may see the sentence `why` of this result of `vtq.explain`.
+    pub(crate) fn allows_explanation(self, facts: &Value) -> bool {
+        quotable(facts).is_none_or(|field| self.allows(field))
+    }
+
     /// Sets each value of a document to null that the caller may not see, such as the keys in `vtq.explain`.
     ///
     /// A key that `fields.rs` does not list needs the scope `read`, and its secrets are masked.
@@ -51,7 +56,9 @@ impl Reveal<'_> {
     }
 
     fn screen(self, parent: &str, value: &mut Value) {
-        let quotable = quotable(value);
+        let is_explained = value["why"].is_null()
+            || classify(parent, "why") != Class::Explanation
+            || self.allows_explanation(value);
         let entries = match value {
             Value::Array(items) => return items.iter_mut().for_each(|item| self.screen(parent, item)),
             Value::Object(entries) => entries,
@@ -61,7 +68,7 @@ impl Reveal<'_> {
             match classify(parent, key) {
                 Class::Public => self.screen(key, value),
                 Class::Settings => {}
-                Class::Explanation if quotable.is_none_or(|field| self.allows(field)) => {}
+                Class::Explanation if is_explained => {}
                 Class::Explanation => *value = Value::Null,
                 Class::Stored(field) => {
                     let json = value.to_string();

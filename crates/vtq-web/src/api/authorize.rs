@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, Entry, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use vtq::Queue;
 use vtq::admin::Scope;
 
 use super::Api;
 use super::problem::Problem;
 use crate::access::{Access, Caller};
-use crate::auth::{basic_password, bearer};
+use crate::auth::{Challenge, basic_password, bearer};
 
 /// An authorized request for the queue in its path.
 #[derive(Clone)]
@@ -27,6 +28,11 @@ pub(super) struct Target {
 impl Target {
     pub(super) fn name(&self) -> &str {
         self.queue.name().as_str()
+    }
+
+    /// The token that the caller presented.
+    pub(super) fn secret(&self) -> Option<&str> {
+        self.secret.as_deref()
     }
 
     /// Verifies the token again, because it may have been revoked during a long poll.
@@ -51,18 +57,34 @@ pub(super) async fn check(
     State((api, scope)): State<(Arc<Api>, Scope)>,
     request: Request,
     next: Next,
-) -> Result<Response, Problem> {
+) -> Response {
+    // Some webhook sources send their password only after a challenge. Browsers are not challenged, because they would
+    // ask for the password and then add it to the requests of other sites.
+    let offers_basic = scope == Scope::Send && !request.headers().contains_key(ORIGIN);
+    let mut response = run(&api, scope, request, next).await.into_response();
+    if offers_basic
+        && response.status() == StatusCode::UNAUTHORIZED
+        && let Entry::Occupied(mut challenges) = response.headers_mut().entry(WWW_AUTHENTICATE)
+    {
+        // Some clients read only the first challenge.
+        let bearer = challenges.insert(HeaderValue::from_static(r#"Basic realm="vtq""#));
+        challenges.append(bearer);
+    }
+    response
+}
+
+async fn run(api: &Api, scope: Scope, request: Request, next: Next) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let headers = &parts.headers;
     let secret: Option<Arc<str>> =
         bearer(headers).map(Into::into).or_else(|| basic_password(headers).map(Into::into));
     let is_open = scope == Scope::View && !api.auth.options.is_private && api.guard.is_allowed_host(headers);
     let caller = match &secret {
-        Some(secret) => Some(identify(&api, secret).await?),
+        Some(secret) => Some(identify(api, secret).await?),
         None if is_open && !headers.contains_key(AUTHORIZATION) => None,
         None => {
             let detail = format!("send a token with the scope {scope} as `Authorization: Bearer TOKEN`");
-            return Err(Problem::unauthorized(detail));
+            return Err(Problem::unauthorized(Challenge::MissingToken, detail));
         }
     };
     let access = api.auth.access(caller, &format!("{}{}", super::PATH, parts.uri.path()), None);
@@ -81,8 +103,7 @@ pub(super) async fn check(
 }
 
 async fn identify(api: &Api, secret: &str) -> Result<Arc<Caller>, Problem> {
-    api.auth
-        .token(secret)
-        .await?
-        .ok_or_else(|| Problem::unauthorized("the token is invalid or has been revoked"))
+    api.auth.token(secret).await?.ok_or_else(|| {
+        Problem::unauthorized(Challenge::InvalidToken, "the token is invalid or has been revoked")
+    })
 }

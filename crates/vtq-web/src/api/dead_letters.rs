@@ -8,14 +8,14 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
-use vtq::KIND_HEADER;
 use vtq::admin::{RedriveFilter, RedriveOptions, Scope, Undo};
+use vtq::{KIND_HEADER, Reason};
 
 use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam, optional_seconds, query, set, within};
 use super::problem::Problem;
-use crate::access::Field;
+use crate::access::{Field, Recorded};
 
 const MAX_LISTED: u16 = 1_000;
 const MAX_CHANGED: u16 = 10_000;
@@ -52,6 +52,12 @@ impl DeadLetterFilter {
             && !target.access.reveal(target.name(), &[]).allows(Field::Key)
         {
             target.access.require(Scope::Read, target.name())?;
+        }
+        if let Some(reason) = self.reason.as_deref().filter(|reason| !Reason::NAMES.contains(reason)) {
+            let names = Reason::NAMES.join(", ");
+            return Err(Problem::invalid(format!(
+                "reason {reason:?} is not known: it must be one of {names}"
+            )));
         }
         if let Some(ids) = ids {
             within("the number of msg_ids", ids.len(), 1..=MAX_CHANGED.into())?;
@@ -144,14 +150,22 @@ fn parse_cursor(cursor: &str) -> Result<(DateTime<Utc>, i64), Problem> {
         .ok_or_else(|| Problem::invalid(format!("cursor {cursor:?} is not the next_cursor of a page")))
 }
 
+/// The dead letters that a change applies to.
+struct Selection {
+    filter: RedriveFilter,
+    limit: u16,
+    /// Identifies the operation for an undo.
+    began_at: DateTime<Utc>,
+    recorded: Recorded,
+}
+
 /// Validates the selection of a change, and records the change.
 async fn select(
+    api: &Api,
     target: &Target,
     action: &'static str,
-    filter: Option<DeadLetterFilter>,
-    ids: Option<Vec<i64>>,
-    limit: Option<u16>,
-) -> Result<(RedriveFilter, u16), Problem> {
+    (filter, ids, limit): (Option<DeadLetterFilter>, Option<Vec<i64>>, Option<u16>),
+) -> Result<Selection, Problem> {
     let limit =
         within("limit", limit.unwrap_or(if ids.is_some() { MAX_CHANGED } else { 1_000 }), 1..=MAX_CHANGED)?;
     let filter = filter.unwrap_or_default();
@@ -166,9 +180,10 @@ async fn select(
         }
     }
     let filter = filter.convert(target, ids.as_deref())?;
-    let details = json!({ "filter": given, "limit": limit });
-    target.access.act(action, target.name(), &ids.unwrap_or_default(), details).await?;
-    Ok((filter, limit))
+    let began_at = api.vtq.now().await?;
+    let details = json!({ "filter": given, "limit": limit, "act": began_at.timestamp_micros() });
+    let recorded = target.access.act(action, target.name(), &ids.unwrap_or_default(), details).await?;
+    Ok(Selection { filter, limit, began_at, recorded })
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -207,10 +222,11 @@ pub(super) async fn retry_dead_letters(
     Json(request): Json<RetryRequest>,
 ) -> Result<Json<Retried>, Problem> {
     let delay = optional_seconds("delay_seconds", request.delay_seconds)?;
-    let (filter, limit) =
-        select(&target, "dlq_retry", request.filter, request.msg_ids, request.limit).await?;
-    let options = set(RedriveOptions::new(), delay, RedriveOptions::delay);
+    let Selection { filter, limit, began_at, recorded } =
+        select(&api, &target, "dlq_retry", (request.filter, request.msg_ids, request.limit)).await?;
+    let options = set(RedriveOptions::new().together(began_at), delay, RedriveOptions::delay);
     let retried = target.queue.redrive_with(limit, &filter, &options).await?;
+    recorded.complete(json!({ "changed": retried.ids.len() })).await;
     api.watch.invalidate();
     api.long_polls.wake(target.name());
     Ok(Json(Retried { msg_ids: retried.ids, skipped: retried.taken }))
@@ -252,9 +268,10 @@ pub(super) async fn purge_dead_letters(
         let detail = format!("nothing was purged: confirm must be the queue's name, \"{}\"", target.name());
         return Err(Problem::invalid(detail));
     }
-    let (filter, limit) =
-        select(&target, "dlq_purge", request.filter, request.msg_ids, request.limit).await?;
-    let purged = target.queue.dlq_purge_all(&filter, limit, Undo::Alone).await?;
+    let Selection { filter, limit, began_at, recorded } =
+        select(&api, &target, "dlq_purge", (request.filter, request.msg_ids, request.limit)).await?;
+    let purged = target.queue.dlq_purge_all(&filter, limit, Undo::Together(began_at)).await?;
+    recorded.complete(json!({ "changed": purged })).await;
     api.watch.invalidate();
     Ok(Json(Purged { purged }))
 }

@@ -40,17 +40,29 @@ pub(super) struct MessageParam {
     pub(super) msg_id: i64,
 }
 
-/// The text of a body that is within the limits.
+/// A body that is within the limit on size.
+pub(super) struct Bytes(pub(super) Vec<u8>);
+
+impl<S: Sync> FromRequest<S> for Bytes {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
+        let read = tokio::time::timeout(BODY_TIMEOUT, read_body(request)).await.map_err(|_| {
+            let detail = format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs());
+            Problem::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", detail)
+        })?;
+        read.map(Self)
+    }
+}
+
+/// The text of a body that is within the limits for JSON.
 pub(super) struct Text(pub(super) String);
 
 impl<S: Sync> FromRequest<S> for Text {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        let bytes = tokio::time::timeout(BODY_TIMEOUT, read_body(request)).await.map_err(|_| {
-            let detail = format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs());
-            Problem::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", detail)
-        })??;
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let Bytes(bytes) = Bytes::from_request(request, state).await?;
         if depth(&bytes) > MAX_DEPTH {
             let detail = format!("the body has more than {MAX_DEPTH} levels of nested arrays and objects");
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_deep", detail));
@@ -108,16 +120,21 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         let Text(text) = Text::from_request(request, state).await?;
-        let text = if matches!(text.trim(), "" | "null") { "{}" } else { &text };
-        if !text.trim_start().starts_with('{') {
-            return Err(Problem::invalid("the body must be a JSON object"));
-        }
-        let invalid = |error: &dyn std::fmt::Display| Problem::invalid(format!("invalid body: {error}"));
-        let mut parser = serde_json::Deserializer::from_str(text);
-        let value = serde_path_to_error::deserialize(&mut parser).map_err(|error| invalid(&error))?;
-        parser.end().map_err(|error| invalid(&error))?;
-        Ok(Self(value))
+        parse(&text).map(Self)
     }
+}
+
+/// Parses a body as [`Json`] does.
+pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
+    let text = if matches!(text.trim(), "" | "null") { "{}" } else { text };
+    if !text.trim_start().starts_with('{') {
+        return Err(Problem::invalid("the body must be a JSON object"));
+    }
+    let invalid = |error: &dyn std::fmt::Display| Problem::invalid(format!("invalid body: {error}"));
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let value = serde_path_to_error::deserialize(&mut parser).map_err(|error| invalid(&error))?;
+    parser.end().map_err(|error| invalid(&error))?;
+    Ok(value)
 }
 
 impl<T: Serialize> IntoResponse for Json<T> {

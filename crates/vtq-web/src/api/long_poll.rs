@@ -9,10 +9,12 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::extract::within;
 use super::problem::Problem;
 use crate::lock;
+use crate::shutdown::StopWaiting;
 
 pub(super) const MAX_LONG_POLLS: usize = 2_000;
 const MAX_WAIT_SECONDS: f64 = 60.0;
@@ -44,6 +46,8 @@ struct Waiters {
 /// Permission to wait until a deadline.
 pub(super) struct Slot<'a> {
     pub(super) deadline: Instant,
+    /// Ends the wait before the deadline.
+    pub(super) stop: CancellationToken,
     _permit: SemaphorePermit<'a>,
 }
 
@@ -55,7 +59,11 @@ impl Default for LongPolls {
 
 impl LongPolls {
     /// Reserves a slot, unless the request does not want to wait.
-    pub(super) fn reserve(&self, wait_seconds: Option<f64>) -> Result<Option<Slot<'_>>, Problem> {
+    pub(super) fn reserve(
+        &self,
+        wait_seconds: Option<f64>,
+        StopWaiting(stop): StopWaiting,
+    ) -> Result<Option<Slot<'_>>, Problem> {
         let seconds = within("wait_seconds", wait_seconds.unwrap_or(0.0), 0.0..=MAX_WAIT_SECONDS)?;
         if seconds == 0.0 {
             return Ok(None);
@@ -64,10 +72,10 @@ impl LongPolls {
             let detail = format!("this server already has {MAX_LONG_POLLS} long polls; try again later");
             Problem::new(StatusCode::TOO_MANY_REQUESTS, "too_many_long_polls", detail)
         })?;
-        Ok(Some(Slot { deadline: Instant::now() + Duration::from_secs_f64(seconds), _permit: permit }))
+        Ok(Some(Slot { deadline: Instant::now() + Duration::from_secs_f64(seconds), stop, _permit: permit }))
     }
 
-    /// Repeats `read` until it returns something or the deadline passes. The deadline never interrupts a read.
+    /// Repeats `read` until it returns something or the wait ends. The end of the wait never interrupts a read.
     pub(super) async fn poll<T, F>(
         &self,
         queue: &str,
@@ -79,6 +87,9 @@ impl LongPolls {
     {
         let waiters = self.waiters(queue);
         let read = || async {
+            if slot.stop.is_cancelled() {
+                return Ok(Vec::new());
+            }
             let found = read().await?;
             waiters.is_idle.store(found.is_empty(), Ordering::Relaxed);
             Ok::<_, Problem>(found)
@@ -91,14 +102,16 @@ impl LongPolls {
             }
         }
         drop(permit);
-        let Ok(_turn) = timeout_at(slot.deadline, waiters.turn.lock()).await else { return Ok(Vec::new()) };
+        let turn = slot.stop.run_until_cancelled(waiters.turn.lock());
+        let Ok(Some(_turn)) = timeout_at(slot.deadline, turn).await else { return Ok(Vec::new()) };
         loop {
             let found = read().await?;
             let remaining = slot.deadline.saturating_duration_since(Instant::now());
-            if !found.is_empty() || remaining.is_zero() {
+            if !found.is_empty() || remaining.is_zero() || slot.stop.is_cancelled() {
                 return Ok(found);
             }
-            let _ = timeout(self.interval().min(remaining), waiters.wake_up.notified()).await;
+            let woken = slot.stop.run_until_cancelled(waiters.wake_up.notified());
+            let _ = timeout(self.interval().min(remaining), woken).await;
         }
     }
 

@@ -28,7 +28,7 @@ pub(super) struct Message {
     explanation: Option<String>,
     /// Present if the message has headers and the token has the scope `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<HashMap<String, Value>>)]
     headers: Option<Box<RawValue>>,
     /// Present if the token has the scope `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,8 +81,8 @@ pub(super) async fn get_message(
 ) -> Result<Json<Message>, Problem> {
     let (queue, ids) = (target.name(), [msg_id]);
     let reveal = target.access.reveal(queue, &ids);
-    let facts = target.queue.explain(msg_id).await?;
-    let facts: Facts = serde_json::from_str(facts.get()).map_err(|error| {
+    let explained = target.queue.explain(msg_id).await?;
+    let facts: Facts = serde_json::from_str(explained.get()).map_err(|error| {
         tracing::warn!("cannot decode the explanation of message {queue}/{msg_id}: {:?}", error.classify());
         Problem::internal()
     })?;
@@ -117,7 +117,9 @@ pub(super) async fn get_message(
         enqueued_at: facts.enqueued_at,
         next_at: facts.next_at,
         attempts: attempts.collect(),
-        explanation: may_read.then_some(facts.why),
+        explanation: may_read.then_some(facts.why).filter(|_| {
+            reveal.allows_explanation(&serde_json::from_str(explained.get()).unwrap_or_default())
+        }),
         headers: headers.flatten().filter(|json| reveal.exact(Field::Headers, json.get()).is_some()),
         payload: payload.filter(|json| reveal.exact(Field::Payload, json.get()).is_some()),
     }))

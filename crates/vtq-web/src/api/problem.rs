@@ -9,13 +9,14 @@ use utoipa::openapi::{Content, Ref, ResponseBuilder};
 use vtq::{Error, ErrorKind};
 
 use crate::access::Denied;
+use crate::auth::Challenge;
 use crate::query_error::QueryError;
 
 const CONTENT_TYPE: &str = "application/problem+json";
 
 /// An error.
 #[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Problem {
+pub(crate) struct Problem {
     /// Always `about:blank`.
     r#type: &'static str,
     /// The name of the HTTP status.
@@ -29,6 +30,8 @@ pub(super) struct Problem {
     /// In a bulk send, the zero-based position of the message that caused the error.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<usize>,
+    #[serde(skip)]
+    challenge: Option<Challenge>,
 }
 
 impl Problem {
@@ -41,6 +44,7 @@ impl Problem {
             code,
             detail: detail.into(),
             index: None,
+            challenge: None,
         }
     }
 
@@ -48,11 +52,16 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "invalid_request", detail)
     }
 
-    pub(super) fn unauthorized(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "unauthorized", detail)
+    pub(super) fn unauthorized(challenge: Challenge, detail: impl Into<String>) -> Self {
+        Self { challenge: Some(challenge), ..Self::new(StatusCode::UNAUTHORIZED, "unauthorized", detail) }
     }
 
-    pub(super) fn internal() -> Self {
+    pub(crate) fn stopped() -> Self {
+        let detail = "the server stopped before the request finished, and it may have taken effect";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", detail)
+    }
+
+    pub(crate) fn internal() -> Self {
         let detail = "the request failed; the server's log has the cause";
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", detail)
     }
@@ -109,7 +118,8 @@ impl From<Error> for Problem {
 
 impl From<Denied> for Problem {
     fn from(denied: Denied) -> Self {
-        Self::new(StatusCode::FORBIDDEN, "forbidden", denied.to_string())
+        let challenge = Some(Challenge::InsufficientScope(denied.scope));
+        Self { challenge, ..Self::new(StatusCode::FORBIDDEN, "forbidden", denied.to_string()) }
     }
 }
 
@@ -118,12 +128,12 @@ impl IntoResponse for Problem {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let body = serde_json::to_vec(&self).unwrap_or_default();
         let mut response = (status, [(header::CONTENT_TYPE, CONTENT_TYPE)], body).into_response();
-        let (name, value) = match status {
-            StatusCode::UNAUTHORIZED => (header::WWW_AUTHENTICATE, "Bearer"),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (header::RETRY_AFTER, "1"),
-            _ => return response,
-        };
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
+        if let Some(challenge) = self.challenge {
+            challenge.add_to(response.headers_mut());
+        }
+        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
         response
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::Uri;
 use chrono::{DateTime, Utc};
@@ -15,6 +16,7 @@ use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, query};
 use super::problem::Problem;
 use crate::access::Field;
+use crate::shutdown::StopWaiting;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -54,16 +56,18 @@ pub(super) async fn get_result(
     State(api): State<Arc<Api>>,
     target: Target,
     Path(MessageParam { msg_id }): Path<MessageParam>,
+    Extension(stop): Extension<StopWaiting>,
     uri: Uri,
 ) -> Result<Json<JobResult>, Problem> {
     let Wait { wait_seconds } = query(&uri, |_| true)?;
-    let found = match api.long_polls.reserve(wait_seconds)? {
-        Some(slot) => {
-            let remaining = slot.deadline.saturating_duration_since(Instant::now());
-            let found = target.queue.wait_for_result(msg_id, remaining).await?;
-            target.reauthorize(&api).await?;
-            found
-        }
+    let mut found = None;
+    if let Some(slot) = api.long_polls.reserve(wait_seconds, stop)? {
+        let remaining = slot.deadline.saturating_duration_since(Instant::now());
+        found = slot.stop.run_until_cancelled(target.queue.wait_for_result(msg_id, remaining)).await;
+        target.reauthorize(&api).await?;
+    }
+    let found = match found {
+        Some(found) => found?,
         None => target.queue.results(&[msg_id]).await?.pop().ok_or_else(Problem::internal)?,
     };
     let ids = [msg_id];

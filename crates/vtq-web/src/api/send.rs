@@ -1,5 +1,6 @@
 //! Sends messages.
 
+mod idempotency;
 mod options;
 
 use std::sync::Arc;
@@ -8,20 +9,19 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use utoipa::{IntoParams, ToSchema};
 use vtq::batch::BATCH_HEADER;
 use vtq::{KIND_HEADER, Outgoing, SendOutcome, SendReport};
 
+use self::idempotency::{Idempotency, IdempotencyParam};
 use self::options::SendOptions;
 use super::Api;
 use super::authorize::Target;
-use super::extract::{Json, QueueParam, Text, query, set, within};
+use super::extract::{Json, QueueParam, Text, parse, query, set, within};
 use super::problem::Problem;
 
 const MAX_BULK_MESSAGES: usize = 10_000;
-/// How long an idempotency key stays in use after its message succeeds, unless the request sets another time.
-const IDEMPOTENCY_SECONDS: f64 = 24.0 * 3600.0;
 
 /// A message of a bulk send.
 #[derive(Deserialize, ToSchema)]
@@ -32,7 +32,7 @@ struct NewMessage {
     payload: Box<RawValue>,
     /// The job kind, which selects a worker's handler.
     kind: Option<String>,
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<HashMap<String, Value>>)]
     headers: Option<Map<String, Value>>,
     unique_key: Option<String>,
     group_key: Option<String>,
@@ -40,7 +40,11 @@ struct NewMessage {
 }
 
 impl NewMessage {
-    fn convert(self, target: &Target, idempotency_key: Option<String>) -> Result<Outgoing, Problem> {
+    fn names_batch(&self) -> bool {
+        self.headers.as_ref().is_some_and(|headers| headers.contains_key(BATCH_HEADER))
+    }
+
+    fn convert(self, idempotency_key: Option<String>) -> Result<Outgoing, Problem> {
         if idempotency_key.is_some() && self.unique_key.is_some() {
             return Err(Problem::invalid(
                 "Idempotency-Key sets the unique key, so unique_key must be omitted",
@@ -48,14 +52,6 @@ impl NewMessage {
         }
         let mut message = Outgoing::new(&self.payload)?;
         let mut headers = self.headers.unwrap_or_default();
-        // A member can keep its batch from succeeding, and the batch may belong to other queues.
-        if target.access.queues().is_some() && headers.contains_key(BATCH_HEADER) {
-            let detail = format!(
-                "token \"{}\" is limited to queues, so it may not set the header {BATCH_HEADER}",
-                target.access.name()
-            );
-            return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail));
-        }
         headers.extend(self.kind.map(|kind| (KIND_HEADER.to_owned(), kind.into())));
         if !headers.is_empty() {
             message = message.headers(&headers)?;
@@ -75,7 +71,7 @@ pub(super) struct SendRequest {
     payload: Box<RawValue>,
     /// The job kind, which selects a worker's handler.
     kind: Option<String>,
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<HashMap<String, Value>>)]
     headers: Option<Map<String, Value>>,
     /// At most one queued message has this key.
     unique_key: Option<String>,
@@ -114,54 +110,75 @@ pub(super) struct BulkSent {
     messages: Vec<Sent>,
 }
 
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-struct Idempotency {
-    /// Makes a repeated request return the same messages. It becomes their unique key, and stays in use for 24 hours after
-    /// they succeed.
-    #[param(rename = "Idempotency-Key", min_length = 1, max_length = 255, nullable = false)]
-    key: Option<String>,
+/// The send of any route, in one form.
+struct Submission {
+    messages: Vec<NewMessage>,
+    options: SendOptions,
+    idempotency: Option<Idempotency>,
+    is_bulk: bool,
 }
 
-impl Idempotency {
-    fn of(headers: &HeaderMap) -> Result<Self, Problem> {
-        let Some(value) = headers.get("idempotency-key") else { return Ok(Self { key: None }) };
-        let key = value.to_str().ok().filter(|key| (1..=255).contains(&key.len()));
-        let key = key
-            .ok_or_else(|| Problem::invalid("Idempotency-Key must be 1 to 255 printable ASCII characters"))?;
-        Ok(Self { key: Some(key.to_owned()) })
-    }
-
-    fn options(&self, options: Option<SendOptions>) -> Result<vtq::SendOptions, Problem> {
-        let mut options = options.unwrap_or_default();
-        if self.key.is_some() {
-            options.unique_for_seconds.get_or_insert(IDEMPOTENCY_SECONDS);
+impl Submission {
+    async fn send(self, api: &Api, target: &Target) -> Result<(StatusCode, Vec<Sent>), Problem> {
+        let Self { messages, mut options, idempotency, is_bulk } = self;
+        if options.batch_id.is_some() || messages.iter().any(NewMessage::names_batch) {
+            target.access.require_for_batch_members()?;
         }
-        options.convert()
+        if idempotency.is_some() {
+            options.unique_for_seconds.get_or_insert(idempotency::RETENTION_SECONDS);
+        }
+        let options = options.convert()?;
+        let key = idempotency.as_ref().map(|idempotency| idempotency.key.as_str());
+        let convert = |(index, message): (usize, NewMessage)| match is_bulk {
+            // The braces are a tag, which keeps the keys on one shard.
+            true => message
+                .convert(key.map(|key| format!("{{{key}}}:{index}")))
+                .map_err(|problem| problem.at(index)),
+            false => message.convert(key.map(str::to_owned)),
+        };
+        let messages: Vec<Outgoing> =
+            messages.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
+        let reports = match (idempotency, messages.as_slice()) {
+            (Some(idempotency), _) => idempotency.send(&target.queue, &messages, &options).await?,
+            (None, [only]) if !is_bulk => vec![target.queue.send_report(only, &options).await?],
+            (None, _) => target.queue.send_batch_report(&messages, &options).await?,
+        };
+        Ok((announce(api, target, &reports).await, reports.iter().map(Sent::from).collect()))
     }
 }
 
 /// Send a message
 #[utoipa::path(
-    post, path = "/queues/{queue}/messages", tag = "Sending", params(QueueParam, Idempotency), request_body = SendRequest,
+    post, path = "/queues/{queue}/messages", tag = "Sending", params(QueueParam, IdempotencyParam), request_body = SendRequest,
     responses(
         (status = 201, description = "A message was created.", body = Sent),
         (status = 200, description = "The unique key was in use, so no message was created.", body = Sent),
+        (status = 422, description = "The idempotency key is in use for another request."),
     ),
 )]
 pub(super) async fn send(
     State(api): State<Arc<Api>>,
     target: Target,
     headers: HeaderMap,
-    Json(request): Json<SendRequest>,
+    Text(body): Text,
 ) -> Result<(StatusCode, Json<Sent>), Problem> {
-    let idempotency = Idempotency::of(&headers)?;
-    let SendRequest { payload, kind, headers, unique_key, group_key, exclusive_key, options } = request;
-    let options = idempotency.options(options)?;
-    let message = NewMessage { payload, kind, headers, unique_key, group_key, exclusive_key };
-    let message = message.convert(&target, idempotency.key)?;
-    let report = target.queue.send_report(&message, &options).await?;
-    Ok((announce(&api, &target, &[report]).await, Json(Sent::from(&report))))
+    let SendRequest { payload, kind, headers: own_headers, unique_key, group_key, exclusive_key, options } =
+        parse(&body)?;
+    let submission = Submission {
+        messages: vec![NewMessage {
+            payload,
+            kind,
+            headers: own_headers,
+            unique_key,
+            group_key,
+            exclusive_key,
+        }],
+        options: options.unwrap_or_default(),
+        idempotency: Idempotency::of(&headers, &body)?,
+        is_bulk: false,
+    };
+    let (status, mut sent) = submission.send(&api, &target).await?;
+    Ok((status, Json(sent.pop().ok_or_else(Problem::internal)?)))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -175,13 +192,14 @@ struct RawParams {
 
 /// Send the body as a message
 ///
-/// The complete body becomes the payload. Use this for webhook sources, which cannot wrap their events.
+/// The body must be JSON, and becomes the payload. To keep the exact bytes and the HTTP headers, use `/webhooks`.
 #[utoipa::path(
-    post, path = "/queues/{queue}/messages/raw", tag = "Sending", params(QueueParam, Idempotency, RawParams),
+    post, path = "/queues/{queue}/messages/raw", tag = "Sending", params(QueueParam, IdempotencyParam, RawParams),
     request_body(content = Value, content_type = "application/json"),
     responses(
         (status = 201, description = "A message was created.", body = Sent),
         (status = 200, description = "The idempotency key was in use, so no message was created.", body = Sent),
+        (status = 422, description = "The idempotency key is in use for another request."),
     ),
 )]
 pub(super) async fn send_raw(
@@ -195,51 +213,38 @@ pub(super) async fn send_raw(
     let RawParams { kind } = query(&uri, |key| key == "kind")?;
     let payload = RawValue::from_string(body)
         .map_err(|error| Problem::invalid(format!("the body is not JSON: {error}")))?;
-    let request = SendRequest {
-        payload,
-        kind,
-        headers: None,
-        unique_key: None,
-        group_key: None,
-        exclusive_key: None,
-        options: None,
-    };
-    send(api, target, headers, Json(request)).await
+    let kind = kind.map(|kind| format!(r#", "kind": {}"#, json!(kind))).unwrap_or_default();
+    send(api, target, headers, Text(format!(r#"{{"payload": {payload}{kind}}}"#))).await
 }
 
 /// Send many messages
 ///
 /// The send is atomic: if one message is invalid, none is sent.
 #[utoipa::path(
-    post, path = "/queues/{queue}/messages/bulk", tag = "Sending", params(QueueParam, Idempotency), request_body = BulkRequest,
+    post, path = "/queues/{queue}/messages/bulk", tag = "Sending", params(QueueParam, IdempotencyParam), request_body = BulkRequest,
     responses(
         (status = 201, description = "At least one message was created.", body = BulkSent),
         (status = 200, description = "All unique keys were in use, so no message was created.", body = BulkSent),
+        (status = 422, description = "The idempotency key is in use for another request."),
     ),
 )]
 pub(super) async fn send_bulk(
     State(api): State<Arc<Api>>,
     target: Target,
     headers: HeaderMap,
-    Json(request): Json<BulkRequest>,
+    Text(body): Text,
 ) -> Result<(StatusCode, Json<BulkSent>), Problem> {
-    within("the number of messages", request.messages.len(), 1..=MAX_BULK_MESSAGES)?;
-    let idempotency = Idempotency::of(&headers)?;
-    let options = idempotency.options(request.options)?;
-    let convert = |(index, message): (usize, NewMessage)| {
-        // The braces are a tag, which keeps the keys on one shard.
-        let key = idempotency.key.as_ref().map(|key| format!("{{{key}}}:{index}"));
-        message.convert(&target, key).map_err(|problem| problem.at(index))
-    };
-    let messages: Vec<Outgoing> =
-        request.messages.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
-    let reports = target.queue.send_batch_report(&messages, &options).await?;
-    let sent = BulkSent { messages: reports.iter().map(Sent::from).collect() };
-    Ok((announce(&api, &target, &reports).await, Json(sent)))
+    let BulkRequest { messages, options } = parse(&body)?;
+    within("the number of messages", messages.len(), 1..=MAX_BULK_MESSAGES)?;
+    let idempotency = Idempotency::of(&headers, &body)?;
+    let submission =
+        Submission { messages, options: options.unwrap_or_default(), idempotency, is_bulk: true };
+    let (status, messages) = submission.send(&api, &target).await?;
+    Ok((status, Json(BulkSent { messages })))
 }
 
 /// Wakes a waiting reader, records the send, and returns its status.
-async fn announce(api: &Api, target: &Target, reports: &[SendReport]) -> StatusCode {
+pub(super) async fn announce(api: &Api, target: &Target, reports: &[SendReport]) -> StatusCode {
     api.long_polls.wake(target.name());
     let stored = reports.iter().filter(|report| report.outcome != SendOutcome::Skipped);
     target

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::response::Response;
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -14,7 +16,9 @@ use vtq::{Failure, Fate, Lease, Message, Queue, ReadOptions, Reason, Settled};
 use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, Path, QueueParam, optional_seconds, seconds, set, within};
+use super::handover::Handover;
 use super::problem::Problem;
+use crate::shutdown::StopWaiting;
 
 const MAX_READ_MESSAGES: usize = 100;
 
@@ -47,7 +51,7 @@ struct Delivery {
     visible_at: DateTime<Utc>,
     /// The time limit of this attempt, which the client must enforce.
     timeout_seconds: Option<f64>,
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<HashMap<String, Value>>)]
     headers: Option<Box<RawValue>>,
     #[schema(value_type = Value)]
     payload: Box<RawValue>,
@@ -88,8 +92,9 @@ pub(super) struct Deliveries {
 pub(super) async fn read(
     State(api): State<Arc<Api>>,
     target: Target,
+    Extension(stop): Extension<StopWaiting>,
     Json(request): Json<ReadRequest>,
-) -> Result<Json<Deliveries>, Problem> {
+) -> Result<Response, Problem> {
     let options = ReadOptions::new().qty(within("limit", request.limit.unwrap_or(1), 1..=MAX_READ_MESSAGES)?);
     let timeout = optional_seconds("visibility_timeout_seconds", request.visibility_timeout_seconds)?;
     let options = set(options, timeout, ReadOptions::visibility_timeout);
@@ -97,13 +102,15 @@ pub(super) async fn read(
         target.reauthorize(&api).await?;
         Ok(target.queue.read_any_shard(&options).await?)
     };
-    let messages = match api.long_polls.reserve(request.wait_seconds)? {
+    let messages = match api.long_polls.reserve(request.wait_seconds, stop)? {
         Some(slot) => api.long_polls.poll(target.name(), &slot, read).await?,
         None => read().await?,
     };
+    let handover = Handover::begin(&api, &target, messages.iter().map(|message| message.lease).collect());
     let ids: Vec<i64> = messages.iter().map(Message::id).collect();
     target.access.record_traffic("read", target.name(), &ids).await;
-    Ok(Json(Deliveries { messages: messages.into_iter().map(Delivery::from).collect() }))
+    let deliveries = Deliveries { messages: messages.into_iter().map(Delivery::from).collect() };
+    Ok(handover.respond(serde_json::to_vec(&deliveries).map_err(|_| Problem::internal())?))
 }
 
 #[derive(Deserialize, IntoParams)]

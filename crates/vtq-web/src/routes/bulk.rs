@@ -67,21 +67,15 @@ pub(super) async fn apply(
     Form(params): Form<Params>,
 ) -> Result<Response, Rejection> {
     let search = authorize(&visitor, queue, &params)?;
-    // The work runs in a separate task, so that it continues if the visitor or a proxy closes the connection.
-    let work = tokio::spawn(async move {
-        match params.get("do") {
-            Some("undo") => undo(&watch, &visitor, &search, &params).await,
-            _ => change(&watch, &visitor, &search, &params).await,
-        }
-    });
-    work.await.unwrap_or_else(|error| Err(stopped(&error.to_string())))
+    match params.get("do") {
+        Some("undo") => undo(&watch, &visitor, &search, &params).await,
+        _ => change(&watch, &visitor, &search, &params).await,
+    }
 }
 
 /// Reads the search, if the visitor may use its filters and make changes.
 fn authorize(visitor: &Visitor, queue: Option<Path<String>>, params: &Params) -> Result<Search, Rejection> {
-    if !visitor.rights.may_act {
-        return Err(Rejection::forbidden());
-    }
+    visitor.access.require_scope(Scope::Operate)?;
     let mut search = Search::read(params);
     search.queue = queue.map(|Path(name)| name).or(search.queue);
     check_filters(&search, visitor)?;
@@ -141,11 +135,10 @@ async fn change(
         }
         let details =
             json!({ "filter": search.for_audit(), "to": operation.target(), "act": now.timestamp_micros() });
-        visitor.access.act(operation.audit_name(search), name, ids, details).await?;
-        operation
-            .apply(queue, filter, now, &mut tally)
-            .await
-            .map_err(|error| failed(watch, error, &tally))?;
+        let recorded = visitor.access.act(operation.audit_name(search), name, ids, details).await?;
+        let applied = operation.apply(queue, filter, now, &mut tally).await;
+        recorded.complete(json!({ "changed": tally.changed - before })).await;
+        applied.map_err(|error| failed(watch, error, &tally))?;
         changed_in.extend((tally.changed > before).then_some(name));
     }
     let selected: u64 = targets.iter().map(|target| target.ids.len() as u64).sum();

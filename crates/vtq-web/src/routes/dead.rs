@@ -12,6 +12,8 @@ use vtq::admin::{Exact, RedriveFilter, RedriveStatus};
 use super::queue::may_act;
 use super::{Rejection, done, render};
 use crate::redrive::{Redrive, Rest, Trial, filter_for};
+use crate::search::bulk::{Operation, Tally};
+use crate::search::criteria::Filter;
 use crate::view::Visitor;
 use crate::view::dead::{self, PageData};
 use crate::watch::Watch;
@@ -75,9 +77,13 @@ pub(super) async fn purge(
         let command = format!("vtq dlq purge {name} --cause {}", purge.cause);
         return Err(Rejection::new(StatusCode::CONFLICT, "No dead letters were purged.", text, &command));
     };
-    visitor.access.act("dlq_purge", &name, &[], json!({ "filter": { "cause": purge.cause } })).await?;
-    let (filter, act) = (filter_for(cause), watch.vtq.now().await?);
-    while queue.dlq_purge_all(&filter, 10_000, Some(act)).await? > 0 {}
+    let (filter, act) = (Filter::DeadLetters(filter_for(cause)), watch.vtq.now().await?);
+    let details = json!({ "filter": { "cause": purge.cause }, "act": act.timestamp_micros() });
+    let recorded = visitor.access.act("dlq_purge", &name, &[], details).await?;
+    let mut tally = Tally::default();
+    let purged = Operation::Remove.apply(&queue, &filter, act, &mut tally).await;
+    recorded.complete(json!({ "changed": tally.changed })).await;
+    purged?;
     Ok(done(&watch, &format!("/q/{name}")))
 }
 
@@ -110,7 +116,8 @@ pub(super) async fn redrive(
         Action::Send => "redrive_continue",
         Action::Stop => "redrive_stop",
     };
-    visitor.access.act(action, &name, &[], json!({ "cause": cause, "rate": form.pace })).await?;
+    let recorded =
+        visitor.access.act(action, &name, &[], json!({ "cause": cause, "rate": form.pace })).await?;
     let conflict = |text: &str| {
         Rejection::new(StatusCode::CONFLICT, "Nothing was changed.", text, &format!("vtq dlq status {name}"))
     };
@@ -128,7 +135,9 @@ pub(super) async fn redrive(
             if metrics.is_paused || metrics.is_partially_paused {
                 return Err(conflict("The queue is paused, so the test cannot run. Resume it first."));
             }
-            Trial(&found).run(&queue, visitor.access.name()).await?;
+            let selected = Trial(&found).run(&queue, visitor.access.name()).await?;
+            let act = queue.redrive_status().await?.map(|status| status.act);
+            recorded.complete(json!({ "selected": selected, "act": act })).await;
         }
         Action::Send if other.is_some() => {
             return Err(conflict("Another retry has replaced this one. Reload the page."));

@@ -92,9 +92,10 @@ pub(super) async fn cancel(
     visitor: Visitor,
     Path((name, id)): Path<(String, i64)>,
 ) -> Result<Response, Rejection> {
-    visitor.access.act("cancel", &name, &[id], json!({})).await?;
+    let act = watch.vtq.now().await?;
+    visitor.access.act("cancel", &name, &[id], json!({ "act": act.timestamp_micros() })).await?;
     let queue = watch.vtq.queue(&name)?;
-    let batch = queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Alone).await?;
+    let batch = queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Together(act)).await?;
     if batch.locked > 0 {
         // A handler's transaction has locked the message. This call waits for it to end, and cannot be undone.
         queue.cancel(id).await?;

@@ -10,6 +10,7 @@ use vtq::Queue;
 use vtq::admin::Scope;
 
 use super::{Rejection, done, render};
+use crate::audit::acts_by_actor;
 use crate::search::bulk::{self, Tally};
 use crate::view::queue::{self, PageData};
 use crate::view::{PAUSE_REASON, Visitor};
@@ -24,8 +25,12 @@ pub(super) async fn show(
     let Some(found) = snapshot.queue(&name) else { return Err(Rejection::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
     // If one of these queries fails, the page is shown without that section.
-    let (options, dlq_summary, acts, done) =
-        tokio::join!(handle.options(), watch.dlq_summary_soon(&handle), handle.acts(), watch.done(&handle));
+    let (options, dlq_summary, acts, done) = tokio::join!(
+        handle.options(),
+        watch.dlq_summary_soon(&handle),
+        acts_by_actor(&watch.vtq, &handle),
+        watch.done(&handle)
+    );
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
     let (dlq_summary, done) = (dlq_summary.ok().flatten(), done.ok().flatten());
     let done = done.as_ref().map_or(&[][..], |done| done.as_slice());

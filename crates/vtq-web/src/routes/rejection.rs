@@ -8,7 +8,7 @@ use maud::html;
 use vtq::admin::Scope;
 use vtq::{Error, ErrorKind};
 
-use crate::access::{Access, Denied};
+use crate::access::{Access, Denied, Field};
 use crate::query_error::QueryError;
 use crate::view::View;
 use crate::watch::Snapshot;
@@ -19,6 +19,8 @@ pub(super) struct Rejection {
     pub(super) status: StatusCode,
     title: String,
     text: String,
+    /// The database's explanation, if it quotes a key. It replaces `text` for visitors who may read keys.
+    text_with_key: Option<String>,
     /// The queues to suggest.
     queues: Vec<String>,
     command: String,
@@ -38,21 +40,23 @@ impl Rejection {
         Self { queues, ..rejection }
     }
 
-    pub(super) fn forbidden() -> Self {
+    fn forbidden() -> Self {
         let text = "To make changes, start the server with --allow act and open the link that it prints.";
         Self::new(StatusCode::FORBIDDEN, "Read-only access.", text, "vtq serve --allow act")
     }
 
     pub(super) fn new(status: StatusCode, title: &str, text: &str, command: &str) -> Self {
         let (title, text, command) = (title.into(), text.into(), command.into());
-        Self { status, title, text, queues: Vec::new(), command, unavailable: None }
+        Self { status, title, text, text_with_key: None, queues: Vec::new(), command, unavailable: None }
     }
 
     pub(super) fn view(&self, access: &Access) -> View {
         let queues = self.queues.iter().filter(|queue| access.allows(Scope::View, queue));
+        let text =
+            access.reveal_in_path().text(Field::Key, self.text_with_key.as_ref()).unwrap_or(&self.text);
         let body = html! {
             h1 { (self.title) }
-            p.lead { (self.text) @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
+            p.lead { (text) @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
         };
         View { is_live: false, ..View::new(self.title.clone(), body, self.command.clone()) }
     }
@@ -77,6 +81,11 @@ impl From<QueryError> for Rejection {
         };
         let text = crate::words::capitalize(&format!("{error}."));
         let mut rejection = Self::new(status, title, &text, command);
+        if error.kind == ErrorKind::KeyTaken {
+            rejection.text =
+                "Another message has the same key. Try again when it has left the queue.".to_owned();
+            rejection.text_with_key = Some(text);
+        }
         rejection.unavailable = error.is_unavailable().then(|| Box::new(error));
         rejection
     }

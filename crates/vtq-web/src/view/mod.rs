@@ -23,7 +23,7 @@ use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::Rights;
-use crate::access::Access;
+use crate::access::{Access, Kind};
 use crate::words::Clock;
 
 /// If a snapshot is older than this, the page shows when it was taken.
@@ -101,11 +101,15 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                         "vtq " span { (database) }
                     }
                     nav aria-label="Views" {
-                        (link(Tab::Now, "/", "Overview"))
-                        (link(Tab::Search, "/search", "Search"))
-                        (link(Tab::Batches, "/batches", "Batches"))
-                        (link(Tab::Workers, "/workers", "Workers"))
-                        (link(Tab::Schedules, "/schedules", "Schedules"))
+                        @if visitor.access.queues().is_some() {
+                            (link(Tab::Now, "/", "Queues"))
+                        } @else {
+                            (link(Tab::Now, "/", "Overview"))
+                            (link(Tab::Search, "/search", "Search"))
+                            (link(Tab::Batches, "/batches", "Batches"))
+                            (link(Tab::Workers, "/workers", "Workers"))
+                            (link(Tab::Schedules, "/schedules", "Schedules"))
+                        }
                     }
                     form.jump role="search" aria-label="Go to" action="/go" {
                         label.sr for="j" { "Go to a queue or a message" }
@@ -131,7 +135,20 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                         @if visitor.lacks_token { span { "For more access, open the link that vtq serve printed at startup." } }
                     }
                 }
+                (identity(&visitor.access))
                 script { (PreEscaped(SCRIPT)) }
+            }
+        }
+    }
+}
+
+/// Names the visitor. The user of a proxy signs out at the proxy.
+fn identity(access: &Access) -> Markup {
+    html! {
+        @if access.kind() != Kind::Anonymous {
+            footer.who {
+                p { "Signed in as " b { bdi { (access.name()) } } }
+                @if access.kind() != Kind::User { form method="post" action="/sign-out" { button { "Sign out" } } }
             }
         }
     }

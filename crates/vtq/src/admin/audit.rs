@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio_postgres::Row;
 
 use crate::admin::query::{FromRow, Query};
@@ -90,6 +90,22 @@ impl Vtq {
     pub async fn write_audit(&self, entries: &Value) -> Result<bool> {
         let params: Params<'_> = &[entries];
         let query = Query::new(self, "write the audit log", "SELECT vtq._audit_write($1)", params);
+        query.on(self.first().await?).await
+    }
+
+    /// Adds the keys of `outcome` to the details of an entry that was written earlier. For `vtq-web`.
+    #[doc(hidden)]
+    pub async fn complete_audit(&self, entry: &Value, outcome: &Value) -> Result<()> {
+        let params: Params<'_> = &[entry, outcome];
+        let query = Query::new(self, "write the audit log", "SELECT vtq._audit_complete($1, $2)", params);
+        query.on(self.first().await?).await
+    }
+
+    /// Returns the tokens and users that started these operations, by operation ID. For `vtq-web`.
+    #[doc(hidden)]
+    pub async fn audit_actors(&self, acts: &[i64]) -> Result<Map<String, Value>> {
+        let params: Params<'_> = &[&acts];
+        let query = Query::new(self, "search the audit log", "SELECT vtq._audit_actors($1)", params);
         query.on(self.first().await?).await
     }
 

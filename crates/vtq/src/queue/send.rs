@@ -4,6 +4,7 @@ mod copy;
 pub(crate) mod description;
 mod headers;
 mod key;
+mod once;
 mod options;
 mod outgoing;
 pub(crate) mod publish;

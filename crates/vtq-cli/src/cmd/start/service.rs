@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use vtq::signals::Signals;
 use vtq::worker::{Location, Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
 use vtq::{Vtq, Worker};
@@ -95,10 +96,15 @@ impl<'a> Service<'a> {
             traces.end().await;
             anyhow::Ok(ended?)
         };
+        // HTTP is served until the worker has drained.
+        let drained = CancellationToken::new();
+        let life = async {
+            let ended = life.await;
+            drained.cancel();
+            anyhow::Ok(ended)
+        };
         let ended = tokio::select! {
-            ended = life => Ok(ended),
-            // HTTP is served until the worker has drained.
-            Err(error) = answer(page) => return Err(error),
+            ended = async { tokio::try_join!(life, answer(page, drained.cancelled())) } => Ok(ended?.0),
             aborted = abort => {
                 groups.kill_all();
                 log.emit(Line::warn("left", "exiting immediately; unfinished messages are redelivered when their leases expire"));
@@ -162,10 +168,10 @@ async fn serve(
     Ok(served.of_worker(worker))
 }
 
-async fn answer(page: Option<WebServer>) -> anyhow::Result<()> {
+async fn answer(page: Option<WebServer>, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     match page {
-        Some(page) => page.run().await,
-        None => std::future::pending().await,
+        Some(page) => page.run(stop).await,
+        None => Ok(()),
     }
 }
 

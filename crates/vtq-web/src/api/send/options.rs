@@ -44,7 +44,7 @@ pub(super) struct SendOptions {
     #[schema(minimum = 1, maximum = 31536000)]
     keep_result_seconds: Option<f64>,
     /// Adds the message to this batch.
-    batch_id: Option<i64>,
+    pub(super) batch_id: Option<i64>,
 }
 
 /// When a unique key is released.

@@ -1,0 +1,59 @@
+//! The header `Idempotency-Key`, which makes it safe to repeat a send.
+
+use axum::http::{HeaderMap, StatusCode};
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+use utoipa::IntoParams;
+use vtq::{Outgoing, Queue, SendOptions, SendReport};
+
+use crate::api::problem::Problem;
+
+/// How long a key stays in use after its message succeeds, unless the request sets another time.
+pub(super) const RETENTION_SECONDS: f64 = 24.0 * 3600.0;
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code)]
+pub(super) struct IdempotencyParam {
+    /// Makes a repeated request return the same messages. It becomes their unique key, and stays in use for 24 hours after
+    /// they succeed.
+    #[param(rename = "Idempotency-Key", min_length = 1, max_length = 255, nullable = false)]
+    key: Option<String>,
+}
+
+/// A key, and the request that uses it.
+pub(super) struct Idempotency {
+    pub(super) key: String,
+    digest: String,
+}
+
+impl Idempotency {
+    /// Reads the header. The white space in `body` and the order of its keys do not matter.
+    pub(super) fn of(headers: &HeaderMap, body: &str) -> Result<Option<Self>, Problem> {
+        let Some(value) = headers.get("idempotency-key") else { return Ok(None) };
+        let key = value.to_str().ok().filter(|key| (1..=255).contains(&key.len()));
+        let key = key
+            .ok_or_else(|| Problem::invalid("Idempotency-Key must be 1 to 255 printable ASCII characters"))?;
+        let mut body: Value =
+            serde_json::from_str(body).map_err(|error| Problem::invalid(format!("invalid body: {error}")))?;
+        body.sort_all_objects();
+        let digest = Sha256::digest(body.to_string()).iter().map(|byte| format!("{byte:02x}")).collect();
+        Ok(Some(Self { key: key.to_owned(), digest }))
+    }
+
+    /// Sends messages whose unique keys come from this key, unless another request is using it.
+    pub(super) async fn send(
+        &self,
+        queue: &Queue,
+        messages: &[Outgoing],
+        options: &SendOptions,
+    ) -> Result<Vec<SendReport>, Problem> {
+        queue.send_once(messages, options, &self.digest).await?.ok_or_else(|| {
+            let detail = format!(
+                "nothing was sent: Idempotency-Key {:?} is in use for a request with another body; use a new key",
+                self.key
+            );
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused", detail)
+        })
+    }
+}
