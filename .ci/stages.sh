@@ -106,7 +106,7 @@ stage_pgmq() {
 
 stage_api() {
     packages base python api
-    cargo_test 'HTTP API: curl, jq and Schemathesis' 20m tests/api/run
+    cargo_test 'HTTP API: third-party clients and nginx' 20m tests/api/run
 }
 
 stage_python() {

@@ -1,9 +1,13 @@
-//! Third-party clients against `vtq serve`: the manual's examples with curl and jq, and Schemathesis.
+//! Third-party programs against `vtq serve`: curl, jq, nginx, Schemathesis, generated clients and webhook libraries.
 //!
-//! `tests/api/run` installs Schemathesis and runs these tests.
+//! `tests/api/run` installs the libraries and runs these tests.
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "http_clients/libraries.rs"]
+mod libraries;
+#[path = "http_clients/nginx.rs"]
+mod nginx;
 #[path = "http/server.rs"]
 mod server;
 

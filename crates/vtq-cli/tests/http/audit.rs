@@ -29,7 +29,11 @@ async fn actions_and_views_are_recorded_under_the_token_name() {
         dlq_retry orders [1], read orders [1], ack orders [1], pause orders [], resume orders [], dlq_purge orders []";
     assert_eq!(site.actions("admin").await.join(", "), expected);
     let entries = site.entries("admin").await;
-    assert_eq!(entries.last().unwrap().details, json!({"filter": {"error_class": "Old"}, "limit": 1000}));
+    let details = &entries.last().unwrap().details;
+    assert_eq!(
+        *details,
+        json!({"filter": {"error_class": "Old"}, "limit": 1000, "changed": 0, "act": details["act"]})
+    );
     assert!(!format!("{entries:?}").contains("S3CRET"));
 }
 

@@ -70,3 +70,17 @@ async fn purge_needs_confirmation_and_a_valid_selection() {
     assert_eq!(purged.json(200), json!({"purged": 3}));
     assert_eq!(site.sql("SELECT array_agg(msg_id ORDER BY msg_id) FROM vtq.orders_dlq").await, "{2,4,6}");
 }
+
+#[tokio::test]
+async fn misspelled_reason_is_rejected() {
+    let site = Site::new().await;
+    let (path, filter) = ("/queues/orders/dead-letters", json!({"reason": "permanent"}));
+
+    for reply in [
+        site.get(&format!("{path}?reason=permanent")).await,
+        site.post(&format!("{path}/retry"), json!({"filter": filter})).await,
+        site.post(&format!("{path}/purge"), json!({"filter": filter, "confirm": "orders"})).await,
+    ] {
+        assert!(reply.problem(400, "invalid_request").contains("permanent_failure"));
+    }
+}

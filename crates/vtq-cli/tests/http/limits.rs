@@ -1,8 +1,12 @@
 //! The limits on the size and the nesting of a body.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use axum::body::Body;
 use futures_util::stream;
 
+use crate::server::Server;
 use crate::site::{Site, api};
 
 const RAW: &str = "/queues/orders/messages/raw";
@@ -23,6 +27,32 @@ async fn endless_body_is_rejected_at_the_limit() {
     let endless = Body::from_stream(stream::repeat_with(|| Ok::<_, std::io::Error>(vec![b' '; 65_536])));
 
     site.call(api("POST", RAW, Some(&site.admin)), endless).await.problem(413, "body_too_large");
+}
+
+#[tokio::test]
+async fn client_that_writes_its_whole_body_first_receives_the_rejection() {
+    let site = Site::new().await;
+    let server = Server::start(site.db.url(), &[]);
+    let body = vec![b' '; 4 * MAX_BYTES];
+    let chunked = [format!("{:x}\r\n", body.len()).as_bytes(), &body, b"\r\n0\r\n\r\n"].concat();
+    let length = format!("Content-Length: {}", body.len());
+
+    for (path, token, framing, body, status) in [
+        (RAW, &*site.admin, &*length, &body, 413),
+        ("/queues/orders/webhooks", &site.admin, "Transfer-Encoding: chunked", &chunked, 413),
+        (RAW, "guess", &length, &body, 401),
+        ("/nowhere", &site.admin, &length, &body, 404),
+    ] {
+        let mut socket = TcpStream::connect(&server.address["http://".len()..]).unwrap();
+        let head =
+            format!("Host: localhost\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n{framing}");
+        write!(socket, "POST /api/v1{path} HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+        socket.write_all(body).unwrap();
+
+        let mut response = String::new();
+        socket.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+    }
 }
 
 #[tokio::test]

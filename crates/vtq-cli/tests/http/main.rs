@@ -4,11 +4,15 @@
 
 mod audit;
 mod dead_letters;
+mod idempotency;
 mod limits;
 mod long_polls;
+mod markers;
 mod messages;
+mod restart;
 mod scopes;
 mod serve;
 mod server;
 mod site;
 mod web_ui;
+mod webhooks;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
 use vtq::Outgoing;
 use vtq::admin::Scope::{self, Operate, Read, Send, View, Work};
 use vtq::batch::Batch;
 use vtq_web::Rights;
 
-use crate::site::{Site, api};
+use crate::site::{Site, api, request};
 
 /// A method and path, the scopes that may call it, and a valid body.
 const ROUTES: &[(&str, &[Scope], &str)] = &[
@@ -17,6 +18,7 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
     ("POST /queues/{queue}/resume", &[Operate], ""),
     ("POST /queues/{queue}/messages", &[Send], r#"{"payload": 1}"#),
     ("POST /queues/{queue}/messages/raw", &[Send], "1"),
+    ("POST /queues/{queue}/webhooks", &[Send], "a=1"),
     ("POST /queues/{queue}/messages/bulk", &[Send], r#"{"messages": [{"payload": 1}]}"#),
     ("GET /queues/{queue}/messages/{msg_id}", &[View, Read, Operate], ""),
     ("GET /queues/{queue}/messages/{msg_id}/result", &[Read], ""),
@@ -166,13 +168,53 @@ async fn payloads_and_error_messages_need_the_scope_read() {
 async fn limited_token_cannot_add_members_to_a_batch() {
     let site = Site::new().await;
     let batch = site.vtq.create_batch(&Batch::new()).await.unwrap();
-    let body = format!(r#"{{"payload": 1, "headers": {{"vtq_batch_id": {batch}}}}}"#);
     let limited = site.token("limited", &[Send], Some("orders")).await;
     let unlimited = site.token("unlimited", &[Send], None).await;
-    let send = |token| api("POST", "/queues/orders/messages", Some(token));
+    let (headers, options) = (json!({"vtq_batch_id": batch}), json!({"batch_id": batch}));
 
-    site.call(send(&limited), body.clone()).await.problem(403, "forbidden");
-    site.call(send(&unlimited), body).await.json(201);
+    for (path, body) in [
+        ("messages", json!({"payload": 1, "headers": headers})),
+        ("messages", json!({"payload": 1, "options": options})),
+        ("messages/bulk", json!({"messages": [{"payload": 1}, {"payload": 1, "headers": headers}]})),
+        ("messages/bulk", json!({"messages": [{"payload": 1}], "options": options})),
+    ] {
+        let send = |token| api("POST", &format!("/queues/orders/{path}"), Some(token));
 
-    assert_eq!(site.vtq.batch_status(batch).await.unwrap().total, 1);
+        site.call(send(&limited), body.to_string()).await.problem(403, "forbidden");
+        site.call(send(&unlimited), body.to_string()).await.json(201);
+    }
+    assert_eq!(site.vtq.batch_status(batch).await.unwrap().total, 4);
+}
+
+#[tokio::test]
+async fn challenges_state_why_a_token_was_rejected() {
+    let site = Site::with(|page| page.private().private_metrics()).await;
+    let worker = site.token("worker", &[Work], None).await;
+    let challenges = async |request| {
+        let reply = site.call(request, "").await;
+        let values = reply.headers.get_all("www-authenticate").iter();
+        values.map(|value| value.to_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+
+    for path in ["/api/v1/queues", "/metrics", "/mcp", "/"] {
+        for (token, error) in [
+            (None, ""),
+            (Some("guess"), r#", error="invalid_token""#),
+            (Some(&*worker), r#", error="insufficient_scope", scope="view""#),
+        ] {
+            assert_eq!(
+                challenges(request("GET", path, token)).await,
+                [format!(r#"Bearer realm="vtq"{error}"#)],
+                "{path}"
+            );
+        }
+    }
+    for path in ["/queues/orders/webhooks", "/queues/orders/messages/raw"] {
+        assert_eq!(
+            challenges(api("POST", path, None)).await,
+            [r#"Basic realm="vtq""#, r#"Bearer realm="vtq""#]
+        );
+        let from_browser = api("POST", path, None).header("origin", "http://elsewhere.test");
+        assert_eq!(challenges(from_browser).await, [r#"Bearer realm="vtq""#]);
+    }
 }

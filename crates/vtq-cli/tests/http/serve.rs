@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use vtq::admin::Scope;
 use vtq_tests::{TestDb, wait_until};
 
-use crate::server::{Server, vtq};
+use crate::server::{Server, client, vtq};
 use crate::site::{LIMIT, Site};
 
 /// Runs a command, and returns its exit code and its output.
@@ -14,11 +14,6 @@ fn run(site: &Site, line: &str) -> (i32, String) {
     let output = vtq(site.db.url(), &line.split(' ').collect::<Vec<_>>()).output().unwrap();
     let text = if output.status.success() { output.stdout } else { output.stderr };
     (output.status.code().unwrap(), String::from_utf8(text).unwrap().trim().to_owned())
-}
-
-fn client() -> reqwest::Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap()
 }
 
 #[tokio::test]
@@ -70,13 +65,16 @@ async fn invalid_tokens_are_not_created() {
 #[tokio::test]
 async fn proxy_on_this_machine_names_its_users() {
     let site = Site::new().await;
-    let flags = ["--require-token", "--allow", "act", "--user-header", "X-Forwarded-User"];
+    let flags =
+        ["--require-token", "--allow", "act", "--host", "queues.test", "--user-header", "X-Forwarded-User"];
     let (server, client) = (Server::start(site.db.url(), &flags), client());
     let elsewhere =
         Server::start(site.db.url(), &[&flags[..], &["--trusted-proxy", "192.0.2.0/24"]].concat());
     let pause = async |server: &Server| {
-        let request =
-            client.post(format!("{}/q/orders/pause", server.address)).header("origin", &server.address);
+        let request = client
+            .post(format!("{}/q/orders/pause", server.address))
+            .header("host", "queues.test")
+            .header("origin", "http://queues.test");
         request.header("x-forwarded-user", "ann@example.com").send().await.unwrap().status()
     };
 
@@ -122,6 +120,26 @@ async fn server_that_cannot_write_the_audit_log_records_in_its_own_log() {
     site.sql(&format!("SELECT vtq.grant('orders', '{role}', 'serve')")).await;
     assert!(view(&reader).await.contains("S3CRET"));
     assert_eq!(site.actions("reader").await, ["view_payload orders [1]", "view_error orders [1]"]);
+}
+
+#[tokio::test]
+async fn purposes_for_all_queues_are_granted_without_naming_one() {
+    let site = Site::new().await;
+    let role = format!("{}_server", site.db.name());
+    site.sql(&format!("CREATE ROLE {role}; SELECT vtq.drop_queue('orders'), vtq.drop_queue('other')")).await;
+
+    for (purpose, table) in [("serve", "_audit"), ("serve", "_idempotency_key"), ("plan", "_schedule")] {
+        let (code, output) = run(&site, &format!("grant {role} --to {purpose}"));
+
+        assert_eq!(code, 0, "{output}");
+        assert_eq!(
+            site.sql(&format!("SELECT has_table_privilege('{role}', 'vtq.{table}', 'INSERT')")).await,
+            "t"
+        );
+    }
+    let (code, error) = run(&site, &format!("grant {role} --to work"));
+    assert!(code == 2 && error.contains("--queue"), "{error}");
+    assert_eq!(run(&site, &format!("revoke {role} --all")).0, 0);
 }
 
 #[tokio::test]

@@ -31,6 +31,100 @@ async fn named_token_signs_in_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn sign_in_link_of_a_limited_token_leads_to_its_queues() {
+    let site = Site::with(|page| page.private()).await;
+    let one = site.token("one", &[Scope::View], Some("other")).await;
+    let two = site.sql("SELECT vtq.create_token('two', '{view}', '{orders,other}')").await;
+
+    let (first, second) = (
+        site.call(request("GET", "/", Some(&one)), "").await,
+        site.call(request("GET", "/", Some(&two)), "").await,
+    );
+
+    assert_eq!(first.headers["location"], "/q/other");
+    assert!(
+        second.status == 200
+            && second.text.contains("href=\"/q/orders\"")
+            && second.text.contains("href=\"/q/other\"")
+    );
+    let page = site.call(request("GET", "/q/other", Some(&one)), "").await.text;
+    assert!(!page.contains("href=\"/workers\""), "{page}");
+}
+
+#[tokio::test]
+async fn page_names_its_visitor_who_can_sign_out() {
+    let site = Site::new().await;
+    let cookie = format!("vtq_named_token={}", site.token("ann", &[Scope::View], None).await);
+    let sign_out =
+        |origin| request("POST", "/sign-out", None).header("cookie", &cookie).header("origin", origin);
+
+    let page = site.call(request("GET", "/", None).header("cookie", &cookie), "").await.text;
+    let signed_out = site.call(sign_out("http://localhost"), "").await;
+
+    assert!(page.contains("Signed in as <b><bdi>ann<") && page.contains("action=\"/sign-out\""), "{page}");
+    let cookies: Vec<_> =
+        signed_out.headers.get_all("set-cookie").iter().map(|value| value.to_str().unwrap()).collect();
+    assert!(cookies.len() == 2 && cookies.iter().all(|cookie| cookie.ends_with("Max-Age=0")), "{cookies:?}");
+    assert!(cookies[0].starts_with("vtq_named_token=;"), "{cookies:?}");
+    assert_eq!(site.call(sign_out("http://elsewhere.test"), "").await.status, 403);
+    assert!(!site.call(request("GET", "/", None), "").await.text.contains("Signed in"));
+}
+
+#[tokio::test]
+async fn operations_name_the_token_and_record_their_count() {
+    let site = Site::new().await;
+    for class in ["A", "A", "B", "C", "D", "E", "F"] {
+        site.dead_letter("x", class, "no").await;
+    }
+    site.sql("SELECT vtq.send('orders', '1') FROM generate_series(1, 4); SELECT vtq.cancel_all('orders', '{\"msg_id\": [11]}')").await;
+    let cause = async |id: i64| {
+        site.sql(&format!(
+            "SELECT headers #>> '{{vtq_dead_letter,cause}}' FROM vtq.orders_dlq WHERE msg_id = {id}"
+        ))
+        .await
+    };
+    let operations = [
+        (
+            "/api/v1/queues/orders/dead-letters/purge",
+            r#"{"confirm": "orders", "filter": {"error_class": "A"}}"#.to_owned(),
+            json!(2),
+        ),
+        (
+            "/api/v1/queues/orders/dead-letters/retry",
+            r#"{"filter": {"error_class": "B"}}"#.to_owned(),
+            json!(1),
+        ),
+        ("/q/orders/purge", format!("cause={}&number=1", cause(4).await), json!(1)),
+        (
+            "/q/orders/bulk",
+            "do=remove&state=dead&class=D&scope=all&at=9000000000000000&in=orders".to_owned(),
+            json!(1),
+        ),
+        ("/q/orders/bulk", "do=move&to=other&row=orders/8".to_owned(), json!(1)),
+        ("/q/orders/9/cancel", String::new(), json!(null)),
+        ("/q/orders/dead", format!("act=try&cause={}", cause(6).await), json!(null)),
+    ];
+
+    for (number, (path, body, changed)) in operations.into_iter().enumerate() {
+        let name = format!("operator-{number}");
+        let token = site.token(&name, &[Scope::Operate], None).await;
+        let post =
+            request("POST", path, Some(&token)).header("content-type", "application/x-www-form-urlencoded");
+        let reply = site.call(post, body).await;
+
+        assert!(matches!(reply.status, 200 | 303), "{path}: {}", reply.text);
+        let entries = site.entries(&name).await;
+        assert_eq!((entries.len(), &entries[0].details["changed"]), (1, &changed), "{path}");
+        let page = async || site.call(request("GET", "/q/orders", None), "").await.text;
+        wait_until(LIMIT, path, async || page().await.contains(&format!(">{name}<"))).await;
+        assert!(
+            page().await.contains(&format!(">{}<", site.sql("SELECT current_user").await)),
+            "the cancel in SQL"
+        );
+    }
+}
+
+#[tokio::test]
 async fn scopes_and_queues_of_a_token_apply_to_every_page() {
     let site = Site::with(|page| page.private().private_metrics()).await;
     let sender = site.token("sender", &[Scope::Send, Scope::Work], None).await;
@@ -38,7 +132,7 @@ async fn scopes_and_queues_of_a_token_apply_to_every_page() {
     let limited = site.token("limited", &[Scope::Operate], Some("other")).await;
 
     for (method, path, expected) in [
-        ("GET", "/", [401, 403, 200, 403]),
+        ("GET", "/", [401, 403, 200, 303]),
         ("GET", "/metrics", [401, 403, 200, 403]),
         ("GET", "/workers", [401, 403, 200, 403]),
         ("GET", "/q/orders", [401, 403, 200, 403]),
@@ -109,7 +203,10 @@ async fn mcp_shows_and_records_error_messages_by_scope() {
 async fn user_header_counts_only_from_the_proxy() {
     let proxy: IpAddr = [192, 0, 2, 1].into();
     let header = HeaderName::from_static("x-forwarded-user");
-    let site = Site::with(|page| page.private().user_header(header, ALL, move |peer| peer == proxy)).await;
+    let site = Site::with(|page| {
+        page.private().host("queues.test").user_header(header, ALL, move |peer| peer == proxy)
+    })
+    .await;
     let status = async |peer: Option<[u8; 4]>, host: &str, users: &[&str]| {
         let mut request = Request::get("/q/orders").header("host", host);
         if let Some(peer) = peer {
@@ -120,11 +217,13 @@ async fn user_header_counts_only_from_the_proxy() {
             .status
     };
 
-    assert_eq!(status(Some([192, 0, 2, 1]), "localhost", &["ann"]).await, 200);
-    assert_eq!(status(Some([192, 0, 2, 2]), "localhost", &["ann"]).await, 401);
-    assert_eq!(status(None, "localhost", &["ann"]).await, 401);
-    assert_eq!(status(Some([192, 0, 2, 1]), "rebound.example", &["ann"]).await, 401);
+    assert_eq!(status(Some([192, 0, 2, 1]), "queues.test", &["ann"]).await, 200);
+    assert_eq!(status(Some([192, 0, 2, 2]), "queues.test", &["ann"]).await, 401);
+    assert_eq!(status(None, "queues.test", &["ann"]).await, 401);
+    for host in ["rebound.example", "localhost", "127.0.0.1:7979", "[::1]:7979"] {
+        assert_eq!(status(Some([192, 0, 2, 1]), host, &["ann"]).await, 401, "{host}");
+    }
     for users in [&[][..], &[""], &["ann", "bob"]] {
-        assert_eq!(status(Some([192, 0, 2, 1]), "localhost", users).await, 401, "{users:?}");
+        assert_eq!(status(Some([192, 0, 2, 1]), "queues.test", users).await, 401, "{users:?}");
     }
 }
