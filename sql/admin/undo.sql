@@ -190,7 +190,8 @@ BEGIN
         )
     $sql$, store) INTO ids USING act, msg_ids, qty;
     ids := (vtq._enqueue_stored(
-        queue, format('SELECT r.content FROM vtq.%I AS r WHERE r.act = %s AND r.msg_id = i.msg_id', store, act), ids, 'restored'
+        queue, format('SELECT vtq._before_interruption(r.content) FROM vtq.%I AS r WHERE r.act = %s AND r.msg_id = i.msg_id', store, act),
+        ids, 'restored'
     )).old_ids;
     EXECUTE format('DELETE FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = ANY ($2)', store) USING act, ids;
     RETURN cardinality(ids);

@@ -182,7 +182,7 @@ BEGIN
     EXECUTE format($sql$
         WITH released AS (
             UPDATE vtq.%1$I AS m
-            SET vt = m.ready_at, refunded_ct = m.refunded_ct + 1
+            SET vt = m.ready_at, refunded_ct = m.refunded_ct + (NOT vtq._is_interrupted(m))::integer
             FROM (SELECT l.msg_id, l.read_ct FROM unnest($1, $2) AS l (msg_id, read_ct) ORDER BY l.msg_id) AS lease
             WHERE m.msg_id = lease.msg_id AND m.read_ct = lease.read_ct AND vtq._is_leased_to(m, $3)
             -- refunded_ct counts this delivery already, so 1 is added: the attempt that it would have been.

@@ -45,7 +45,7 @@ $$;
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
 --   returns  those whose lease holder recorded an outcome in a separate transaction · ending: done, retry, deferred,
---            released, superseded or dead. A missing one was redelivered or cancelled, or is still leased
+--            released, superseded or dead. A missing one was redelivered, cancelled or interrupted, or is still leased
 --   index    primary keys
 --   raises   22023
 -- A success leaves no record; the message is simply gone. Everything else that takes a message from its holder records
@@ -69,6 +69,7 @@ BEGIN
             SELECT l.msg_id, CASE
                 -- An ack records a delivery whose lease had expired as late_success.
                 WHEN coalesce(a.outcome, 'late_success') = 'late_success' THEN CASE WHEN m.msg_id IS NULL THEN 'done' END
+                WHEN a.outcome = 'released' AND a.reason = vtq._interruption_reason() THEN NULL
                 WHEN a.outcome IN ('deferred', 'released') THEN a.outcome
                 WHEN a.outcome IN ('failed', 'panicked', 'timed_out')
                     THEN CASE WHEN a.vt IS NOT NULL THEN 'retry' WHEN vtq._was_superseded(a) THEN 'superseded' ELSE 'dead' END
@@ -82,6 +83,23 @@ BEGIN
     $sql$, queue, queue || '_attempts') USING msg_ids, read_cts;
 END;
 $$;
+
+-- vtq._release_interrupted: releases interrupted messages whose handlers have stopped.
+--   queue, msg_ids, read_cts   the leases
+--   holder                     the number of the worker that received them
+--   returns, writes, raises    as in vtq.release
+CREATE OR REPLACE FUNCTION vtq._release_interrupted(queue text, msg_ids bigint[], read_cts integer[], holder integer)
+RETURNS SETOF bigint
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT vtq.release(queue, msg_ids, read_cts, vtq._interruption_reason(), -holder)
+$$;
+
+-- vtq._interruption_reason: the stored reason that identifies an interrupted delivery among the released ones.
+CREATE OR REPLACE FUNCTION vtq._interruption_reason()
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT 'interrupted by an operator' $$;
 
 -- vtq._locked: which messages another transaction has locked, without waiting for it.
 --   queue     queue name
@@ -232,7 +250,7 @@ BEGIN
             SELECT f.tid
             FROM unnest($1) AS p (priority)
             CROSS JOIN LATERAL (
-                SELECT m.ctid AS tid, m.vt, m.holder, vtq._is_leased(m) AS is_leased
+                SELECT m.ctid AS tid, m.vt, vtq._worker_no(m) AS holder, vtq._is_leased(m) AS is_leased
                 FROM vtq.%1$I AS m
                 WHERE m.priority = p.priority AND m.ready_at BETWEEN vtq._low_water_at(%1$L, p.priority) AND $2
                 ORDER BY m.ready_at, m.msg_id

@@ -123,7 +123,24 @@ AS $$ SELECT m.ready_at <= at AND m.vt > at $$;
 -- expired lease is valid until another reader gets the message.
 CREATE OR REPLACE FUNCTION vtq._is_leased_to(m anyelement, holder integer)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT vtq._is_leased(m) AND (m.holder = holder OR holder IS NULL) $$;
+AS $$ SELECT vtq._is_leased(m) AND (m.holder = holder OR holder IS NULL AND (m.holder < 0) IS NOT TRUE) $$;
+
+-- vtq._is_interrupted: whether vtq.interrupt has ended the last delivery, whose handler may still be running.
+-- The holder is negated, so the lease is stale for every ordinary call. The delivery is already refunded and recorded.
+-- Its worker passes the negated number to extend the lease until the handler has stopped, and then to release the message.
+CREATE OR REPLACE FUNCTION vtq._is_interrupted(m anyelement)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT vtq._is_leased(m) AND (m.holder < 0) IS TRUE $$;
+
+-- vtq._worker_no: the number of the worker that received the last delivery, even if that was interrupted; null for other readers.
+CREATE OR REPLACE FUNCTION vtq._worker_no(m anyelement)
+RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT CASE WHEN m.holder > -2147483647 THEN abs(m.holder) END $$;
+
+-- vtq._delivery_state: the state of a message in flight: stopping, prefetched or running.
+CREATE OR REPLACE FUNCTION vtq._delivery_state(m anyelement)
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT CASE WHEN vtq._is_interrupted(m) THEN 'stopping' WHEN vtq._is_unstarted(m) THEN 'prefetched' ELSE 'running' END $$;
 
 -- vtq._is_among_leases: whether one of these leases is the last delivery, and is still valid.
 --   msg_ids, read_cts   the leases, paired by position, in order of msg_id and read_ct

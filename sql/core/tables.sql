@@ -75,7 +75,7 @@ BEGIN
         COMMENT ON COLUMN vtq.%1$I.read_ct IS 'Number of deliveries. It never decreases, and with msg_id it identifies the lease.';
         COMMENT ON COLUMN vtq.%1$I.refunded_ct IS 'Deliveries that do not count as attempts: attempt = read_ct - refunded_ct.';
         COMMENT ON COLUMN vtq.%1$I.started_read_ct IS 'The last delivery whose handler is known to have started. Less than read_ct until the worker reports the start.';
-        COMMENT ON COLUMN vtq.%1$I.holder IS 'The worker that received the last delivery (worker_no in vtq._worker). Null for a reader that is not a worker.';
+        COMMENT ON COLUMN vtq.%1$I.holder IS 'The worker that received the last delivery (worker_no in vtq._worker). Null for a reader that is not a worker. Negative after vtq.interrupt.';
         COMMENT ON COLUMN vtq.%1$I.unstarted_ct IS 'Deliveries since the last outcome whose worker crashed before it reported that the handler had started.';
         COMMENT ON COLUMN vtq.%1$I.is_suspect IS 'The previous delivery recorded no outcome, so this message may have crashed its worker.';
         COMMENT ON COLUMN vtq.%1$I.max_attempts IS 'Attempt limit, including the first attempt. Null means that the queue''s option applies.';
@@ -342,11 +342,13 @@ BEGIN
             headers jsonb,
             message jsonb NOT NULL,
             superseded_by bigint,
+            worker text,
             CONSTRAINT %2$I PRIMARY KEY (msg_id, archived_at)
         )
         PARTITION BY RANGE (archived_at);
         COMMENT ON TABLE vtq.%1$I IS 'Completed messages, partitioned by day (UTC). Partitions older than archive_retention are dropped.';
-        COMMENT ON COLUMN vtq.%1$I.superseded_by IS 'The ID of the newer message that superseded this one; null if it was completed.'
+        COMMENT ON COLUMN vtq.%1$I.superseded_by IS 'The ID of the newer message that superseded this one; null if it was completed.';
+        COMMENT ON COLUMN vtq.%1$I.worker IS 'The worker that completed the message. Null if it is not known.'
     $sql$, queue || '_archive', '_' || queue || '_archive_pkey');
 END;
 $$;

@@ -78,13 +78,12 @@ BEGIN
             LIMIT 200
         ),
         fields AS (
-            SELECT t.is_dead, p.part, f.key, f.value
+            SELECT t.is_dead, p.part, f.path[1] AS key, f.value
             FROM (
                 SELECT true AS is_dead, d.* FROM dead AS d UNION ALL SELECT false, d.* FROM done AS d
             ) AS t
             CROSS JOIN LATERAL (VALUES ('message', t.message), ('headers', t.headers)) AS p (part, document)
-            CROSS JOIN LATERAL jsonb_each(CASE jsonb_typeof(p.document) WHEN 'object' THEN p.document ELSE '{}' END) AS f
-            WHERE jsonb_typeof(f.value) IN ('string', 'number', 'boolean') AND length(f.value::text) <= 100
+            CROSS JOIN LATERAL vtq._fields(p.document, 1) AS f
         ),
         sizes AS (
             SELECT (SELECT count(*) FROM dead) AS dead_of, (SELECT count(*) FROM done) AS done_of
@@ -107,3 +106,35 @@ $$;
 
 COMMENT ON FUNCTION vtq.dlq_common(text, jsonb)
     IS 'Returns field values that are common in dead letters and rare in completed messages: SELECT * FROM vtq.dlq_common(''orders'').';
+
+-- vtq._fields: the short strings, numbers and booleans in a JSON document, which vtq.dlq_common and vtq.backlog count.
+--   depth    how many levels are searched. With 1, only the keys of an object; otherwise also the first 10 elements of arrays
+--   returns  the outer values first. path: the keys that lead to the value · fragment: the smallest document that has the
+--            value at that place, for the operator @>
+-- It has no settings, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._fields(document jsonb, depth integer)
+RETURNS TABLE (path text[], value jsonb, fragment jsonb)
+LANGUAGE sql
+IMMUTABLE
+AS $$
+    WITH RECURSIVE found (level, path, value, prefix, suffix) AS (
+        SELECT 0, '{}'::text[], document, '', ''
+        UNION ALL
+        SELECT f.level + 1, f.path || c.keys, c.value, f.prefix || c.prefix, c.suffix || f.suffix
+        FROM found AS f
+        CROSS JOIN LATERAL (
+            SELECT ARRAY[e.key], e.value, '{' || to_jsonb(e.key)::text || ':', '}'
+            FROM jsonb_each(CASE jsonb_typeof(f.value) WHEN 'object' THEN f.value END) AS e
+            UNION ALL
+            SELECT '{}', f.value -> i.place, '[', ']'
+            FROM generate_series(0, 9) AS i (place)
+            WHERE depth > 1 AND jsonb_typeof(f.value) = 'array'
+        ) AS c (keys, value, prefix, suffix)
+        WHERE f.level < depth AND jsonb_typeof(f.value) IN ('object', 'array')
+    )
+    SELECT f.path, f.value, (f.prefix || f.value::text || f.suffix)::jsonb
+    FROM found AS f
+    WHERE CASE WHEN f.level > 0 AND jsonb_typeof(f.value) IN ('string', 'number', 'boolean') AND pg_column_size(f.value) < 1000
+        THEN length(f.value::text) <= 100
+    END
+$$;

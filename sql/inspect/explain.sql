@@ -5,10 +5,13 @@
 --   msg_id   the message
 --   returns  one object. where: live (queued) · dead_letter · archive · gone. For a queued message: state · why: a
 --            sentence · next_at: when the state changes without intervention · ahead: the messages before a ready one,
---            up to 1000 · holder: the lease and its worker · attempt, max_attempts, read_ct · policy: each option with
+--            up to 1000 · holder: the lease, its worker, and its state as in vtq.running ·
+--            attempt, max_attempts, read_ct · policy: each option with
 --            its source (message, queue or default) · circuit_breaker, while it is open · progress: as vtq.progress.
 --            For all messages, kind: the job kind, if any · attempts: the unsuccessful deliveries · batch_id and batch: for a
---            member, its batch and what that is waiting for
+--            member, its batch and what that is waiting for. For a stored message: its keys, priority, deadlines and counts.
+--            For a completed one: started_at and worker. For one that is gone but can be restored, operation: act, `verb`,
+--            role, began_at, kept_until · is_alone: it has removed no other message · sent_to: the new queue and msg_id
 --   index    primary keys, _<queue>_line
 --   raises   VT001
 CREATE OR REPLACE FUNCTION vtq.explain(queue text, msg_id bigint)
@@ -33,6 +36,7 @@ BEGIN
     EXECUTE format($sql$
         SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
             vtq._is_exhausted(r, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
+            vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
             vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
         FROM vtq.%1$I AS r
         WHERE r.msg_id = $1
@@ -46,6 +50,7 @@ BEGIN
     waits_for_dlq := to_regclass(format('vtq.%I', queue || '_dlq')) IS NULL AND m.vt > at
         AND (NOT m.is_leased OR history @> jsonb_build_array(jsonb_build_object('read_ct', m.read_ct)))
         AND (coalesce(m.deadline <= at, false) OR m.is_exhausted) AND NOT m.awaits_turn;
+    waits_for_dlq := waits_for_dlq AND NOT m.is_interrupted;
     IF m.state = 'ready' AND (setting.paused_until > at) IS NOT TRUE THEN
         SELECT l.says, l.next_at INTO limited_by, next_token FROM vtq._limited_by(queue, setting, at) AS l;
         limited_by := coalesce(limited_by, breaker.sentence);
@@ -71,10 +76,12 @@ BEGIN
                 'cannot be dead-lettered because table %s is missing; recreate it with SELECT vtq.create_queue(%L)',
                 format('vtq.%I', queue || '_dlq'), queue
             )
-            ELSE vtq._explain_state(setting, m.state, m.ready_at, m.vt, m.deadline, m.is_leased, at)
+            WHEN m.state = 'in_flight' AND m.is_interrupted
+                THEN 'interrupted; it runs again when its worker has stopped the handler, or when its lease expires'
+            ELSE vtq._explain_state(setting, m.state, m.ready_at, m.vt, m.deadline, m.is_leased AND NOT m.is_interrupted, at)
         END || CASE
             WHEN m.state = 'ready' AND m.awaits_turn THEN vtq._explain_isolation()
-            WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder IS NOT NULL AND NOT waits_for_dlq THEN
+            WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so its worker isolates it from other messages'
             ELSE ''
         END,
@@ -99,7 +106,9 @@ BEGIN
         'policy', vtq._option_layers(setting, m.max_attempts, m.policy)
     );
     IF m.state = 'in_flight' AND NOT waits_for_dlq THEN
-        result := result || jsonb_build_object('holder', vtq._holder(m.holder, m.last_read_at, m.vt, at));
+        result := result || jsonb_build_object(
+            'holder', vtq._holder(m.worker_no, m.last_read_at, m.vt, at) || jsonb_build_object('state', m.delivery_state)
+        );
         result := result || jsonb_build_object('progress', (
             SELECT jsonb_build_object('percent', p.percent, 'note', p.note, 'reported_at', vtq._iso(p.reported_at))
             FROM vtq.progress(queue, ARRAY[msg_id]) AS p
@@ -408,9 +417,8 @@ DECLARE
 BEGIN
     IF to_regclass(format('vtq.%I', queue || '_dlq')) IS NOT NULL THEN
         EXECUTE format($sql$
-            SELECT jsonb_build_object(
+            SELECT vtq._explain_row(to_jsonb(d)) || jsonb_build_object(
                 'where', 'dead_letter',
-                'kind', d.headers ->> 'vtq_kind',
                 'why', format('dead-lettered at %%s: %%s', vtq._iso(d.dead_lettered_at), d.headers #>> '{vtq_dead_letter,reason}'),
                 'dead_letter', d.headers -> 'vtq_dead_letter'
             ) || vtq._explain_membership(d.batch_id)
@@ -419,22 +427,21 @@ BEGIN
     END IF;
     IF result IS NULL AND to_regclass(format('vtq.%I', queue || '_archive')) IS NOT NULL THEN
         EXECUTE format($sql$
-            SELECT jsonb_build_object(
+            SELECT vtq._explain_row(to_jsonb(a)) || jsonb_build_object(
                 'where', 'archive',
-                'kind', a.headers ->> 'vtq_kind',
                 'why', CASE
                     WHEN a.superseded_by IS NULL THEN format('completed at %%s', vtq._iso(a.archived_at))
                     ELSE format('superseded by message %%s at %%s', a.superseded_by, vtq._iso(a.archived_at))
                 END,
                 'superseded_by', a.superseded_by,
                 'archived_at', vtq._iso(a.archived_at),
-                'attempt', vtq._attempt(a),
-                'read_ct', a.read_ct,
-                'enqueued_at', vtq._iso(a.enqueued_at)
+                'started_at', CASE WHEN a.superseded_by IS NULL THEN vtq._iso(a.last_read_at) END,
+                'worker', a.worker
             ) || vtq._explain_membership(CASE WHEN vtq._is_integer(a.headers -> 'vtq_batch_id', 1, 1e16) THEN (a.headers -> 'vtq_batch_id')::bigint END)
             FROM vtq.%1$I AS a WHERE a.msg_id = $1 ORDER BY a.archived_at DESC LIMIT 1
         $sql$, queue || '_archive') INTO result USING msg_id;
     END IF;
+    result := coalesce(result, vtq._explain_saved(queue, msg_id));
     IF result IS NOT NULL THEN
         RETURN result;
     END IF;
@@ -451,6 +458,49 @@ BEGIN
         ELSE 'not found: it was completed and not archived, cancelled, moved, purged, or sent in a transaction that did not commit'
     END);
 END;
+$$;
+
+-- vtq._explain_saved: the part of vtq.explain about a message that an operation has removed.
+--   returns  null unless vtq.undo can restore the message
+CREATE OR REPLACE FUNCTION vtq._explain_saved(queue text, msg_id bigint)
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT vtq._explain_row(s.content) || vtq._explain_membership((s.content ->> 'batch_id')::bigint) || jsonb_build_object(
+        'where', 'gone',
+        'why', format(
+            '%s at %s; operation %s can be undone until %s',
+            CASE s.verb
+                WHEN 'cancel' THEN 'cancelled'
+                WHEN 'purge' THEN 'purged'
+                ELSE format('moved to %s/%s', s.content #>> '{sent_to,queue}', s.content #>> '{sent_to,msg_id}')
+            END,
+            vtq._iso(s.began_at), s.act, vtq._iso(s.began_at + interval '24 hours')
+        ),
+        'operation', jsonb_build_object(
+            'act', s.act, 'verb', s.verb, 'role', s.role, 'began_at', vtq._iso(s.began_at),
+            'kept_until', vtq._iso(s.began_at + interval '24 hours'), 'is_alone', s.is_alone, 'sent_to', s.content -> 'sent_to'
+        )
+    )
+    FROM vtq._saved($1, $2) AS s
+$$;
+
+-- vtq._explain_row: the keys that vtq.explain has for a queued message, for one that is stored elsewhere.
+--   content  its row, as JSON
+CREATE OR REPLACE FUNCTION vtq._explain_row(content jsonb)
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT jsonb_build_object(
+        'kind', content #>> '{headers,vtq_kind}', 'attempt', vtq._attempt(m), 'read_ct', m.read_ct, 'priority', m.priority,
+        'unique_key', m.unique_key, 'group_key', m.group_key, 'exclusive_key', m.exclusive_key,
+        'enqueued_at', vtq._iso(m.enqueued_at), 'expires_at', vtq._iso(m.expires_at), 'retry_until', vtq._iso(m.retry_until)
+    )
+    FROM jsonb_populate_record(NULL::vtq._message, content - '{headers,message}'::text[]) AS m
 $$;
 
 -- vtq._isolation: finds the settings that give this database's sessions an isolation level above READ COMMITTED.

@@ -248,29 +248,17 @@ $$;
 
 -- vtq.show: the headers and payload of a message.
 --   queue    queue name
---   msg_id   a queued, dead-lettered or archived message
+--   msg_id   a message that is queued, dead-lettered, archived or saved for undo
 --   returns  one row: headers, which include the reason for a dead letter · message. No row if the message is not found
 --   index    primary keys
 --   raises   VT001
 CREATE OR REPLACE FUNCTION vtq.show(queue text, msg_id bigint)
 RETURNS TABLE (headers jsonb, message jsonb)
-LANGUAGE plpgsql
+LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
 AS $$
-BEGIN
-    PERFORM vtq._setting(queue);
-    RETURN QUERY EXECUTE format($sql$
-        SELECT m.headers, coalesce(m.message, 'null') FROM vtq.%I AS m WHERE m.msg_id = $1
-        UNION ALL
-        SELECT d.headers, d.message FROM vtq.%I AS d WHERE d.msg_id = $1
-        UNION ALL
-        (SELECT a.headers, a.message FROM vtq.%I AS a WHERE a.msg_id = $1 ORDER BY a.archived_at DESC LIMIT 1)
-        LIMIT 1
-    $sql$, queue, queue || '_dlq', queue || '_archive') USING msg_id;
-END;
+    SELECT s.headers, s.message FROM vtq._stored($1, ARRAY[$2]) AS s
 $$;
 
-COMMENT ON FUNCTION vtq.show(text, bigint) IS 'Returns the headers and payload of a queued, dead-lettered or archived message: SELECT * FROM vtq.show(''orders'', 7).';
+COMMENT ON FUNCTION vtq.show(text, bigint) IS 'Returns the headers and payload of a message that is queued, dead-lettered, archived or saved for undo: SELECT * FROM vtq.show(''orders'', 7).';

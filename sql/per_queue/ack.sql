@@ -16,6 +16,7 @@ DECLARE
     called_at timestamptz := clock_timestamp();
     reader integer := holder;
     setting record;
+    worker_name text := nullif(left(current_setting('vtq.worker', true), 200), '');
     first_deliveries bigint[];
     lease record;
     done record;
@@ -31,6 +32,10 @@ BEGIN
     END IF;
     IF setting.on_ack = 'archive' AND setting.archive_until <= called_at THEN
         PERFORM vtq._archive_ahead('QUEUE');
+    END IF;
+    -- The archive stores the name, because a worker's row is deleted when it stops.
+    IF setting.on_ack = 'archive' AND reader IS NOT NULL AND has_table_privilege('vtq._worker', 'SELECT') THEN
+        SELECT w.worker_id INTO worker_name FROM vtq._worker AS w WHERE w.worker_no = reader LIMIT 1;
     END IF;
 
     -- 1. Fast path: most messages only need to be deleted. Two statements mean that not all rows are locked in order of
@@ -55,10 +60,10 @@ BEGIN
             ),
             archived AS (
                 INSERT INTO vtq."QUEUE_archive" (
-                    msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, headers, message
+                    msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, headers, message, worker
                 )
                 SELECT r.msg_id, called_at, r.enqueued_at, r.last_read_at, r.read_ct, r.refunded_ct, r.priority, r.headers,
-                    coalesce(r.message, 'null')
+                    coalesce(r.message, 'null'), worker_name
                 FROM removed AS r
             )
             SELECT array_agg(r.msg_id) INTO settled_ids FROM removed AS r;
@@ -94,10 +99,10 @@ BEGIN
             archived AS (
                 INSERT INTO vtq."QUEUE_archive" (
                     msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, unique_key, group_key,
-                    headers, message
+                    headers, message, worker
                 )
                 SELECT r.msg_id, called_at, r.enqueued_at, r.last_read_at, r.read_ct, r.refunded_ct, r.priority, r.unique_key,
-                    r.group_key, r.headers, coalesce(r.message, 'null')
+                    r.group_key, r.headers, coalesce(r.message, 'null'), worker_name
                 FROM removed AS r
             )
             SELECT array_agg(r.msg_id) AS msg_ids, array_agg(r.removal) FILTER (WHERE (r.removal).msg_id IS NOT NULL) AS removals,

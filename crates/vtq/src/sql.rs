@@ -249,6 +249,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/redrive_to",
     "admin/rename",
     "admin/resend",
+    "admin/interrupt",
     "admin/revoke",
     "admin/tokens",
     "admin/undo",
@@ -258,6 +259,9 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "batches/maintain",
     "batches/status",
     "inspect/dlq_compare",
+    "inspect/backlog",
+    "inspect/running",
+    "inspect/stored",
     "inspect/dlq_counts",
     "inspect/dlq_find",
     "inspect/dlq_list",
@@ -430,6 +434,7 @@ pub(crate) const FAIL_MANY: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_many($1, $2, false, $3) ORDER BY place";
 pub(crate) const FAIL_CULPRIT: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
+pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";
 pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
 pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";

@@ -1,6 +1,6 @@
 -- Doctor findings about batches, and the problems that a worker logs about them.
 
--- vtq._doctor_batches: reports batches that stay open, and batches that should have ended.
+-- vtq._doctor_batches: reports batches that stay open, that are stalled, or that should have ended.
 --   queues   names of queues; batches that use only other queues are ignored
 --   returns  as vtq._diagnose; one row per problem, however many batches have it
 --   index    _batch_states, _batch_count_pending
@@ -50,6 +50,101 @@ BEGIN
     ) AS t (is_found, code, severity, says, remedy)
     WHERE t.is_found AND (u.queues = '{}' OR u.queues && _doctor_batches.queues)
     ORDER BY t.code, b.batch_id;
+    RETURN QUERY
+    SELECT 'batch.stalled', CASE WHEN s.since < at - interval '1 hour' THEN 'warning' ELSE 'note' END,
+        format('batch %s', s.batch_id) || coalesce(' and ' || nullif(count(*) OVER () - 1, 0) || ' more', ''),
+        format('its remaining members have made no progress for %s. The first is %s/%s, which is %s', vtq._span(at - s.since), s.queue, s.msg_id,
+            replace(s.state, '_', ' ')),
+        CASE s.state
+            WHEN 'in_flight' THEN format('SELECT vtq.interrupt(%L, %s);', s.queue, s.msg_id)
+            ELSE format('SELECT jsonb_pretty(vtq.explain(%L, %s));', s.queue, s.msg_id)
+        END
+    FROM vtq._stalled_batches(queues, at - interval '5 min') AS s
+    ORDER BY s.since, s.batch_id
+    LIMIT 1;
+END;
+$$;
+
+-- vtq._stalled_batches: the batches whose queued members have not started or reported progress since a time.
+--   queues   names of queues; batches that use only other queues are ignored
+--   before   the time
+--   returns  since: the last sign of progress · queue, msg_id, state: the member that has run longest, or else the first
+--   index    _batch_states, _<queue>_members; up to 200 batches, and 1000 members of each in each queue
+-- A member that has ended leaves no time behind. So a batch with a ready member counts as progressing while a worker reads
+-- that queue. A delayed member is waiting as intended.
+CREATE OR REPLACE FUNCTION vtq._stalled_batches(queues text[], before timestamptz)
+RETURNS TABLE (batch_id bigint, since timestamptz, queue text, msg_id bigint, state text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+DECLARE
+    at timestamptz := clock_timestamp();
+    batch record;
+    setting record;
+    members record;
+BEGIN
+    <<batches>>
+    FOR batch IN
+        SELECT b.batch_id, vtq._batch_queues(b.batch_id) AS queues, b.created_at
+        FROM vtq._batch AS b
+        WHERE b.state IN ('open', 'sealed') AND b.created_at < before
+        ORDER BY b.batch_id
+        LIMIT 200
+    LOOP
+        CONTINUE WHEN NOT batch.queues && queues OR vtq._missing_member_table(batch.queues) IS NOT NULL OR NOT vtq._may_read_members(batch.queues);
+        batch_id := batch.batch_id;
+        since := greatest(batch.created_at, (SELECT max(c.counted_at) FROM vtq._batch_count AS c WHERE c.batch_id = batch.batch_id));
+        msg_id := NULL;
+        FOR setting IN
+            SELECT q.queue, q.max_attempts::integer, (q.paused_until > at) IS NOT TRUE AND EXISTS (
+                SELECT FROM vtq._worker AS w WHERE q.queue = ANY (w.queues) AND w.last_claim_at >= before
+            ) AS is_read
+            FROM vtq._queue AS q
+            WHERE q.queue = ANY (batch.queues)
+            ORDER BY q.queue
+        LOOP
+            CONTINUE batches WHEN since >= before;
+            EXECUTE format($sql$
+                SELECT max(CASE
+                        WHEN m.state = 'delayed' OR m.state = 'waiting' AND m.due_at > $2 OR m.state = 'ready' AND $4 THEN $2
+                        -- The messages ahead of it in its lane need not be members.
+                        WHEN m.state = 'waiting' AND $4 AND m.has_no_head THEN $2
+                        ELSE greatest(m.last_read_at, m.reported_at, CASE WHEN m.state = 'ready' THEN m.due_at END)
+                    END) AS since,
+                    (array_agg(m.msg_id ORDER BY m.state <> 'in_flight', m.last_read_at, m.msg_id))[1] AS msg_id,
+                    (array_agg(m.state ORDER BY m.state <> 'in_flight', m.last_read_at, m.msg_id))[1] AS state
+                FROM (
+                    SELECT r.msg_id, vtq._state(r, %1$L, $3, $2) AS state, vtq._due_at(r) AS due_at, r.last_read_at,
+                        (r.progress ->> 'reported_at')::timestamptz AS reported_at,
+                        r.lane IS NOT NULL AND NOT EXISTS (
+                            SELECT FROM (
+                                SELECT h.batch_id FROM vtq.%1$I AS h WHERE h.lane = r.lane AND vtq._is_admitted(h)
+                                ORDER BY vtq._lane_position(h), h.msg_id LIMIT 1
+                            ) AS f
+                            WHERE f.batch_id = $1
+                        ) AS has_no_head
+                    FROM vtq.%1$I AS r
+                    WHERE r.batch_id = $1
+                    ORDER BY r.msg_id
+                    LIMIT 1000
+                ) AS m
+            $sql$, setting.queue) INTO members USING batch.batch_id, at, setting.max_attempts, setting.is_read;
+            since := greatest(since, members.since);
+            IF members.msg_id IS NOT NULL AND (msg_id IS NULL OR members.state = 'in_flight') THEN
+                SELECT setting.queue, members.msg_id, members.state INTO queue, msg_id, state;
+            END IF;
+        END LOOP;
+        IF msg_id IS NOT NULL AND since < before THEN
+            RETURN NEXT;
+        END IF;
+    END LOOP;
+EXCEPTION WHEN lock_not_available OR insufficient_privilege THEN
+    -- Other checks report a table that is locked or cannot be read.
+    RETURN;
 END;
 $$;
 

@@ -38,13 +38,26 @@ const GROUPS: [(&str, &[&str]); 12] = [
     ),
     (
         "Finding and managing messages",
-        &["find", "count", "cancel_all", "run_now_all", "move_all", "acts", "kept", "undo", "keys"],
+        &[
+            "find",
+            "count",
+            "running",
+            "backlog",
+            "cancel_all",
+            "run_now_all",
+            "move_all",
+            "acts",
+            "kept",
+            "undo",
+            "keys",
+        ],
     ),
     (
         "Single messages and dead letters",
         &[
             "cancel",
             "run_now",
+            "interrupt",
             "resend",
             "attempts",
             "outcomes",

@@ -242,6 +242,9 @@ vtq retry [OPTIONS] <QUEUE/ID>...
 pub(crate) struct RetryArgs {
     #[command(flatten)]
     pub(crate) names: NameArgs,
+    /// Instead stop the handlers of the named running messages, and run them again without using an attempt
+    #[arg(long)]
+    pub(crate) interrupt: bool,
     #[command(flatten)]
     pub(crate) many: ManyArgs,
 }

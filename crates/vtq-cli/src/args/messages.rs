@@ -15,6 +15,8 @@ use super::reveal::RevealArgs;
 Examples:
   vtq messages orders --state retrying
   vtq messages orders --message '{\"customer\": 7}' --payload
+  vtq messages orders --running
+  vtq messages orders --state ready --common
   vtq messages orders --state done --newer-than 10m --count")]
 pub(crate) struct MessagesArgs {
     /// Name of the queue
@@ -34,6 +36,12 @@ pub(crate) struct MessagesArgs {
     /// Print only the count
     #[arg(long, conflicts_with_all = ["limit", "before", "payload", "reveal"])]
     pub(crate) count: bool,
+    /// List the messages in flight with their worker, run time and progress, longest first
+    #[arg(long, conflicts_with_all = ["before", "payload", "reveal", "count"])]
+    pub(crate) running: bool,
+    /// List the most frequent kinds, keys, headers and payload values in a sample of the matches
+    #[arg(long, conflicts_with_all = ["limit", "before", "payload", "count", "running"])]
+    pub(crate) common: bool,
     #[command(flatten)]
     pub(crate) select: MessageFilterArgs,
 }

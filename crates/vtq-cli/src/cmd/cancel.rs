@@ -53,6 +53,9 @@ pub(super) async fn retry(
     args: &RetryArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
+    if args.interrupt {
+        return interrupt_each(global, output, args).await;
+    }
     if args.many.is_given() {
         let request = Request { operation: Operation::RunNow, is_confirmed: true, no_undo: true };
         return by_filter::run(global, output, &args.names.words, &args.many, request, interrupt).await;
@@ -66,6 +69,21 @@ pub(super) async fn retry(
         instead: "retry a dead letter with `vtq dlq retry {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| queue.run_now(id).await).await
+}
+
+async fn interrupt_each(global: &Global, output: Output, args: &RetryArgs) -> anyhow::Result<Exit> {
+    if args.many.is_given() {
+        bail!("--interrupt takes no filter: name each message as QUEUE/ID");
+    }
+    check_single(global, &args.names, &args.many).await?;
+    let words = Wording {
+        done: "interrupted",
+        key: "interrupted",
+        not: "not in flight, so not interrupted",
+        location: locate::DEAD,
+        instead: "retry a dead letter with `vtq dlq retry {}`",
+    };
+    each(global, output, &args.names.words, words, async |queue, id| queue.interrupt(id, None).await).await
 }
 
 pub(super) async fn move_to(

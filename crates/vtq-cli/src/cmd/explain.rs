@@ -10,7 +10,7 @@ use crate::output::{Cell, Output, Table, clean};
 use crate::support::{attempts, locate};
 
 /// The top-level fields, in display order.
-const FACTS: [&str; 15] = [
+const FACTS: [&str; 21] = [
     "kind",
     "where",
     "state",
@@ -20,15 +20,21 @@ const FACTS: [&str; 15] = [
     "attempt",
     "read_ct",
     "priority",
+    "unique_key",
+    "group_key",
+    "exclusive_key",
     "enqueued_at",
     "ready_at",
+    "started_at",
+    "archived_at",
+    "worker",
     "expires_at",
     "retry_until",
     "batch_id",
     "batch",
 ];
 /// The fields that describe the lease holder.
-const HOLDER: [&str; 7] = ["kind", "worker_id", "host", "pid", "heartbeat_age_s", "since", "until"];
+const HOLDER: [&str; 8] = ["kind", "worker_id", "host", "pid", "heartbeat_age_s", "since", "until", "state"];
 /// The fields that describe an open circuit breaker.
 const BREAKER: [&str; 3] = ["opened_at", "workers", "last_error"];
 
@@ -42,13 +48,19 @@ pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> 
     let is_gone = facts.get("where").is_some_and(|location| location == "gone") && attempts.is_empty();
     if output.is_json() {
         output.json(&explanation)?;
-    } else if is_gone {
+    } else if is_gone && !facts.contains_key("operation") {
         output.remark(&format!("{name}/{id}: {}", facts.get("why").map(shown).unwrap_or_default()));
     } else {
         output.table(table(&format!("{name}/{id}"), &facts))?;
         if !attempts.is_empty() {
             output.line("")?;
             output.table(attempts::table(&attempts))?;
+        }
+        if let Some((read_ct, detail)) =
+            attempts.iter().rev().find_map(|one| Some((one.read_ct, one.error_detail.as_ref()?)))
+        {
+            let lines: Vec<String> = detail.lines().map(|line| format!("  {}", clean(line))).collect();
+            output.line(&format!("\nerror detail of delivery {read_ct}\n{}", lines.join("\n")))?;
         }
     }
     Ok(if is_gone { Exit::Nothing } else { Exit::Done })

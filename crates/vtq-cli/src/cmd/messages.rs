@@ -1,5 +1,8 @@
 //! `vtq messages`: lists the queued or archived messages that match a filter.
 
+mod common;
+mod running;
+
 use serde_json::json;
 use vtq::QueueName;
 use vtq::admin::{FoundMessage, Payload};
@@ -15,6 +18,16 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     let vtq = global.connect().await?;
     let queue = vtq.queue(&args.queue)?;
     let filter = args.select.at(vtq.now().await?)?;
+    if args.running {
+        anyhow::ensure!(
+            !args.select.is_given(),
+            "--running takes no filter; to filter, use --state in_flight"
+        );
+        return running::run(output, &queue, args.limit).await;
+    }
+    if args.common {
+        return common::run(output, &queue, &filter, args.secrets).await;
+    }
     if args.count {
         let number = queue.count(&filter).await?;
         output.result(&messages(number), &json!({"queue": args.queue.as_str(), "messages": number}))?;

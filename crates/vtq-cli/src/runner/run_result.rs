@@ -46,6 +46,7 @@ impl RunResult {
         // The engine knows why it cancelled the attempt, and turns these failures into a release or a timeout.
         match cause {
             CancelCause::Shutdown => Self::failed("interrupted", Failure::new("interrupted by shutdown")),
+            CancelCause::Interrupted => Self::other("interrupted", Outcome::Released { reason: None }),
             CancelCause::TimedOut => Self::failed("timed out", Failure::new(output)),
             // A failure would be recorded as late, although the command only exited because vtq stopped it.
             _ => Self::other("lease lost", Outcome::Released { reason: Some("lease lost".to_owned()) }),

@@ -28,6 +28,7 @@ mod patch;
 mod queue;
 mod redrive;
 mod resend;
+mod running;
 mod schedule;
 mod send;
 mod settings;

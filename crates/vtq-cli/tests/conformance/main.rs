@@ -41,6 +41,7 @@ fn main() -> ExitCode {
         runaways::worker_whose_event_loop_stays_blocked_exits,
         runaways::handler_that_sleeps_forever_harms_no_other_job,
         runaways::handler_that_spins_forever_harms_no_other_job,
+        runaways::interrupted_handler_that_hangs_is_stopped_and_runs_again,
         runaways::handler_that_crashes_its_process_harms_no_other_job,
         development::reload_runs_new_code_and_uses_no_attempt,
         development::test_helper_gives_the_same_outcomes_as_a_worker,
@@ -68,6 +69,7 @@ fn main() -> ExitCode {
     let of_packages = [
         "rust::killed_engine_stops_the_worker",
         "rust::worker_whose_event_loop_stays_blocked_exits",
+        "rust::interrupted_handler_that_hangs_is_stopped_and_runs_again",
         "rust::reload_runs_new_code_and_uses_no_attempt",
         "rust::test_helper_gives_the_same_outcomes_as_a_worker",
     ];

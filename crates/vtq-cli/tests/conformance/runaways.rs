@@ -30,6 +30,31 @@ pub(crate) async fn handler_that_crashes_its_process_harms_no_other_job(language
     run_among_good_jobs(language, "crash").await;
 }
 
+/// Neither handler reacts to its cancellation, so its process has to be replaced.
+pub(crate) async fn interrupted_handler_that_hangs_is_stopped_and_runs_again(language: Language) {
+    let stage = Stage::new(language).await;
+    stage.shorten_leases().await;
+    let mut worker = stage.start();
+    for kind in ["sleep_forever", "spin_forever"] {
+        let send = r#"SELECT vtq.send('conformance', $1, $2, max_attempts => 1, policy => '{"timeout": 3600}', exclusive_key => 'k')"#;
+        let (payload, headers) = (json!({"key_file": stage.path("key")}), json!({"vtq_kind": kind}));
+        let id: i64 = stage.client.query_one(send, &[&payload, &headers]).await.unwrap().get(0);
+        let starts = || worker.events("started", id);
+        let pid = |start: &Value| Pid::from_raw(start["pid"].as_i64().unwrap() as i32);
+        wait_until(LIMIT, "the first run", async || starts().len() == 1).await;
+
+        assert_eq!(stage.value(&format!("SELECT vtq.interrupt('conformance', {id})::int::bigint")).await, 1);
+
+        wait_until(LIMIT, "the second run", async || starts().len() == 2).await;
+        assert!(!is_running(pid(&starts()[0])) && starts()[1]["attempt"] == 1, "{:?}", starts());
+        assert!(worker.events("overlap", id).is_empty());
+        // This crash ends the message.
+        kill(pid(&starts()[1]), Signal::SIGKILL).unwrap();
+        stage.dead(id).await;
+    }
+    stop(&mut worker).await;
+}
+
 /// Such a worker cannot even handle a signal.
 pub(crate) async fn worker_whose_event_loop_stays_blocked_exits(language: Language) {
     let stage = Stage::new(language).await;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use chrono::{DateTime, Utc};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 
@@ -103,8 +103,44 @@ impl FromRow for FoundMessage {
 
 listed!(FoundMessage: |row| Reverse(row.id));
 
+/// What a list shows of a message beyond its state. Only the web UI uses it.
+#[doc(hidden)]
+#[derive(derive_more::Debug, Clone, Deserialize)]
+#[non_exhaustive]
+#[debug("Preview({id})")]
+pub struct Preview {
+    #[serde(rename = "msg_id")]
+    pub id: MessageId,
+    pub unique_key: Option<String>,
+    pub group_key: Option<String>,
+    pub exclusive_key: Option<String>,
+    /// The error code of a dead letter.
+    pub error_code: Option<String>,
+    /// The first 1000 characters of the payload. `None` if it is too large to convert for a list.
+    pub payload: Option<String>,
+}
+
+impl FromRow for Preview {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        Ok(column::<tokio_postgres::types::Json<Self>>(row, 0, what)?.0)
+    }
+}
+
+listed!(Preview: |row| row.id);
+
 /// Finding messages.
 impl Queue {
+    /// Returns the keys and the beginning of the payload of each message that is stored.
+    #[doc(hidden)]
+    pub async fn previews(&self, ids: &[MessageId]) -> Result<Vec<Preview>> {
+        let statement = "\
+            SELECT to_jsonb(p) FROM ( \
+            SELECT msg_id, unique_key, group_key, exclusive_key, headers #>> '{vtq_dead_letter,error_code}' AS error_code, \
+            CASE WHEN pg_column_size(message) <= 100000 THEN left(message::text, 1000) END AS payload \
+            FROM vtq._stored($1, $2)) AS p";
+        self.query("preview messages of", statement, &[&self.name.as_str(), &ids]).on_available().await
+    }
+
     /// Lists up to `qty` (1 to 10000) matching messages, newest first. `before` is the last id of the previous page.
     ///
     /// # SQL

@@ -153,7 +153,8 @@ impl Queue {
         self.query("list attempts in", statement, &[&self.name.as_str(), &id]).on_shard_of(id).await
     }
 
-    /// Returns the headers, if any, and the payload of a queued, archived or dead-lettered message, as JSON text.
+    /// Returns the headers, if any, and the payload of a message as JSON text. It may be queued, dead-lettered, archived
+    /// or saved for undo.
     ///
     /// # SQL
     /// `vtq.show`

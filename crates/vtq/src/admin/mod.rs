@@ -14,6 +14,7 @@
 //! | Install or upgrade the schema | [`Vtq::migrate`](crate::Vtq::migrate), [`SchemaState`] |
 
 mod audit;
+mod backlog;
 pub(crate) mod bulk;
 mod causes;
 mod clock;
@@ -37,6 +38,7 @@ mod query;
 pub(crate) mod queues;
 pub(crate) mod redrive;
 mod resend;
+mod running;
 mod settings;
 mod simulate;
 pub(crate) mod stats;
@@ -45,6 +47,7 @@ mod undo;
 pub(crate) mod workers;
 
 pub use self::audit::{AuditEntry, AuditFilter};
+pub use self::backlog::{Backlog, Share};
 pub use self::bulk::BatchReport;
 pub use self::causes::{Cause, Common, Deaths};
 pub use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetterDetail};
@@ -52,7 +55,7 @@ pub use self::doctor::Diagnosis;
 pub use self::export::{ExportedLetter, ImportedLetters};
 pub use self::failures::{FailedWith, Failures};
 pub use self::filter::{MessageFilter, RedriveFilter};
-pub use self::find::{FoundMessage, Payload};
+pub use self::find::{FoundMessage, Payload, Preview};
 pub use self::grant::Purpose;
 pub use self::health::{HealthState, QueueHealth};
 pub use self::history::{Attempt, Became, MessageOutcome};
@@ -65,6 +68,7 @@ pub use self::paced_redrive::{RedrivePace, RedrivePlan, RedriveState, RedriveSta
 pub use self::purge::Purge;
 pub use self::redrive::{RedriveOptions, Redriven};
 pub use self::resend::Resent;
+pub use self::running::RunningMessage;
 pub use self::settings::Setting;
 pub use self::simulate::{SimulatedFailure, Simulation, TimeToDeadLetter};
 pub use self::stats::{Figures, Histogram, Percentiles, Throughput, Totals};

@@ -331,6 +331,21 @@ pub(crate) async fn release<C: Caller>(
     call::values(client, &format!("release messages in queue `{queue}`"), sql::RELEASE, &params).await
 }
 
+/// Releases those of the messages that an operator has interrupted; see `vtq._release_interrupted`.
+pub(crate) async fn release_interrupted<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    leases: &[Lease],
+    holder: i32,
+) -> Result<Vec<MessageId>> {
+    if leases.is_empty() {
+        return Ok(Vec::new());
+    }
+    let leases = LeaseParams::new(queue, leases);
+    let what = format!("release interrupted messages in queue `{queue}`");
+    call::values(client, &what, sql::RELEASE_INTERRUPTED, &leases.and(&[&holder])).await
+}
+
 /// Releases messages whose handler process has crashed; see `vtq._release_suspects`.
 pub(crate) async fn release_suspects<C: Caller>(
     client: &C,

@@ -19,7 +19,7 @@ pub(super) const COPYING_STEPS: &str = "vtq.publish vtq.publish_batch vtq.resend
 
 /// The further steps of the seeds from `FIRST_ADMIN_SEED`.
 pub(super) const ADMIN_STEPS: &str =
-    "pgmq.purge_queue vtq.drop_queue vtq.rename_queue vtq.redrive_start vtq.redrive_step";
+    "pgmq.purge_queue vtq.drop_queue vtq.rename_queue vtq.redrive_start vtq.redrive_step vtq.interrupt";
 
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";

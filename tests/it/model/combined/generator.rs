@@ -15,7 +15,7 @@ use super::world::{BatchEvent, Lane, Message, NAMES, Options, Queue, Span, Stage
 /// The first seed that also publishes and resends. The histories of lower seeds do not depend on these steps.
 pub(super) const FIRST_COPYING_SEED: u64 = 1 << 40;
 
-/// The first seed that also purges, drops and renames queues, and runs paced redrives. It has all earlier steps too.
+/// The first seed that also purges, drops and renames queues, runs paced redrives and interrupts. It has all earlier steps too.
 pub(super) const FIRST_ADMIN_SEED: u64 = 1 << 41;
 
 /// Above this many messages, a history sends no more.
@@ -91,6 +91,7 @@ pub(super) enum Kind {
     DropQueue,
     RenameQueue,
     PacedRedrive,
+    Interrupt,
 }
 
 /// Each kind of step, its weight, the probability that a seed has it, and the feature that it requires.
@@ -120,11 +121,12 @@ const KINDS: [(Kind, u32, f64, Option<Feature>); 22] = [
 ];
 
 /// The further kinds of the seeds from `FIRST_ADMIN_SEED`, each with its weight and the probability that a seed has it.
-const ADMIN_KINDS: [(Kind, u32, f64); 4] = [
+const ADMIN_KINDS: [(Kind, u32, f64); 5] = [
     (Kind::PurgeQueue, 5, 0.6),
     (Kind::DropQueue, 4, 0.25),
     (Kind::RenameQueue, 7, 0.8),
     (Kind::PacedRedrive, 30, 0.6),
+    (Kind::Interrupt, 24, 0.6),
 ];
 
 /// The choices of a seed that a replay of its steps needs.
@@ -310,6 +312,16 @@ impl Generator {
             Kind::Release => self.settle(Outcome::Release, queue, world)?,
             Kind::DeadLetter => self.settle(Outcome::DeadLetter, queue, world)?,
             Kind::Extend => self.settle(Outcome::Extend, queue, world)?,
+            Kind::Interrupt => {
+                let outcomes = [
+                    Outcome::Interrupt,
+                    Outcome::Interrupt,
+                    Outcome::ExtendInterrupted,
+                    Outcome::ReleaseInterrupted,
+                ];
+                let outcome = self.pick(&outcomes);
+                self.settle(outcome, queue, world)?
+            }
             Kind::PassHour => return None,
             Kind::Sweep => Call::Sweep,
             Kind::Maintain => Call::Maintain,
@@ -449,7 +461,14 @@ impl Generator {
     }
 
     fn settle(&mut self, outcome: Outcome, queue: Queue, world: &World) -> Option<Call> {
-        let is_single = matches!(outcome, Outcome::AckOne | Outcome::DeadLetter | Outcome::Extend);
+        let is_single = matches!(
+            outcome,
+            Outcome::AckOne
+                | Outcome::DeadLetter
+                | Outcome::Extend
+                | Outcome::Interrupt
+                | Outcome::ExtendInterrupted
+        );
         let qty = if is_single { 1 } else { self.pick(&[1, 1, 3]) };
         let leased =
             |m: &&Message| m.id.0 == queue && (m.lease.is_some() || m.is_dead && m.swept_lease.is_some());

@@ -70,7 +70,7 @@ BEGIN
 END;
 $$;
 
--- No other session runs during a short wait either, so it ends immediately. A rename waits like any other statement.
+-- No other session runs during a short wait either, so it ends immediately. A rename or an interruption waits like any other statement.
 DO $$
 DECLARE
     function regprocedure;
@@ -82,6 +82,7 @@ BEGIN
         EXECUTE format($t$ALTER FUNCTION %s SET lock_timeout = '1ms' SET application_name = 'short wait'$t$, function);
     END LOOP;
     ALTER FUNCTION vtq.rename_queue RESET lock_timeout;
+    ALTER FUNCTION vtq.interrupt RESET lock_timeout;
 END;
 $$;
 

@@ -70,6 +70,7 @@ impl Statement {
             | Call::RenameQueue(_) => None,
             // Only the owner may maintain tables that have a trigger, such as the one that logs changes.
             Call::Maintain => None,
+            Call::Settle { outcome: Outcome::Interrupt, .. } => Some("operate"),
             Call::Read { .. } | Call::Settle { .. } | Call::Sweep => Some("work"),
             _ => Some("operate"),
         }
@@ -261,6 +262,11 @@ impl Statement {
                 let delivery = format!(r#""msg_id": {id}, "read_ct": {read_ct}, "wait": {}"#, delay * 3600);
                 format!(r#"vtq._fail_culprit('{q}', '[{{{delivery}, "verb": "fail"}}]', NULL)"#)
             }
+            Outcome::Interrupt => format!("vtq.interrupt('{q}', {id}, {read_ct})"),
+            Outcome::ExtendInterrupted => {
+                format!("vtq.extend({leases}, {}, '{{true}}', -1)", hours(VISIBILITY_TIMEOUT))
+            }
+            Outcome::ReleaseInterrupted => format!("vtq._release_interrupted({leases}, 1)"),
             Outcome::DeadLetter => format!("vtq.dead_letter('{q}', {id}, {read_ct})"),
             Outcome::Extend => format!("vtq.extend({leases}, {}, '{{true}}')", hours(VISIBILITY_TIMEOUT)),
         }

@@ -190,6 +190,10 @@ pub(super) enum Outcome {
     FailCulprit(i64),
     DeadLetter,
     Extend,
+    /// An operator interrupts the delivery. Its worker then keeps the lease while the handler stops, and releases it.
+    Interrupt,
+    ExtendInterrupted,
+    ReleaseInterrupted,
 }
 
 impl Outcome {

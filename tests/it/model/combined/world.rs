@@ -127,6 +127,8 @@ pub(super) struct Observed {
 pub(super) struct Lease {
     pub(super) until: Span,
     pub(super) has_started: bool,
+    pub(super) is_of_worker: bool,
+    pub(super) is_interrupted: bool,
 }
 
 /// A queued message or a dead letter.

@@ -73,6 +73,30 @@ async fn doctor_reports_batches_that_stay_open_or_are_not_finished() {
 }
 
 #[tokio::test]
+async fn doctor_reports_a_batch_whose_members_make_no_progress() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.fan_out('q', '{1,2}'); SELECT vtq.read('q', '1 h')").await;
+    pass(&s, "2 hours").await;
+    assert!(!is_reported(&s, "batch.stalled").await);
+
+    s.run("UPDATE vtq.q SET last_read_at = last_read_at - interval '2 h', ready_at = ready_at - interval '2 h', vt = vt - (read_ct = 0)::int * interval '2 h'").await;
+    assert!(is_reported(&s, "batch.stalled").await);
+
+    for progress in [
+        "SELECT vtq.report_progress('q', 1, 1, 50)",
+        "SELECT vtq._worker_heartbeat('w', 'host', 7, '1', '{q}', '0', 0)",
+        "UPDATE vtq.q SET ready_at = now() + interval '1 h', vt = now() + interval '1 h' WHERE msg_id = 2",
+    ] {
+        s.run(&format!("BEGIN; {progress}")).await;
+        assert!(!is_reported(&s, "batch.stalled").await, "{progress}");
+        s.run("ROLLBACK").await;
+    }
+    s.run(&s.value::<String>("SELECT remedy FROM vtq.doctor() WHERE object = 'batch 1'").await).await;
+    assert_eq!(s.read(1).await, [1]);
+    assert!(!is_reported(&s, "batch.stalled").await);
+}
+
+#[tokio::test]
 async fn a_follow_up_waits_for_its_dropped_queue() {
     let s = Session::with_queue("{}").await;
     s.run(r#"SELECT vtq.create_queue('next'), vtq.fan_out('q', '{1}', on_end => '{"queue": "next", "message": 1}')"#).await;

@@ -3,6 +3,7 @@
 mod admin;
 mod aging;
 mod auto_ddl;
+mod backlog;
 mod backoff;
 mod batches;
 mod bulk;
@@ -30,6 +31,7 @@ mod growth;
 mod health;
 mod ids;
 mod inline;
+mod interrupt;
 mod keys;
 mod lanes;
 mod lanes_race;

@@ -72,6 +72,7 @@ pub(super) fn line(
         WorkerEvent::Cancelled { queue, id, cause } => {
             let (cause, text) = match cause {
                 CancelCause::TimedOut => ("timed_out", "it timed out"),
+                CancelCause::Interrupted => ("interrupted", "an operator has interrupted it"),
                 _ => ("shutdown", "the drain timeout expired"),
             };
             Line::warn("cancelled", format!("{queue}/{id}: stopping the handler because {text}"))

@@ -88,7 +88,10 @@ impl Pool {
                         continue;
                     }
                 },
-                Reply::Stuck => cancelled(CancelCause::TimedOut),
+                Reply::Stuck => cancelled(match context.cancelled() {
+                    Some(CancelCause::Interrupted) => CancelCause::Interrupted,
+                    _ => CancelCause::TimedOut,
+                }),
                 Reply::Lost(end, blame) => lost(end, blame, context),
             };
             if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {

@@ -305,6 +305,7 @@ impl Process {
         let (heard_at, free_after) = (if self.is_legacy { now } else { self.heard_at }, self.free_after);
         let mut has_unexplained = false;
         for (id, call) in self.calls.iter_mut().filter(|(_, call)| !call.is_stuck) {
+            call.note_interruption(now);
             let (Some(runs_on), Some(overdue_at)) = (call.runs_on, call.overdue_at) else { continue };
             // The last moment at which the handler could have made progress.
             let could_run_at = match runs_on {
@@ -413,6 +414,15 @@ impl Process {
 }
 
 impl InFlight {
+    /// Makes an interrupted job overdue after the grace period, as if its timeout had elapsed.
+    fn note_interruption(&mut self, now: Instant) {
+        let is_interrupted =
+            self.job.as_ref().is_some_and(|job| job.cancelled() == Some(CancelCause::Interrupted));
+        if is_interrupted && self.runs_on.is_some() && self.due_at.is_none_or(|due_at| now < due_at) {
+            (self.due_at, self.overdue_at) = (Some(now), now.checked_add(self.grace));
+        }
+    }
+
     fn set_stuck(&mut self) {
         self.is_stuck = true;
         self.kept_until = self.job.as_ref().map(|_| Instant::now() + OUTCOME_WAIT);

@@ -21,6 +21,8 @@ pub enum CancelCause {
     TimedOut,
     /// The worker is stopping, and the drain timeout has expired. The message is released.
     Shutdown,
+    /// An operator has interrupted the attempt. The message is released when the handler has stopped, regardless of its result.
+    Interrupted,
 }
 
 /// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.

@@ -145,6 +145,9 @@ fn outcome_of(
     cause: Option<CancelCause>,
     timeout: Option<Duration>,
 ) -> Outcome {
+    if cause == Some(CancelCause::Interrupted) {
+        return Outcome::released("interrupted");
+    }
     if cause == Some(CancelCause::TimedOut) {
         let mut failure = shared.timed_out(timeout);
         // The handler's error may show where it hung, so keep it as the detail.

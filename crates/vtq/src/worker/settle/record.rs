@@ -132,7 +132,13 @@ impl<'a> Recorder<'a> {
     async fn conclude(&self, mut batch: Vec<Recorded<'_>>) -> Result<()> {
         let is_gone = |one: &Recorded<'_>| matches!(one.ending, Ending::LeaseLost | Ending::Unknown);
         let gone: Vec<Lease> = batch.iter().filter(|one| is_gone(one)).map(|one| one.ended.lease).collect();
-        for (id, word) in settle::endings(self.client, self.name, &gone).await? {
+        let mut endings = settle::endings(self.client, self.name, &gone).await?;
+        // Every outcome of an interrupted attempt is stale, but shows that its handler has stopped.
+        for id in settle::release_interrupted(self.client, self.name, &gone, self.shared.holder()).await? {
+            self.shared.wake_for(self.queue, News::BeforePosition);
+            endings.push((id, "released".to_owned()));
+        }
+        for (id, word) in endings {
             for one in batch.iter_mut().filter(|one| one.ended.lease.id == id && is_gone(one)) {
                 one.ending = ending_of(&word);
             }

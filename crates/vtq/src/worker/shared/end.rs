@@ -8,7 +8,9 @@ use crate::failure::Failure;
 use crate::message::{Lease, MessageId};
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
+use crate::worker::handler::cancel::CancelCause;
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::shared::held::Phase;
 use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::state::Shared;
@@ -92,6 +94,19 @@ impl Shared {
             timeout.map_or_else(String::new, |limit| format!(" of {}", crate::duration::brief(limit)));
         let failure = Failure::new(format!("the attempt exceeded its timeout{limit}")).class("timed_out");
         failure.outcome("timed_out").with_worker(&self.worker_id)
+    }
+
+    /// Cancels an attempt that an operator has interrupted, unless it has ended or is already cancelled.
+    pub(crate) fn interrupt(&self, queue: usize, lease: Lease) {
+        let deliveries = self.deliveries();
+        let running = deliveries.get(queue, lease).filter(|one| matches!(one.phase, Phase::Running));
+        let cancel = running.map(|one| one.cancel.clone()).filter(|cancel| cancel.cause().is_none());
+        drop(deliveries);
+        if let Some(cancel) = cancel {
+            let (queue, cause) = (self.queues[queue].name.clone(), CancelCause::Interrupted);
+            cancel.give(cause);
+            self.events.emit(WorkerEvent::Cancelled { queue, id: lease.id, cause });
+        }
     }
 
     /// Counts and reports a lease that was lost.

@@ -290,6 +290,14 @@ impl HeldDeliveries {
         of_queue.filter(|delivery| is_due(delivery)).map(|delivery| (delivery.lease, true)).collect()
     }
 
+    /// Returns a queue's running attempts whose start is recorded, and whose last renewal is at least `least` ago.
+    pub(crate) fn running_unrenewed(&self, queue: usize, least: Duration) -> Vec<(Lease, bool)> {
+        let is_due = |one: &&HeldDelivery| {
+            one.is_start_recorded && !one.cancel.is_settled() && one.leased_at.elapsed() >= least
+        };
+        self.queues[queue].values().filter(is_due).map(|delivery| (delivery.lease, true)).collect()
+    }
+
     /// Applies the result of a renewal. The leases in `held` last for `duration` from `asked_at`, and the others are
     /// removed and returned. Messages in `settled` stay, because their handlers recorded the outcome and may finish.
     ///

@@ -6,6 +6,7 @@ use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::handler::cancel::CancelCause;
+use crate::worker::shared::held::Phase;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::Starting;
 use crate::worker::shared::state::Shared;
@@ -15,6 +16,9 @@ use crate::worker::shared::state::Shared;
 const RECORD_START_AFTER: Duration = Duration::from_secs(1);
 /// How long a prefetched message on its last attempt may wait for a slot.
 const LAST_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
+
+/// A running attempt's lease is renewed this often by default, however long it is, because a renewal detects an interruption.
+const CHECK_RUNNING_AFTER: Duration = Duration::from_secs(10);
 
 /// When this process last extended its leases.
 #[derive(Debug, Default)]
@@ -39,7 +43,11 @@ impl Renewal {
             let leases = if is_due {
                 shared.deliveries().leases(queue)
             } else {
-                shared.deliveries().unrecorded_starts(queue, RECORD_START_AFTER)
+                let mut deliveries = shared.deliveries().unrecorded_starts(queue, RECORD_START_AFTER);
+                if shared.settings.renew_interval.is_none() {
+                    deliveries.extend(shared.deliveries().running_unrenewed(queue, CHECK_RUNNING_AFTER));
+                }
+                deliveries
             };
             all_went_through &= leases.is_empty() || extend(shared, session, queue, &leases).await;
         }
@@ -54,19 +62,39 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[
     let (name, duration) = (&shared.queues[queue].name, shared.visibility_timeout(queue));
     let extended = session.run("extend leases", |client| async move {
         let asked_at = Moment::now();
-        let held = settle::renew(&*client, name, leases, duration, shared.holder()).await?;
-        // A lease may be gone because the handler recorded the outcome itself. Such a handler continues.
+        let mut held = settle::renew(&*client, name, leases, duration, shared.holder()).await?;
         let is_gone =
-            |(lease, has_started): &&(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
-        let gone: Vec<Lease> = leases.iter().filter(is_gone).map(|(lease, _)| *lease).collect();
+            |(lease, has_started): &(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
+        let gone: Vec<(Lease, bool)> = leases.iter().copied().filter(is_gone).collect();
+        if !gone.is_empty() {
+            // An interrupted message is leased to the negated holder until its handler has stopped.
+            let interrupted = settle::renew(&*client, name, &gone, duration, -shared.holder()).await?;
+            for (lease, _) in gone.iter().filter(|(lease, _)| interrupted.contains(&lease.id)) {
+                shared.interrupt(queue, *lease);
+            }
+            held.extend(interrupted);
+            held.sort_unstable();
+        }
+        // A lease may be gone because the handler recorded the outcome itself. Such a handler continues.
+        let gone: Vec<Lease> = gone.into_iter().map(|(lease, _)| lease).collect();
         let settled: Vec<_> =
             settle::endings(&*client, name, &gone).await?.into_iter().map(|(id, _)| id).collect();
         Ok(shared.deliveries().extended(queue, leases, &held, &settled, asked_at, duration))
     });
     let Ok(lost) = extended.await else { return false };
-    for delivery in lost {
+    for delivery in &lost {
         delivery.cancel.give(CancelCause::LeaseLost);
         shared.lease_lost(queue, delivery.lease.id);
+    }
+    let waiting = lost.iter().filter(|delivery| matches!(delivery.phase, Phase::Waiting));
+    let waiting: &[Lease] = &waiting.map(|delivery| delivery.lease).collect::<Vec<_>>();
+    if !waiting.is_empty() {
+        // No handler has to stop first. If this fails, the leases expire.
+        let _ = session
+            .run("release interrupted messages", |client| async move {
+                settle::release_interrupted(&*client, name, waiting, shared.holder()).await
+            })
+            .await;
     }
     true
 }

@@ -16,6 +16,7 @@ use crate::sql::call::{self, Caller};
 use crate::sql::wire::Json;
 use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
+use crate::worker::handler::cancel::CancelCause;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::handler::remote::Location;
 use crate::worker::shared::calls::Call;
@@ -157,7 +158,9 @@ impl Stuck {
     fn decide(&mut self, shared: &Shared, has_key: bool) {
         let Call { queue, lease, timeout, .. } = self.call;
         self.is_decided = true;
-        if !has_key {
+        if !has_key && self.call.cancel.cause() == Some(CancelCause::Interrupted) {
+            shared.end(queue, lease, self.ran(), Outcome::released("interrupted"));
+        } else if !has_key {
             shared.end(queue, lease, self.ran(), Outcome::Failed(shared.timed_out(Some(timeout))));
         } else if cannot_be_stopped(shared, &self.call) {
             shared.deliveries().set_stuck(queue, lease);

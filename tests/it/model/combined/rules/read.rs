@@ -21,7 +21,8 @@ impl Check<'_> {
                 continue;
             }
             let has_started = matches!(reader, Reader::Client | Reader::PgmqRead);
-            let lease = Lease { until: self.now.plus(VISIBILITY_TIMEOUT), has_started };
+            let until = self.now.plus(VISIBILITY_TIMEOUT);
+            let lease = Lease { until, has_started, is_of_worker: !has_started, is_interrupted: false };
             let leased = self.message_mut(*id);
             leased.lease = Some(lease);
             leased.observed.read_ct += 1;

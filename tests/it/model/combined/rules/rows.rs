@@ -37,7 +37,7 @@ impl Check<'_> {
         for message in swept {
             if self.changes.dead.contains_key(&message.id) {
                 self.dead_letter(message.id);
-                if message.lease.is_some() {
+                if message.lease.is_some_and(|lease| !lease.is_interrupted) {
                     self.message_mut(message.id).swept_lease = Some(message.observed.read_ct);
                 }
             } else {

@@ -1,7 +1,7 @@
 //! The rules for the outcome of a delivery, and for the removal of one message.
 
 use super::super::step::{Outcome, VISIBILITY_TIMEOUT};
-use super::super::world::{Id, Lease, Message, Observed, World};
+use super::super::world::{Id, Lease, Message, Observed, Span, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -9,9 +9,23 @@ impl Check<'_> {
         for (index, &(id, read_ct)) in self.statement.targets.iter().enumerate() {
             let outcome = outcome.at(index);
             let is_held = |world: &World| {
-                world.get_queued(id).is_some_and(|m| m.lease.is_some() && m.observed.read_ct == read_ct)
+                let message = world.get_queued(id).filter(|m| m.observed.read_ct == read_ct);
+                message.and_then(|m| m.lease).is_some_and(|lease| match outcome {
+                    Outcome::Interrupt => lease.until.is_after(Span::at(self.now.from)),
+                    Outcome::ExtendInterrupted | Outcome::ReleaseInterrupted => {
+                        lease.is_interrupted && lease.is_of_worker
+                    }
+                    _ => !lease.is_interrupted,
+                })
             };
-            if is_held(self.before) && self.changes.queued.contains_key(&id) {
+            let is_repeated = |world: &World| {
+                is_held(world)
+                    && world.get_queued(id).and_then(|m| m.lease).is_some_and(|lease| lease.is_interrupted)
+            };
+            if outcome == Outcome::Interrupt && self.rows[0] == true && !self.changes.queued.contains_key(&id)
+            {
+                ensure!(self.may_have_seen(is_repeated), "{id} was not interrupted");
+            } else if is_held(self.before) && self.changes.queued.contains_key(&id) {
                 self.record_outcome(self.existing(id)?, outcome, index)?;
             } else if self.changes.has_left_dead_letters(id) {
                 let message = self.existing(id)?;
@@ -29,9 +43,12 @@ impl Check<'_> {
                 self.complete(message);
             } else {
                 // Extending a lease skips a locked row.
-                let may_skip = outcome == Outcome::Extend && !self.is_alone;
+                let may_skip =
+                    matches!(outcome, Outcome::Extend | Outcome::ExtendInterrupted) && !self.is_alone;
                 ensure!(
-                    may_skip || self.may_have_seen(|world| !is_held(world)),
+                    may_skip
+                        || self.may_have_seen(|world| !is_held(world))
+                        || outcome == Outcome::Interrupt && self.now.from < self.now.to,
                     "the lease of {id} was not accepted"
                 );
                 let is_reported = self.rows.iter().any(|row| *row == id.1 || *row == true);
@@ -52,9 +69,31 @@ impl Check<'_> {
                 );
                 self.complete(message);
             }
-            Outcome::Extend => {
+            Outcome::Extend | Outcome::ExtendInterrupted => {
                 let until = self.now.plus(VISIBILITY_TIMEOUT);
-                self.message_mut(id).lease = Some(Lease { until, has_started: true });
+                self.message_mut(id).lease =
+                    message.lease.map(|lease| Lease { until, has_started: true, ..lease });
+            }
+            Outcome::Interrupt => {
+                ensure!(
+                    self.changes.row(id).is_some_and(|row| row.observed.attempts == attempts - 1),
+                    "the interruption of {id} was not refunded once"
+                );
+                // Its handler may still be running, so a key must not pass on.
+                let stays_leased =
+                    |lease: &Lease| lease.is_of_worker || message.key.is_some() || message.lane.is_some();
+                self.message_mut(id).lease = message.lease.filter(stays_leased).map(|lease| Lease {
+                    has_started: true,
+                    is_interrupted: true,
+                    ..lease
+                });
+            }
+            Outcome::ReleaseInterrupted => {
+                ensure!(
+                    self.changes.row(id).is_none_or(|row| row.observed.attempts == attempts),
+                    "the interruption of {id} was refunded again"
+                );
+                self.requeue(id)?;
             }
             Outcome::DeadLetter => self.dead_letter(id),
             Outcome::Release => self.requeue(id)?,
