@@ -181,26 +181,6 @@ impl Access {
         Reveal { access: self, queue: self.queue.as_ref().map(QueueName::as_str), ids: &[] }
     }
 
-    /// Returns whether the response may contain an error message or a key, and if so notes the view.
-    pub(crate) fn reveals_error(&self) -> bool {
-        self.reveal_in_path().allows(Field::Error)
-    }
-
-    /// Like [`reveals_error`](Self::reveals_error), for a given queue or for all queues.
-    pub(crate) fn reveals_error_in(&self, queue: Option<&str>, ids: &[MessageId]) -> bool {
-        self.reveals("view_error", queue, ids)
-    }
-
-    /// Returns whether the response may contain payloads, headers or results, and if so notes the view.
-    pub(crate) fn reveals_payload(&self, queue: &str, ids: &[MessageId]) -> bool {
-        self.reveals("view_payload", Some(queue), ids)
-    }
-
-    /// Like [`reveals_payload`](Self::reveals_payload), for a payload whose secrets are not masked.
-    pub(crate) fn reveals_secrets(&self, queue: &str, ids: &[MessageId]) -> bool {
-        self.reveals("view_secrets", Some(queue), ids)
-    }
-
     fn reveals(&self, action: &'static str, queue: Option<&str>, ids: &[MessageId]) -> bool {
         let is_covered = queue.map_or(self.queues().is_none(), |queue| self.covers(queue));
         if !self.has(Scope::Read) || !is_covered {

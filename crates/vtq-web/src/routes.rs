@@ -64,6 +64,8 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>) -> R
         .route("/q/{queue}/{id}", get(message::show))
         .route("/q/{queue}/{id}/redrive", post(message::redrive))
         .route("/q/{queue}/{id}/run", post(message::run_now))
+        .route("/q/{queue}/{id}/interrupt", post(message::interrupt))
+        .route("/q/{queue}/{id}/resend", post(message::resend))
         .route("/q/{queue}/{id}/cancel", post(message::cancel))
         .nest_service("/mcp", mcp::service(watch.clone()))
         .fallback(not_found)
@@ -100,15 +102,22 @@ async fn overview(
     Query(selection): Query<Selection>,
 ) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
-    let findings = timeout(FINDINGS_WAIT, watch.findings()).await.ok().and_then(Result::ok);
-    let data =
-        view::now::PageData { findings: findings.as_deref().map(Vec::as_slice), selection, error: None };
+    let (findings, running) =
+        tokio::join!(timeout(FINDINGS_WAIT, watch.findings()), watch.jobs.running(&watch.vtq, &snapshot));
+    let (findings, running) = (findings.ok().and_then(Result::ok), running.as_deref());
+    let data = view::now::PageData {
+        findings: findings.as_deref().map(Vec::as_slice),
+        selection,
+        running,
+        error: None,
+    };
     Ok(render(&watch, &visitor, &view::now::view(&snapshot, &data, &visitor)))
 }
 
 async fn workers(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
-    Ok(render(&watch, &visitor, &view::workers::view(&snapshot.workers, &visitor)))
+    let running = watch.jobs.running(&watch.vtq, &snapshot).await;
+    Ok(render(&watch, &visitor, &view::workers::view(&snapshot.workers, running.as_deref(), &visitor)))
 }
 
 #[derive(Deserialize)]

@@ -6,19 +6,22 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
-use vtq::admin::{MessageFilter, Undo};
+use serde_json::json;
+use vtq::admin::{MessageFilter, Resent, Undo};
 
 use super::{Rejection, done, render};
+use crate::access::Field;
 use crate::view::Visitor;
 use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
-use crate::view::payload::Contents;
+use crate::view::payload::{Contents, Mode};
 use crate::watch::Watch;
 
 #[derive(Deserialize)]
 pub(super) struct Params {
     /// `show` shows the payload with its secrets masked, and `reveal` shows it exactly.
     message: Option<String>,
+    /// `all` shows large documents in full.
+    size: Option<String>,
 }
 
 pub(super) async fn show(
@@ -29,25 +32,33 @@ pub(super) async fn show(
 ) -> Result<Response, Rejection> {
     let id = number(&name, &id)?;
     let queue = watch.vtq.queue(&name)?;
-    let facts: Map<String, Value> = serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default();
+    let ids = [id];
+    let reveal = visitor.access.reveal(&name, &ids);
+    let facts = reveal.document(serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default());
     let attempts = queue.attempts(id).await?;
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
     // If this query fails, the page is shown without the result.
     let result = queue.results(&[id]).await.unwrap_or_default().pop();
     let mut contents = None;
-    if let Some(mode) = params.message.filter(|_| visitor.access.reveals_payload(&name, &[id])) {
-        let is_revealed = mode == "reveal" && visitor.access.reveals_secrets(&name, &[id]);
-        let contents = contents.insert(Contents::new(is_revealed));
-        contents.add("Result", result.as_ref().and_then(|result| result.result.as_deref()));
+    if let Some(mode) = params.message.filter(|_| reveal.allows(Field::Payload)) {
+        let mode = Mode { is_revealed: mode == "reveal", is_whole: params.size.as_deref() == Some("all") };
+        let contents = contents.insert(Contents::new(mode));
+        contents.add(
+            "Result",
+            Field::Result,
+            result.as_ref().and_then(|result| result.result.as_deref()),
+            reveal,
+        );
         if let Some((headers, payload)) = queue.show(id).await? {
-            contents.add("Payload", Some(&payload));
-            contents.add("Headers", headers.as_deref());
+            contents.add("Payload", Field::Payload, Some(&payload), reveal);
+            contents.add("Headers", Field::Headers, headers.as_deref(), reveal);
         }
     }
     let data = PageData {
         queue: &name,
         id,
         facts: &facts,
+        reveal,
         attempts: &attempts[earlier..],
         earlier,
         result: result.as_ref(),
@@ -84,6 +95,48 @@ pub(super) async fn run_now(
     visitor.access.act("retry", &name, &[id], json!({})).await?;
     watch.vtq.queue(&name)?.run_now(id).await?;
     Ok(done(&watch, &format!("/q/{name}/{id}")))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Delivery {
+    /// The delivery that the visitor has seen, so that a later one is not interrupted.
+    read_ct: Option<i32>,
+}
+
+/// Stops a running handler, so that its message runs again.
+pub(super) async fn interrupt(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path((name, id)): Path<(String, i64)>,
+    Query(Delivery { read_ct }): Query<Delivery>,
+) -> Result<Response, Rejection> {
+    visitor.access.act("interrupt", &name, &[id], json!({ "read_ct": read_ct })).await?;
+    let why = match watch.vtq.queue(&name)?.interrupt(id, read_ct).await {
+        Ok(true) => return Ok(done(&watch, &format!("/q/{name}/{id}"))),
+        Ok(false) => "That attempt has already ended.",
+        Err(error) if error.code() == Some("55P03") => {
+            "An open transaction has locked the message. Try again."
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let title = format!("{name}/{id} was not interrupted.");
+    Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq explain {name}/{id}")))
+}
+
+/// Sends an archived message again, and redirects to the new message.
+pub(super) async fn resend(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path((name, id)): Path<(String, i64)>,
+) -> Result<Response, Rejection> {
+    visitor.access.act("resend", &name, &[id], json!({})).await?;
+    let why = match watch.vtq.queue(&name)?.resend(id).await? {
+        Resent::Sent(new_id) => return Ok(done(&watch, &format!("/q/{name}/{new_id}"))),
+        Resent::Skipped => "Another message has its unique key.",
+        _ => "It is not in the archive.",
+    };
+    let title = format!("{name}/{id} was not sent again.");
+    Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq resend {name}/{id}")))
 }
 
 /// Cancels a queued message and redirects to the queue's page, which offers the undo.

@@ -24,8 +24,13 @@ pub(super) async fn show(
     let Some(found) = snapshot.queue(&name) else { return Err(Rejection::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
     // If one of these queries fails, the page is shown without that section.
-    let (options, dlq_summary, acts, done) =
-        tokio::join!(handle.options(), watch.dlq_summary_soon(&handle), handle.acts(), watch.done(&handle));
+    let (jobs, options, dlq_summary, acts, done) = tokio::join!(
+        watch.jobs.of_queue(&handle, found),
+        handle.options(),
+        watch.dlq_summary_soon(&handle),
+        handle.acts(),
+        watch.done(&handle)
+    );
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
     let (dlq_summary, done) = (dlq_summary.ok().flatten(), done.ok().flatten());
     let done = done.as_ref().map_or(&[][..], |done| done.as_slice());
@@ -35,6 +40,7 @@ pub(super) async fn show(
         differences: &differences,
         dlq_summary: dlq_summary.as_deref(),
         acts: &acts,
+        jobs: &jobs,
         done,
     };
     Ok(render(&watch, &visitor, &queue::view(found, &snapshot, &data, &visitor)))

@@ -9,8 +9,9 @@ use vtq::admin::Scope;
 use vtq::{ErrorKind, Queue};
 
 use super::{Rejection, render};
+use crate::access::Field;
 use crate::search::criteria::{DEAD, Params, Search};
-use crate::search::list::{self, Cursor, Matches};
+use crate::search::list::{self, Cursor, Matches, Total};
 use crate::view::Visitor;
 use crate::view::search::{self, PageData};
 use crate::watch::Watch;
@@ -65,15 +66,6 @@ async fn show(watch: &Watch, visitor: &Visitor, params: &Params) -> Result<Respo
         None => names.iter().map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?,
     };
     let matches = find(watch, &search, &queues, params.get("after")).await?;
-    // The IDs make each page of results a view of its own in the audit log.
-    for queue in &names {
-        let rows = matches.iter().flat_map(|matches| &matches.rows);
-        let rows = rows.filter(|row| row.queue.as_str() == queue.as_str() && row.error_message.is_some());
-        let ids: Vec<_> = rows.map(|row| row.id).collect();
-        if !ids.is_empty() {
-            visitor.access.reveals_error_in(Some(queue.as_str()), &ids);
-        }
-    }
     let data = PageData { search: &search, queues: &names, matches: &matches, params };
     let status = if matches.is_ok() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok((status, render(watch, visitor, &search::view(&data, visitor))).into_response())
@@ -93,16 +85,23 @@ async fn find(
         Ok(filter) => filter,
         Err(problem) => return Ok(Err(problem)),
     };
-    match list::page(queues, &filter, &cursor).await {
-        Err(error) if error.kind() == ErrorKind::InvalidArgument => Ok(Err(capitalize(&format!("{error}.")))),
-        result => result.map(Ok),
-    }
+    let mut matches = match list::page(queues, &filter, &cursor).await {
+        Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+            return Ok(Err(capitalize(&format!("{error}."))));
+        }
+        result => result?,
+    };
+    matches.total = match after.is_none() && matches.next.is_none() {
+        true => Some(Total::Exact(matches.rows.len() as u64)),
+        false => list::total(queues, &filter, !search.is_archived()).await,
+    };
+    Ok(Ok(matches))
 }
 
 /// Requires read access for filters whose matches reveal the contents of messages, and records their use.
 pub(super) fn check_filters(search: &Search, visitor: &Visitor) -> Result<(), Rejection> {
-    let is_allowed =
-        !search.is_sensitive() || visitor.access.reveals_payload(search.queue.as_deref().unwrap_or("*"), &[]);
+    let is_allowed = !search.is_sensitive()
+        || visitor.access.reveal(search.queue.as_deref().unwrap_or("*"), &[]).allows(Field::Payload);
     if is_allowed {
         return Ok(());
     }

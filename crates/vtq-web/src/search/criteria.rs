@@ -203,6 +203,13 @@ impl Search {
         Self::read(&self.params().with(name, value))
     }
 
+    /// Adds to what the payload must contain.
+    #[must_use]
+    pub(crate) fn with_payload(&self, part: Value) -> Self {
+        let known = self.params().get("message").and_then(|json| serde_json::from_str(json).ok());
+        self.with("message", both(known.unwrap_or_default(), part))
+    }
+
     /// Returns the same search in another state, without the filters that do not apply there.
     #[must_use]
     pub(crate) fn in_state(&self, state: Option<&str>) -> Self {
@@ -303,6 +310,21 @@ impl Search {
         params.0.retain(|(name, _)| name != "queue" && !(name == "state" && self.is_dead()));
         let list = if self.is_dead() { "letters" } else { "messages" };
         params.url(&format!("/q/{}/{list}", utf8_percent_encode(queue, ESCAPED)))
+    }
+}
+
+/// Returns the JSON that a document contains if it contains both of these.
+fn both(one: Value, other: Value) -> Value {
+    match (one, other) {
+        (Value::Object(mut one), Value::Object(other)) => {
+            for (key, value) in other {
+                let known = one.remove(&key).unwrap_or_default();
+                one.insert(key, both(known, value));
+            }
+            Value::Object(one)
+        }
+        (Value::Array(one), Value::Array(other)) => Value::Array([one, other].concat()),
+        (_, other) => other,
     }
 }
 

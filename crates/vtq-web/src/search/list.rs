@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use vtq::admin::{DeadLetter, FoundMessage, Payload};
+use tokio::time::timeout;
+use vtq::admin::{Backlog, DeadLetter, FoundMessage, Payload, Preview};
 use vtq::{ErrorKind, MessageId, Queue};
 
 use super::criteria::Filter;
@@ -12,6 +14,8 @@ use crate::query_error::QueryError;
 
 /// The number of rows on a page.
 const PAGE_SIZE: u16 = 50;
+/// How long a page waits for the number of its matches.
+const TOTAL_WAIT: Duration = Duration::from_millis(700);
 
 /// A message or a dead letter in a list.
 #[derive(Debug)]
@@ -29,6 +33,8 @@ pub(crate) struct Row {
     pub(crate) error_class: Option<String>,
     pub(crate) error_code: Option<String>,
     pub(crate) error_message: Option<String>,
+    /// Its keys and the beginning of its payload, which have not passed the guard yet.
+    pub(crate) preview: Option<Preview>,
 }
 
 impl Row {
@@ -44,6 +50,7 @@ impl Row {
             error_class: message.error_class,
             error_code: message.error_code,
             error_message: message.error_message,
+            preview: None,
         }
     }
 
@@ -59,6 +66,7 @@ impl Row {
             error_class: letter.error_class,
             error_code: None,
             error_message: letter.error_message,
+            preview: None,
         }
     }
 }
@@ -98,6 +106,35 @@ pub(crate) struct Matches {
     pub(crate) next: Option<Cursor>,
     /// Why some queues could not be searched.
     pub(crate) errors: Vec<QueryError>,
+    /// `None` if counting has failed or taken too long.
+    pub(crate) total: Option<Total>,
+}
+
+/// How many matches there are on all pages.
+#[derive(Debug)]
+pub(crate) enum Total {
+    Exact(u64),
+    /// For the queued messages of one queue, also what they consist of.
+    Analyzed(Backlog),
+}
+
+/// Counts the matches. `is_queued` is whether they are queued messages.
+pub(crate) async fn total(queues: &[Queue], filter: &Filter, is_queued: bool) -> Option<Total> {
+    let count = |queue: Queue| async move {
+        match filter {
+            Filter::Messages(filter) => queue.count(filter).await,
+            Filter::DeadLetters(filter) => queue.dlq_count(filter).await,
+        }
+    };
+    let total = async {
+        match (queues, filter) {
+            ([queue], Filter::Messages(filter)) if is_queued => {
+                queue.backlog(filter).await.map(Total::Analyzed)
+            }
+            _ => super::for_each(queues, count).await.into_iter().sum::<vtq::Result<u64>>().map(Total::Exact),
+        }
+    };
+    timeout(TOTAL_WAIT, total).await.ok()?.ok()
 }
 
 /// Lists the matches after a cursor. If there are several queues, one that cannot be read does not hide the others.
@@ -121,7 +158,25 @@ pub(crate) async fn page(queues: &[Queue], filter: &Filter, after: &Cursor) -> v
         matches.rows.push(row);
     }
     matches.next = lists.iter().any(|rows| !rows.is_empty()).then_some(cursor);
+    for queue in queues {
+        add_previews(queue, &mut matches.rows).await;
+    }
     Ok(matches)
+}
+
+/// If this query fails, the rows of the queue are shown without keys and payloads.
+async fn add_previews(queue: &Queue, rows: &mut [Row]) {
+    let mut rows: Vec<&mut Row> = rows.iter_mut().filter(|row| row.queue == queue.name().as_str()).collect();
+    let ids: Vec<MessageId> = rows.iter().map(|row| row.id).collect();
+    if ids.is_empty() {
+        return;
+    }
+    for preview in queue.previews(&ids).await.unwrap_or_default() {
+        if let Some(row) = rows.iter_mut().find(|row| row.id == preview.id) {
+            row.error_code = row.error_code.take().or_else(|| preview.error_code.clone());
+            row.preview = Some(preview);
+        }
+    }
 }
 
 /// Fetches one row more than a page, which shows whether another page follows.

@@ -83,13 +83,14 @@ pub(crate) fn one(batch: &BatchStatus, visitor: &Visitor) -> View {
     let body = html! {
         p.crumb { a href="/batches" { "Batches" } }
         h1 { (title) }
-        p.lead { (capitalize(&clock.localized(&batch.why))) "." }
+        p.lead { (capitalize(&batch.why)) "." }
         div.progress #progress {
             (bar(batch))
             p.legend { @for (class, label, number) in counts { span class=(format!("key {class}-key")) { b { (count(number.unsigned_abs())) } " " (label) } } }
         }
         div.act {
             @if batch.dead > 0 { a.btn href=(members(Some(DEAD))) { "View " (pluralize(batch.dead.unsigned_abs(), "dead letter")) } }
+            @if batch.queued > 0 { a.btn.quiet href=(members(Some("in_flight"))) { "View running members" } }
             @if batch.queued > 0 { a.btn.quiet href=(members(None)) { "View " (pluralize(batch.queued.unsigned_abs(), "queued message")) } }
         }
         dl.facts.first.narrow {

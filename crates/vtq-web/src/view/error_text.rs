@@ -5,6 +5,7 @@ use vtq::Reason;
 use vtq::admin::{Cause, FailedWith};
 
 use super::Visitor;
+use crate::access::Field;
 use crate::watch::outage::Outage;
 use crate::words::{capitalize, number};
 
@@ -21,13 +22,17 @@ pub(super) fn name(
     text: &Option<String>,
     visitor: &Visitor,
 ) -> Option<String> {
-    let line = text.as_deref().and_then(summary).filter(|_| visitor.access.reveals_error());
-    line.map(|line| with_class(class.as_deref(), &cut(line, 120)))
-        .or_else(|| kind(class.as_deref(), code.as_deref()))
+    let text = visitor.access.reveal_in_path().text(Field::Error, text.as_deref());
+    label(class.as_deref(), code.as_deref(), text)
+}
+
+/// Like `name`, for a text that has passed the guard.
+pub(super) fn label(class: Option<&str>, code: Option<&str>, text: Option<&str>) -> Option<String> {
+    text.and_then(summary).map(|line| with_class(class, &cut(line, 120))).or_else(|| kind(class, code))
 }
 
 /// Returns the line that describes an error. It is the first, except in a Python traceback, where it is the last.
-fn summary(text: &str) -> Option<&str> {
+pub(super) fn summary(text: &str) -> Option<&str> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.next()?;
     Some(lines.next_back().filter(|_| first.contains("Traceback (most recent call last)")).unwrap_or(first))
@@ -84,6 +89,12 @@ pub(super) fn cut(text: &str, most: usize) -> String {
         cut.push('…');
     }
     cut
+}
+
+/// Like `cut`, but keeps the whole text with its lines and their indentation.
+pub(super) fn lines(text: &str) -> String {
+    let clean = |line: &str| cut(&line.replace('\t', "    "), usize::MAX);
+    text.trim_end().lines().map(clean).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

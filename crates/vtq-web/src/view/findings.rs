@@ -99,6 +99,10 @@ fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor)
                 "View failed messages",
             )
         }
+        ("batch.stalled", ..) => link(
+            &format!("/batches/{}", finding.object.split(' ').nth(1).unwrap_or_default()),
+            "View the batch",
+        ),
         ("message.deferred", _, Some(message)) => link(&format!("/q/{message}"), "View the message"),
         // The other fixes need a shell or a database administrator.
         _ => html! {

@@ -4,27 +4,33 @@ use std::fmt::Write as _;
 
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use vtq::admin::Attempt;
 use vtq::results::{JobResult, ResultState};
 use vtq::{MessageId, Reason};
 
-use super::error_text::{class_prefix, with_class};
+use super::error_text::{self, class_prefix, with_class};
 use super::payload::{self, Contents};
-use super::{View, Visitor};
+use super::workers::short_name;
+use super::{View, Visitor, act_button};
+use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Search};
 use crate::words::{capitalize, count, duration, number};
 
 /// How many of the most recent deliveries are shown.
 pub(crate) const MAX_SHOWN_ATTEMPTS: usize = 50;
 
+/// How many characters of an error fit into a sentence.
+const MAX_SUMMARY: usize = 300;
+
 /// The data of the message page.
 #[derive(Debug)]
 pub(crate) struct PageData<'a> {
     pub(crate) queue: &'a str,
     pub(crate) id: MessageId,
-    /// The result of `vtq.explain`.
-    pub(crate) facts: &'a Map<String, Value>,
+    /// The result of `vtq.explain`, without what the visitor may not see.
+    pub(crate) facts: &'a Value,
+    pub(crate) reveal: Reveal<'a>,
     /// The most recent attempts. `earlier` counts those that are left out.
     pub(crate) attempts: &'a [Attempt],
     pub(crate) earlier: usize,
@@ -54,7 +60,8 @@ impl PageData<'_> {
 
     /// Names the contents that the visitor can request. A result may outlive its message.
     fn contents_noun(&self) -> Option<&'static str> {
-        match (self.text("where") != "gone", self.result.is_some_and(|result| result.result.is_some())) {
+        let is_stored = self.text("where") != "gone" || self.facts["operation"].is_object();
+        match (is_stored, self.result.is_some_and(|result| result.result.is_some())) {
             (true, true) => Some("result and the payload"),
             (true, false) => Some("payload"),
             (false, true) => Some("result"),
@@ -62,8 +69,14 @@ impl PageData<'_> {
         }
     }
 
-    fn reveals_error(&self, visitor: &Visitor) -> bool {
-        visitor.access.reveals_error_in(Some(self.queue), &[self.id])
+    /// Returns one of the texts of an error, if it has any content and the visitor may read it.
+    fn error_text<'t>(&self, text: Option<&'t str>) -> Option<&'t str> {
+        self.reveal.text(Field::Error, text.filter(|text| !text.trim().is_empty()))
+    }
+
+    /// Returns the state of the delivery in flight, as in `vtq.running`.
+    fn delivery_state(&self) -> Option<&str> {
+        self.facts["holder"]["state"].as_str()
     }
 
     fn is_dead(&self) -> bool {
@@ -93,36 +106,98 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
             }
             @if data.result.is_some_and(|result| result.state == ResultState::InvalidResult) { " Its result could not be stored." }
         }
-        @if let Some(reported) = data.facts.get("progress").filter(|progress| progress.is_object()) { (progress(data, reported, visitor)) }
-        @if data.is_dead() {
-            @let is_doubtful = Reason::may_die_again(data.reason());
-            div.act {
-                (super::act_button(&format!("/q/{name}/redrive"), "Retry", !is_doubtful, &format!("vtq dlq retry {name}"), visitor))
-                @if visitor.rights.may_act { span.why {
-                    @if is_doubtful { "Fix the cause first, or the message may be dead-lettered again." }
-                    @else { "The message keeps its ID and gets a new set of attempts." }
-                } }
-            }
-        }
-        @if data.text("where") == "live" {
-            div.act {
-                @if matches!(data.text("state"), "delayed" | "retrying") {
-                    (super::act_button(&format!("/q/{name}/run"), "Run now", true, &format!("vtq retry {name}"), visitor))
-                }
-                (super::act_button(&format!("/q/{name}/cancel"), "Cancel message", false, &format!("vtq cancel {name}"), visitor))
-                @if visitor.rights.may_act { span.why { "You can undo a cancellation for 24 hours." } }
-            }
-        }
+        @if let Some(reported) = data.facts.get("progress").filter(|progress| progress.is_object()) { (progress(reported, visitor)) }
+        (actions(data, &name, visitor))
         @if data.attempts.len() > 1 { (timeline(data.attempts, data.is_dead(), visitor)) }
         section #history {
             h2 { "History" }
             (history(data, visitor))
+        }
+        section #details {
+            (details(data, visitor))
             @if let Some(noun) = data.contents_noun() { (payload::section(&name, noun, data.contents.as_ref(), visitor)) }
         }
     };
     View {
         is_live: data.contents.is_none(),
         ..View::new(with_class(class, &title), body, format!("vtq explain {name}"))
+    }
+}
+
+fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
+    let button = |path: &str, text: &str, is_main: bool, command: &str| {
+        act_button(&format!("/q/{name}/{path}"), text, is_main, &format!("vtq {command} {name}"), visitor)
+    };
+    let cancel = button("cancel", "Cancel message", false, "cancel");
+    let operation = &data.facts["operation"];
+    let (buttons, hint) = match (data.text("where"), data.text("state")) {
+        ("dead_letter", _) if Reason::may_die_again(data.reason()) => (
+            button("redrive", "Retry", false, "dlq retry"),
+            "Fix the cause first, or the message may be dead-lettered again.",
+        ),
+        ("dead_letter", _) => (
+            button("redrive", "Retry", true, "dlq retry"),
+            "The message keeps its ID and gets a new set of attempts.",
+        ),
+        ("live", _) if data.delivery_state().is_some_and(|state| state != "stopping") => {
+            let path = format!("interrupt?read_ct={}", data.facts["read_ct"]);
+            let buttons =
+                html! { (button(&path, "Interrupt and run again", true, "retry --interrupt")) (cancel) };
+            (buttons, "An interruption uses no attempt. You can undo a cancellation for 24 hours.")
+        }
+        ("live", state) => {
+            let buttons = html! { @if matches!(state, "delayed" | "retrying") { (button("run", "Run now", true, "retry")) } (cancel) };
+            (buttons, "You can undo a cancellation for 24 hours.")
+        }
+        ("archive", _) => (
+            button("resend", "Send again", false, "resend"),
+            "The new message has the same payload, headers, priority, unique key and group. It has no exclusive key or batch.",
+        ),
+        _ if operation.is_object() => {
+            let (queue, act) = (data.queue, &operation["act"]);
+            let undo = act_button(
+                &format!("/q/{queue}/undo?act={act}"),
+                "Undo",
+                false,
+                &format!("vtq undo {queue}/{act}"),
+                visitor,
+            );
+            let is_alone = operation["is_alone"] == true;
+            (
+                undo,
+                if is_alone {
+                    "The message keeps its ID."
+                } else {
+                    "This also restores the other messages of that operation."
+                },
+            )
+        }
+        _ => return html! {},
+    };
+    html! { div.act { (buttons) @if visitor.rights.may_act { span.why { (hint) } } } }
+}
+
+/// Renders the stored fields that the sentences above them do not state.
+fn details(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+    let keys = [("Unique key", "unique_key"), ("Group", "group_key"), ("Exclusive key", "exclusive_key")];
+    let times = [("Sent", "enqueued_at"), ("Expires", "expires_at"), ("Retried until", "retry_until")];
+    let max_attempts = data.facts["policy"]["max_attempts"]["value"].as_u64();
+    html! {
+        @if let Some(priority) = data.facts["priority"].as_i64() {
+            h2 { "Details" }
+            dl.facts {
+                @for (label, key) in times { @if let Some(at) = data.timestamp(key) { dt { (label) } dd { (visitor.clock.to_the_second(at)) } } }
+                dt { "Attempts" } dd { (data.facts["attempt"]) @if let Some(most) = max_attempts { " of " (most) } }
+                dt { "Priority" } dd { (priority) }
+                @for (label, key) in keys {
+                    @match data.facts.get(key) {
+                        Some(Value::String(key)) => { dt { (label) } dd { bdi.m { (error_text::lines(key)) } } }
+                        Some(_) => { dt { (label) } dd.why { "Requires read access" } }
+                        None => {}
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -147,16 +222,30 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
             };
             format!("{name} was dead-lettered{died}, after {times}.")
         }
-        "archive" if data.facts.contains_key("superseded_by") => {
+        "archive" if data.facts.get("superseded_by").is_some() => {
             format!("{name} was replaced by a newer message.")
         }
         "archive" => format!("{name} has completed."),
+        "gone" if data.facts["operation"].is_object() => match data.facts["operation"]["verb"].as_str() {
+            Some("cancel") => format!("{name} was cancelled."),
+            Some("purge") => format!("{name} was purged."),
+            _ => format!("{name} was moved to another queue."),
+        },
         "gone" if data.result.is_some_and(|result| result.state == ResultState::Done) => {
             format!("{name} has completed.")
         }
+        "gone" if data.attempts.iter().any(|attempt| attempt.outcome == "cancelled") => {
+            format!("{name} was cancelled.")
+        }
         "gone" => format!("{name} was not found."),
         _ => match data.text("state") {
-            "in_flight" => format!("{name} is in flight."),
+            "in_flight" => match (data.delivery_state(), instant(&data.facts["holder"]["since"])) {
+                (Some("stopping"), _) => format!("{name} was interrupted, and is stopping."),
+                (Some("running"), Some(since)) => {
+                    format!("{name} has been running for {}.", duration(visitor.clock.since(since)))
+                }
+                _ => format!("{name} is in flight."),
+            },
             "delayed" => format!("{name} is delayed."),
             "retrying" => format!("{name} is waiting for its next attempt."),
             "waiting" => format!("{name} is waiting for another message with the same key."),
@@ -166,20 +255,50 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
     }
 }
 
+fn instant(value: &Value) -> Option<DateTime<Utc>> {
+    value.as_str()?.parse().ok()
+}
+
 fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
-    let errors: Vec<String> =
-        data.attempts.iter().filter_map(|attempt| error(data, attempt, visitor)).collect();
+    let (clock, facts) = (&visitor.clock, data.facts);
+    let (holder, operation) = (&facts["holder"], &facts["operation"]);
+    let worker =
+        |id: &Value| html! { @if let Some(id) = id.as_str() { " on worker " b { (short_name(id)) } } };
+    html! {
+        @if data.is_dead() { (cause_of_death(data)) }
+        @else if let Some(since) = instant(&holder["since"]) {
+            "Delivery " (facts["read_ct"]) " began at " (clock.to_the_second(since)) (worker(&holder["worker_id"])) ". "
+            @match (data.delivery_state(), instant(&holder["until"])) {
+                (Some("stopping"), _) => "The message runs again when its handler has stopped, or when its lease expires.",
+                (Some("prefetched"), _) => "Its worker has not reported the start of the handler yet.",
+                (_, Some(until)) => { "Unless it is renewed, the lease expires in " (duration(clock.until(until))) "." }
+                _ => {}
+            }
+        } @else if let Some((start, end)) = data.timestamp("started_at").zip(data.timestamp("archived_at")) {
+            "It was delivered at " (clock.to_the_second(start)) ", and completed after "
+            b { (duration((end - start).to_std().unwrap_or_default())) } (worker(&facts["worker"])) "."
+        } @else if let Some((at, until)) = instant(&operation["began_at"]).zip(instant(&operation["kept_until"])) {
+            "It was removed at " (clock.to_the_second(at)) " by " bdi { (operation["role"].as_str().unwrap_or_default()) }
+            @if let Some(queue) = operation["sent_to"]["queue"].as_str() {
+                @let name = format!("{queue}/{}", operation["sent_to"]["msg_id"]);
+                ", and became " a href=(format!("/q/{name}")) { (name) }
+            }
+            ". The operation can be undone until " (clock.when(until)) "."
+        }
+        @else if let Some(why) = facts["why"].as_str() { (capitalize(&clock.localized(why))) "." }
+        @else { "The explanation may name a key or an error, so it requires read access." }
+    }
+}
+
+fn cause_of_death(data: &PageData<'_>) -> Markup {
+    let errors: Vec<String> = data.attempts.iter().filter_map(|attempt| error(data, attempt)).collect();
     let span = data
         .attempts
         .first()
         .zip(data.attempts.last())
         .and_then(|(first, last)| (last.ended_at - begins(first)).to_std().ok());
     html! {
-        // The sentence may name the message's group.
-        @if !data.is_dead() {
-            @if data.text("state") != "waiting" || data.reveals_error(visitor) { (capitalize(&visitor.clock.localized(data.text("why")))) "." }
-        }
-        @else if let Some(last) = errors.last() {
+        @if let Some(last) = errors.last() {
             @match errors.len() {
                 1 => { "The error was " }
                 _ if errors.iter().all(|error| error == last) => { "Every error was " }
@@ -193,17 +312,17 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     }
 }
 
-/// Renders the progress that the running handler has reported. Its note may quote the payload.
-fn progress(data: &PageData<'_>, reported: &Value, visitor: &Visitor) -> Markup {
+/// Renders the progress that the running handler has reported.
+fn progress(reported: &Value, visitor: &Visitor) -> Markup {
     let percent = reported["percent"].as_f64();
-    let note = reported["note"].as_str().filter(|_| visitor.access.reveals_payload(data.queue, &[data.id]));
+    let note = reported["note"].as_str();
     let at = reported["reported_at"].as_str().and_then(|at| at.parse().ok());
     html! {
         div.progress #progress {
             @if let Some(percent) = percent { progress max="100" value=(percent) aria-label="Progress" {} }
             p {
                 @if let Some(percent) = percent { b { (percent.floor()) "%" } " " }
-                @if let Some(note) = note { bdi { (super::error_text::cut(note, 300)) } " " }
+                @if let Some(note) = note { bdi { (error_text::cut(note, 300)) } " " }
                 @if let Some(at) = at { span.why { "(progress reported " (duration(visitor.clock.since(at))) " ago)" } }
             }
         }
@@ -211,13 +330,22 @@ fn progress(data: &PageData<'_>, reported: &Value, visitor: &Visitor) -> Markup 
 }
 
 /// Returns the error text of an attempt if the visitor may read it, and otherwise its class and code.
-fn error(data: &PageData<'_>, attempt: &Attempt, visitor: &Visitor) -> Option<String> {
-    let text = attempt
-        .error_message
-        .as_deref()
-        .filter(|text| !text.trim().is_empty() && data.reveals_error(visitor));
-    text.map(|text| super::error_text::cut(text, 300))
-        .or_else(|| super::error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
+fn error(data: &PageData<'_>, attempt: &Attempt) -> Option<String> {
+    let line = data.error_text(attempt.error_message.as_deref()).and_then(error_text::summary);
+    line.map(|line| error_text::cut(line, MAX_SUMMARY))
+        .or_else(|| error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
+}
+
+/// Renders all that is stored of an error, if that is more than its summary.
+fn whole_error(data: &PageData<'_>, message: Option<&str>, detail: Option<&str>, is_open: bool) -> Markup {
+    let is_long = |text: &&str| text.trim().contains('\n') || text.chars().count() > MAX_SUMMARY;
+    let texts: Vec<&str> =
+        data.error_text(message).filter(is_long).into_iter().chain(data.error_text(detail)).collect();
+    html! {
+        @if !texts.is_empty() {
+            details.trace open[is_open] { summary { "Error details" } @for text in texts { pre { (error_text::lines(text)) } } }
+        }
+    }
 }
 
 /// Returns when a delivery began, or when it ended if its beginning is not recorded.
@@ -269,32 +397,45 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let sent = data
         .timestamp("enqueued_at")
         .or_else(|| data.letter("enqueued_at").and_then(Value::as_str).and_then(|text| text.parse().ok()));
-    let line = |at: DateTime<Utc>, text: Markup, who: &str| {
-        html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (who) } } }
+    let line = |at: DateTime<Utc>, text: Markup, who: &str, more: Markup| {
+        html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (short_name(who)) } (more) } }
     };
-    let mut before: Option<&Attempt> = None;
+    let is_same_error = |pair: &[Attempt]| {
+        let error = |one: &Attempt| {
+            (
+                one.error_class.clone(),
+                one.error_code.clone(),
+                one.error_message.clone(),
+                one.error_detail.clone(),
+            )
+        };
+        pair[1].error_class.is_some() && error(&pair[0]) == error(&pair[1])
+    };
+    let repeats: Vec<bool> =
+        std::iter::once(false).chain(data.attempts.windows(2).map(is_same_error)).collect();
+    let has_error = |one: &Attempt| one.error_message.is_some() || one.error_detail.is_some();
+    let newest = data.attempts.iter().zip(&repeats).rposition(|(one, is_same)| has_error(one) && !is_same);
     let mut lines = Vec::new();
-    for attempt in data.attempts {
+    for (place, (attempt, &is_same)) in data.attempts.iter().zip(&repeats).enumerate() {
         let took = attempt.started_at.and_then(|start| (attempt.ended_at - start).to_std().ok());
-        let is_same = before.is_some_and(|before| {
-            (&before.error_class, &before.error_message) == (&attempt.error_class, &attempt.error_message)
-                && attempt.error_class.is_some()
-        });
+        let (summary, kind) = (
+            error(data, attempt),
+            error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()),
+        );
         let text = html! {
             "Delivery " (attempt.read_ct) " " (outcome(&attempt.outcome))
             @if let Some(took) = took { " after " (duration(took)) }
             @if is_same { ": " span { "the same error" } }
-            @else if let Some(error) = error(data, attempt, visitor) { ": " (error) }
-            @else if let Some(why) = attempt.reason.as_ref().filter(|_| data.reveals_error(visitor)) { ": " (why) }
-            @if let Some(detail) = attempt.error_detail.as_ref().filter(|_| !is_same && data.reveals_error(visitor)) { " " span { (super::error_text::cut(detail.lines().next().unwrap_or_default(), 200)) } }
+            @else if let Some(error) = &summary { ": " (error) @if let Some(kind) = kind.filter(|kind| kind != error) { " " span { "(" (kind) ")" } } }
+            @else if let Some(why) = data.error_text(attempt.reason.as_deref()) { ": " (why) }
         };
-        let who = attempt.worker.as_deref().unwrap_or_default();
-        lines.push(line(begins(attempt), text, who.rsplit_once(':').map_or(who, |(who, _)| who)));
-        before = Some(attempt);
+        let (message, detail) = (attempt.error_message.as_deref(), attempt.error_detail.as_deref());
+        let more = html! { @if !is_same { (whole_error(data, message, detail, newest == Some(place))) } };
+        lines.push(line(begins(attempt), text, attempt.worker.as_deref().unwrap_or_default(), more));
     }
     html! {
         ol.log {
-            @if let Some(at) = sent { (line(at, html! { "Sent" }, "")) }
+            @if let Some(at) = sent { (line(at, html! { "Sent" }, "", html! {})) }
             @if data.earlier > 0 { li { time {} p.why { (count(data.earlier as u64)) " earlier deliveries" } span.w {} } }
             @for line in &lines { (line) }
             @if let Some(last) = data.attempts.last().filter(|_| data.is_dead()) {
@@ -305,7 +446,7 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
                 }
             }
         }
-        @if let Some(at) = data.timestamp("archived_at") { ol.log { (line(at, html! { "Completed" }, "")) } }
+        @if let Some(at) = data.timestamp("archived_at") { ol.log { (line(at, html! { @if data.facts.get("superseded_by").is_some() { "Replaced" } @else { "Completed" } }, data.text("worker"), html! {})) } }
         @if lines.is_empty() && sent.is_none() { p.why { "No history was recorded." } }
     }
 }

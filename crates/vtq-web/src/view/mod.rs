@@ -1,5 +1,6 @@
 //! The pages, one per file. They are rendered on the server, and a script only refreshes them.
 
+mod backlog;
 pub(crate) mod batches;
 mod chart;
 pub(crate) mod dead;
@@ -13,6 +14,7 @@ pub(crate) mod now;
 pub(crate) mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_list;
+mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod workers;

@@ -16,6 +16,7 @@ pub(crate) struct PageData<'a> {
     /// `None` if they are unknown.
     pub(crate) findings: Option<&'a [Diagnosis]>,
     pub(crate) selection: Selection,
+    pub(crate) running: Option<&'a crate::watch::jobs::Running>,
     /// Why the database is unavailable.
     pub(crate) error: Option<String>,
 }
@@ -110,6 +111,7 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
         } @else if data.error.is_none() {
             (findings::unknown())
         }
+        (super::running::on_overview(data.running, visitor))
         @if !snapshot.queues.is_empty() { (queue_list::section(snapshot, &data.selection, visitor)) }
     };
     let title = with_class(headline.error_class(), &title);

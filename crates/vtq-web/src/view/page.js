@@ -10,16 +10,35 @@ if (isNewZone) keep('vtq_zone', zone)
 const theme = localStorage.getItem('vtq-theme')
 if (theme) root.dataset.theme = theme
 
-// Makes one element like another, and leaves alone what has not changed: the focus, an open fold, a choice.
+// What a node stands for. A control is identified by what it acts on, and a row by its first link or form.
+function identity(node) {
+  if (node.nodeType != 1) return node.nodeName
+  const target = e => e.matches('form')
+    ? [e.getAttribute('action'), ...$$('[type=hidden]', e).map(i => `${i.name}=${i.value}`)]
+    : [e.getAttribute('href'), e.getAttribute('name'), e.matches('button, [type=checkbox], [type=radio]') && e.value, e.matches('.cmd') && e.textContent]
+  const subject = node.matches('li, tr') && $('a[href], form, time', node) || node
+  return JSON.stringify([node.nodeName, node.getAttribute('id'), subject.getAttribute('datetime'), target(subject)])
+}
+
+// Makes an element like another with the same identity, and keeps what has not changed: the focus, an open fold, a choice.
 function morph(old, now) {
-  if (old.nodeType != now.nodeType || old.nodeName != now.nodeName || old.id != now.id) return old.replaceWith(now)
   if (old.nodeType != 1) { if (old.data != now.data) old.data = now.data; return }
   for (const { name } of [...old.attributes]) if (!now.hasAttribute(name) && name != 'open') old.removeAttribute(name)
-  for (const { name, value } of [...now.attributes]) if (old.getAttribute(name) != value) old.setAttribute(name, value)
+  for (const { name, value } of [...now.attributes]) if (old.getAttribute(name) != value && name != 'open') old.setAttribute(name, value)
   if (old.matches('select, input, .read')) return
-  const left = [...old.childNodes], right = [...now.childNodes]
-  right.forEach((n, i) => left[i] ? morph(left[i], n) : old.append(n))
-  left.slice(right.length).forEach(n => n.remove())
+  const spare = new Map()
+  for (const child of old.childNodes) {
+    const key = identity(child)
+    spare.has(key) ? spare.get(key).push(child) : spare.set(key, [child])
+  }
+  const pairs = [...now.childNodes].map(child => [spare.get(identity(child))?.shift(), child])
+  for (const rest of spare.values()) rest.forEach(child => child.remove())
+  let next = old.firstChild
+  for (const [kept, child] of pairs) {
+    if (kept && kept == next) next = next.nextSibling
+    else old.insertBefore(kept ?? child, next)
+    if (kept) morph(kept, child)
+  }
 }
 
 // Shows why an action failed, until the next action. The alert is outside #main, so a refresh keeps it.
@@ -45,12 +64,17 @@ async function look(url = location.href, options = { signal: AbortSignal.timeout
     // The answer to a poll may come after that to a later form, and show what was before.
     if (turn != asking && !options.body) return
     if (options.body && !answer.ok) throw { reason: reasonOf(answer, page) }
-    // A proxy answers like this while the server restarts.
-    if (answer.status >= 500 && !$('#main', page)) throw {}
+    const main = $('#main', page), focused = document.activeElement
+    // A proxy responds like this while the server restarts.
+    if (!main && !answer.ok && ![401, 403].includes(answer.status)) throw {}
     // Another page than ours: the token is not good any more.
-    if (!$('#main', page)) return location.reload()
+    if (!main) return location.reload()
     if (answer.url != location.href.split('#')[0]) history.pushState(null, '', answer.url)
-    morph($('#main'), $('#main', page))
+    // An error can be temporary, so a live page keeps refreshing.
+    if (!answer.ok && $('#main').matches('[data-live]')) main.dataset.live = ''
+    morph($('#main'), main)
+    // An element loses the focus when it is moved.
+    if (focused.isConnected && focused != document.activeElement) focused.focus({ preventScroll: true })
     $('#clock').textContent = $('#clock', page).textContent
     document.title = page.title
     wait = Math.min(30000, Math.max(2000, 10 * (performance.now() - began)))

@@ -21,6 +21,7 @@ pub(crate) struct PageData<'a> {
     pub(crate) dlq_summary: Option<&'a DlqSummary>,
     /// The recent operations that can be undone.
     pub(crate) acts: &'a [Act],
+    pub(crate) jobs: &'a crate::watch::jobs::QueueJobs,
     /// The statistics of each period. It is empty if workers have recorded none.
     pub(crate) done: &'a [Span],
 }
@@ -47,6 +48,8 @@ pub(crate) fn view(
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
         }
         (flow(queue))
+        (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
+        (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
         @if !queue.hour.has_recovered() {
             figure #chart {
                 figcaption {

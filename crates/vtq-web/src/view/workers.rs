@@ -4,9 +4,10 @@ use maud::{Markup, html};
 use vtq::admin::{WorkerInfo, WorkerState};
 
 use super::{Tab, View, Visitor};
+use crate::watch::jobs::Running;
 use crate::words::{capitalize, count, duration, number};
 
-pub(crate) fn view(workers: &[WorkerInfo], visitor: &Visitor) -> View {
+pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Visitor) -> View {
     let running = workers.iter().filter(|worker| worker.state() == WorkerState::Running).count() as u64;
     let gone = workers
         .iter()
@@ -35,8 +36,14 @@ pub(crate) fn view(workers: &[WorkerInfo], visitor: &Visitor) -> View {
             section.first { h2.sr { "Workers" } (table(&all, true, visitor)) }
             (stuck_handlers(&all, None, visitor))
         }
+        (super::running::of_workers(jobs, visitor))
     };
     View { tab: Tab::Workers, ..View::new(title, body, "vtq status") }
+}
+
+/// Returns a worker's ID without its random part: `HOST:PID`. The name of a SQL worker is unchanged.
+pub(super) fn short_name(id: &str) -> &str {
+    id.rsplit_once(':').filter(|(name, _)| name.contains(':')).map_or(id, |(name, _)| name)
 }
 
 /// Renders the stuck handlers of one queue or of all, if there are any.

@@ -2,6 +2,7 @@
 
 mod cache;
 pub(crate) mod done;
+pub(crate) mod jobs;
 pub(crate) mod outage;
 
 use std::collections::{HashMap, VecDeque};
@@ -158,6 +159,7 @@ type CachedExamples = HashMap<(String, String), Cached<Example>>;
 pub(crate) struct Watch {
     pub(crate) vtq: Vtq,
     pub(crate) redrives: Driver,
+    pub(crate) jobs: jobs::Jobs,
     /// The worker in this process, if there is one.
     pub(crate) worker: Option<WorkerHealth>,
     snapshot: Cached<Snapshot>,
@@ -185,6 +187,7 @@ impl Watch {
         Self {
             vtq,
             redrives: Driver::default(),
+            jobs: jobs::Jobs::default(),
             worker,
             snapshot: Cached::default(),
             findings: Cached::with_weight(|_| 2),
@@ -384,6 +387,7 @@ impl Watch {
     pub(crate) fn invalidate(&self) {
         self.snapshot.invalidate();
         self.findings.invalidate();
+        self.jobs.invalidate();
         self.shard_differences.invalidate();
         lock(&self.dlq_summaries).values().for_each(Cached::invalidate);
         lock(&self.examples).values().for_each(Cached::invalidate);

@@ -5,10 +5,11 @@ mod steps;
 
 use maud::{Markup, html};
 use vtq::Reason;
-use vtq::admin::{Cause, Common, mask_secrets};
+use vtq::admin::Cause;
 
 pub(crate) use self::data::PageData;
 use super::{View, Visitor, chart, dots};
+use crate::access::Field;
 use crate::redrive::{Phase, Redrive, StopReason, Trial};
 use crate::watch::outage::{HOUR, RECOVERY};
 use crate::watch::{DlqSummary, Example, MAX_COUNTED_CAUSES, QueueSnapshot};
@@ -245,20 +246,21 @@ fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Markup {
 
 /// Renders the field that distinguishes these dead letters from successful messages.
 fn common(queue: &str, example: &Example, visitor: &Visitor) -> Markup {
+    let Some(common) = example.common.first() else { return html! { "No common field found." } };
+    let field = serde_json::json!({ &common.key: &common.value }).to_string();
+    let kind = if common.part == "headers" { Field::Headers } else { Field::Payload };
+    let key = html! { span.m { (super::error_text::cut(&common.key, 60)) } };
     html! {
-        @match example.common.first() {
-            Some(common) if !is_secret(common) && visitor.access.reveals_payload(queue, &[]) => {
-                span.m { (common.key) } " is " span.m { (super::error_text::cut(common.value.get(), 60)) }
+        @match visitor.access.reveal(queue, &[]).masked(kind, &field) {
+            Some(masked) if masked == field => {
+                (key) " is " span.m { (super::error_text::cut(common.value.get(), 60)) }
                 @if common.dead == common.dead_of { " in all" } @else { " in " (common.dead) " of " (common.dead_of) }
                 " sampled dead letters, and in " (common.done) " of " (pluralize(common.done_of, "successful message")) "."
             }
-            Some(common) => { span.m { (common.key) } " has the same value in nearly all of these dead letters, unlike in successful messages." }
-            None => { "No common field found." }
+            masked => {
+                @if masked.is_some() { (key) } @else { "One field" }
+                " has the same value in nearly all of these dead letters, unlike in successful messages."
+            }
         }
     }
-}
-
-fn is_secret(common: &Common) -> bool {
-    let field = serde_json::json!({ &common.key: &common.value }).to_string();
-    mask_secrets(&field) != field
 }

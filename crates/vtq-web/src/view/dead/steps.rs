@@ -249,7 +249,7 @@ fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
                 _ => { (turn(&format!("Stopped with {} left", pluralize(left, "dead letter")))) }
             }
             @if let StopReason::Refused(error) = why {
-                p { @if visitor.access.reveals_error() { (capitalize(error)) } @else { "The database returned an error" } "." }
+                p { @if visitor.access.reveal_in_path().allows(crate::access::Field::Error) { (capitalize(error)) } @else { "The database returned an error" } "." }
             }
             @if status.sent > 0 { p { (count(status.sent)) " retried. " (outcomes) } }
             @if *why == StopReason::FailsAgain {

@@ -5,11 +5,13 @@ mod filters;
 
 use maud::{Markup, html};
 use vtq::Reason;
+use vtq::admin::Preview;
 
-use super::{Tab, View, Visitor, error_text};
+use super::{Tab, View, Visitor, backlog, error_text};
+use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Params, Search};
-use crate::search::list::{Matches, Row};
-use crate::words::capitalize;
+use crate::search::list::{Matches, Row, Total};
+use crate::words::{capitalize, pluralize};
 
 /// The data of the search page.
 #[derive(Debug)]
@@ -75,6 +77,7 @@ fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup 
     let is_first_page = data.params.get("after").is_none();
     html! {
         @for error in &matches.errors { p.notice.bad { (capitalize(&error.to_string())) "." } }
+        @if !matches.rows.is_empty() { (total(search, matches, visitor)) }
         @if matches.rows.is_empty() {
             p.lead.first {
                 @if search.is_dead() { "No dead letters found. " a href=(search.in_state(None).url()) { "Search queued messages" } }
@@ -96,9 +99,53 @@ fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup 
     }
 }
 
+/// Renders the number of matches, and what they consist of if that is known.
+fn total(search: &Search, matches: &Matches, visitor: &Visitor) -> Markup {
+    let noun = if search.is_dead() { "dead letter" } else { "message" };
+    html! {
+        div.total #total {
+            @match &matches.total {
+                Some(Total::Exact(total)) => h2 { (pluralize(*total, noun)) },
+                Some(Total::Analyzed(backlog)) => {
+                    h2 { (capitalize(&backlog::total(backlog))) }
+                    @if let Some(table) = backlog::table(search, backlog, visitor) {
+                        details #backlog { summary { "What they consist of" } (table) }
+                    }
+                }
+                None => h2 { "More than " (pluralize(matches.rows.len() as u64, noun)) },
+            }
+        }
+    }
+}
+
+/// Renders the keys of a message and the beginning of its payload on one line each.
+fn contents(preview: &Preview, reveal: Reveal<'_>) -> Markup {
+    let keys = [
+        ("unique", &preview.unique_key),
+        ("group", &preview.group_key),
+        ("exclusive", &preview.exclusive_key),
+    ];
+    let payload = preview.payload.as_deref().unwrap_or("(large payload)");
+    html! {
+        @if let Some(payload) = reveal.masked(Field::Payload, payload) { code { (error_text::cut(&payload, 120)) } }
+        @for (label, key) in keys {
+            @if key.is_some() {
+                span.why { (label) " " @match reveal.text(Field::Key, key.as_deref()) { Some(key) => bdi.m { (error_text::cut(key, 60)) }, None => "key" } } " "
+            }
+        }
+    }
+}
+
 fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
     let has_kinds = rows.iter().any(|row| row.kind.is_some());
+    let has_keys =
+        |one: &Preview| one.unique_key.is_some() || one.group_key.is_some() || one.exclusive_key.is_some();
+    let has_contents = visitor.rights.may_read || rows.iter().flat_map(|row| &row.preview).any(has_keys);
+    let has_errors = search.is_dead()
+        || rows
+            .iter()
+            .any(|row| row.error_class.is_some() || row.error_code.is_some() || row.error_message.is_some());
     html! {
         table.matches {
             caption.sr { "Matches, newest first" }
@@ -108,13 +155,19 @@ fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) ->
                     @if has_kinds { th { "Kind" } }
                     @if search.is_dead() { th { "Dead-lettered" } }
                     @else { th { "State" } th { "Sent" } th { @if search.is_archived() { "Completed" } @else { "Due" } } }
-                    th.n { "Attempts" } th { "Last error" }
+                    th.n { "Attempts" }
+                    @if has_contents { th { @if visitor.rights.may_read { "Payload and keys" } @else { "Keys" } } }
+                    @if has_errors { th { "Last error" } }
                 }
             }
             tbody {
                 @for row in rows {
                     @let name = format!("{}/{}", row.queue, row.id);
-                    @let error = error_text::name(&row.error_class, &row.error_code, &row.error_message, visitor);
+                    // The IDs make each page of results one view in the audit log.
+                    @let ids: Vec<_> = rows.iter().filter(|other| other.queue == row.queue).map(|other| other.id).collect();
+                    @let reveal = visitor.access.reveal(&row.queue, &ids);
+                    @let text = reveal.text(Field::Error, row.error_message.as_deref());
+                    @let error = error_text::label(row.error_class.as_deref(), row.error_code.as_deref(), text);
                     tr {
                         td {
                             // With an ID, a refresh replaces the checkbox and cannot leave another message selected.
@@ -130,9 +183,12 @@ fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) ->
                             }
                         }
                         td.n.z[row.attempts == 0] data-l=(if row.attempts == 1 { "attempt" } else { "attempts" }) { (row.attempts) }
-                        td.why.error {
-                            @if let Some(error) = error { bdi { (error) } }
-                            @else if search.is_dead() { (capitalize(Reason::in_words(&row.state))) }
+                        @if has_contents { td.contents { @if let Some(preview) = &row.preview { (contents(preview, reveal)) } } }
+                        @if has_errors {
+                            td.why.error {
+                                @if let Some(error) = error { bdi { (error) } }
+                                @else if search.is_dead() { (capitalize(Reason::in_words(&row.state))) }
+                            }
                         }
                     }
                 }

@@ -1,0 +1,83 @@
+//! The cached queries about running jobs and about what a backlog consists of.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use vtq::admin::{Backlog, MessageFilter, RunningMessage};
+use vtq::{Queue, Vtq};
+
+use super::cache::Cached;
+use super::{QueueSnapshot, Snapshot};
+use crate::lock;
+
+/// The most running jobs that a page lists.
+pub(crate) const MAX_RUNNING: u16 = 50;
+/// The states of the messages that form a backlog.
+pub(crate) const BACKLOG_STATES: &str = "ready,waiting";
+/// A smaller backlog is not analyzed, because one page lists it.
+const MIN_BACKLOG: u64 = 50;
+
+/// Running jobs, each with the name of its queue, longest first.
+pub(crate) type Running = Vec<(String, RunningMessage)>;
+
+/// What the page of a queue shows about its jobs. A field is `None` if there is nothing to show, or its query failed.
+#[derive(Debug, Default)]
+pub(crate) struct QueueJobs {
+    pub(crate) running: Option<Arc<Running>>,
+    pub(crate) backlog: Option<Arc<Backlog>>,
+}
+
+type QueueCaches = (Cached<Running>, Cached<Backlog>);
+
+/// The caches.
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    all_running: Cached<Running>,
+    by_queue: Mutex<HashMap<String, QueueCaches>>,
+}
+
+impl Jobs {
+    /// Returns the jobs that have run longest in all queues, or `None` while a slow first query is running.
+    pub(crate) async fn running(&self, vtq: &Vtq, snapshot: &Snapshot) -> Option<Arc<Running>> {
+        let busy = snapshot.queues.iter().filter(|queue| queue.metrics.in_flight > Some(0));
+        let queues: Vec<Queue> = busy.filter_map(|queue| vtq.queue(queue.name()).ok()).collect();
+        if queues.is_empty() {
+            return None;
+        }
+        self.all_running.get_soon(longest_running(queues)).await.ok().flatten()
+    }
+
+    pub(crate) async fn of_queue(&self, queue: &Queue, snapshot: &QueueSnapshot) -> QueueJobs {
+        let metrics = &snapshot.metrics;
+        let (running, backlog) = lock(&self.by_queue).entry(queue.name().to_string()).or_default().clone();
+        let running = async {
+            metrics.in_flight.filter(|in_flight| *in_flight > 0)?;
+            running.get_soon(longest_running(vec![queue.clone()])).await.ok()?
+        };
+        let backlog = async {
+            (metrics.ready? + metrics.waiting? >= MIN_BACKLOG).then_some(())?;
+            let filter = BACKLOG_STATES.split(',').fold(MessageFilter::new(), MessageFilter::state);
+            let queue = queue.clone();
+            backlog.get_soon(async move { queue.backlog(&filter).await }).await.ok()?
+        };
+        let (running, backlog) = tokio::join!(running, backlog);
+        QueueJobs { running, backlog }
+    }
+
+    pub(super) fn invalidate(&self) {
+        self.all_running.discard();
+        lock(&self.by_queue).clear();
+    }
+}
+
+/// A queue that cannot be read is omitted. Its health reports that.
+async fn longest_running(queues: Vec<Queue>) -> vtq::Result<Running> {
+    let mut all = Running::new();
+    for queue in queues {
+        let found = queue.running(MAX_RUNNING).await.unwrap_or_default();
+        all.extend(found.into_iter().map(|job| (queue.name().to_string(), job)));
+    }
+    all.sort_by_key(|(_, job)| job.started_at);
+    all.truncate(MAX_RUNNING.into());
+    Ok(all)
+}
