@@ -169,6 +169,8 @@ BEGIN
         ('{send_unique,work,operate,read}', '_readable_result', '{SELECT}'),
         ('{send_unique,work,operate}', '_writable_result', '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{work}', '_figure', '{SELECT,INSERT,UPDATE}'),
+        ('{work}', '_kind_figure', '{SELECT,INSERT,UPDATE}'),
+        ('{work}', '_backlog', '{SELECT,INSERT,UPDATE}'),
         ('{work,operate}', '_dead_letter_count', '{SELECT,INSERT}'),
         ('{work}', '_hand_in', '{SELECT,INSERT,UPDATE,DELETE}'),
         -- A role that moves a message to the dead letters also sends the notice of on_dead.
@@ -200,6 +202,8 @@ BEGIN
         ('{operate,read}', '_worker', '{SELECT}'),
         ('{read}', '_taken', '{SELECT}'),
         ('{operate,read}', '_figure', '{SELECT}'),
+        ('{operate,read}', '_kind_figure', '{SELECT}'),
+        ('{operate,read}', '_backlog', '{SELECT}'),
         ('{read}', '_dead_letter_count', '{SELECT}'),
         ('{operate,read}', '_rate', '{SELECT}'),
         -- The messages of the schedules are left out, because they may belong to other queues.
@@ -321,7 +325,10 @@ BEGIN
     END IF;
     SELECT array_agg(r.relation), array_agg(r.relation) FILTER (WHERE written IS NULL OR t.name = ANY (written))
     INTO tables, triggered
-    FROM unnest(ARRAY[queue, queue || '_attempts', '_' || queue || '_removed', '_queue', '_schedule', '_taken', '_tick', '_figure', '_dead_letter_count']) AS t (name)
+    FROM unnest(ARRAY[
+        queue, queue || '_attempts', '_' || queue || '_removed', '_queue', '_schedule', '_taken', '_tick', '_figure', '_kind_figure',
+        '_backlog', '_dead_letter_count'
+    ]) AS t (name)
     CROSS JOIN LATERAL to_regclass(format('vtq.%I', t.name)) AS r (relation)
     WHERE r.relation IS NOT NULL;
     -- The trigger that notifies PGMQ's clients writes to one more table.

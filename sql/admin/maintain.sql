@@ -5,7 +5,7 @@
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
 --            with the message of each step that failed, and "results_expired" if any were. ran is false
 --            when another session is maintaining the queue
---   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure
+--   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure, vtq._kind_figure, vtq._backlog
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
 -- of 10000, so that no call holds its locks for long: call it again while one of the counts is 10000.
@@ -34,7 +34,7 @@ BEGIN
     END IF;
 
     -- The step "tables" is last, because it can take exclusive locks that are held until the transaction ends.
-    FOREACH step IN ARRAY '{ids,archive_partitions,dlq_retention,results,priorities,batches,tables}'::text[] LOOP
+    FOREACH step IN ARRAY '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,tables}'::text[] LOOP
         BEGIN
             report := report || vtq._maintenance_step(queue, step, is_owner, errors);
         EXCEPTION
@@ -89,6 +89,8 @@ BEGIN
             PERFORM vtq._fix_priority(queue);
         WHEN 'batches' THEN
             PERFORM vtq._maintain_batches(queue);
+        WHEN 'backlog' THEN
+            PERFORM vtq._sample_backlog(queue);
         WHEN 'tables' THEN
             IF is_owner THEN
                 RETURN vtq._maintain_tables(queue, errors);
@@ -104,7 +106,7 @@ $$;
 --   errors        the errors of the earlier steps, by step
 --   is_delegated  whether this runs as the owner on behalf of another role
 --   returns  {"partitions_dropped", "attempts_removed", "compaction", "errors"}, as in vtq.maintain
---   writes   vtq.<queue>, its attempts, its archive and vtq._<queue>_removed; vtq._queue, vtq._taken, vtq._figure
+--   writes   vtq.<queue>, its attempts, its archive and vtq._<queue>_removed; vtq._queue, vtq._taken and the statistics
 CREATE OR REPLACE FUNCTION vtq._maintain_tables(queue text, errors jsonb DEFAULT '{}', is_delegated boolean DEFAULT false)
 RETURNS jsonb
 LANGUAGE plpgsql
@@ -120,6 +122,8 @@ BEGIN
         ('attempts_retention', queue || '_attempts'),
         ('unique_keys', '_taken'),
         ('statistics', '_figure'),
+        ('kind_statistics', '_kind_figure'),
+        ('backlog_retention', '_backlog'),
         ('dead_letter_counts', '_dead_letter_count'),
         ('undo_retention', '_' || queue || '_removed'),
         ('archive_rows', NULL),
@@ -173,6 +177,10 @@ BEGIN
             PERFORM vtq._remove_taken(queue);
         WHEN 'statistics' THEN
             PERFORM vtq._remove_stats(queue);
+        WHEN 'kind_statistics' THEN
+            PERFORM vtq._remove_kind_stats(queue);
+        WHEN 'backlog_retention' THEN
+            PERFORM vtq._remove_backlog_samples(queue);
         WHEN 'dead_letter_counts' THEN
             PERFORM vtq._merge_dead_letter_counts(queue);
         WHEN 'undo_retention' THEN

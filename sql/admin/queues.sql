@@ -115,6 +115,8 @@ BEGIN
     DELETE FROM vtq._token_queue AS t WHERE t.queue = drop_queue.queue;
     DELETE FROM vtq._subscription AS s WHERE s.queue = drop_queue.queue;
     PERFORM vtq._remove_stats(queue, is_gone => true);
+    PERFORM vtq._remove_kind_stats(queue, is_gone => true);
+    PERFORM vtq._remove_backlog_samples(queue, is_gone => true);
     -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);

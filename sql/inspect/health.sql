@@ -8,7 +8,8 @@
 --              paused          reads are paused
 --              no_worker       messages are due, and neither a worker nor an unnamed SQL consumer is active
 --              breaker_open    a worker's circuit breaker is open
---              failing         in the last 5 minutes, at least 5 attempts failed and more failed than succeeded
+--              failing         in the last 5 minutes, at least 5 attempts failed and more failed than succeeded; or
+--                              a job kind keeps failing: see vtq.failing_kinds
 --              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes
 --              healthy
 --            since: when the state began; null for healthy and unreadable · detail: one sentence, which never quotes a
@@ -85,6 +86,7 @@ DECLARE
     workers record;
     breaker record;
     failures record;
+    kinds record;
     first_expired_at timestamptz;
     backlog text;
     has_no_worker boolean;
@@ -135,16 +137,23 @@ BEGIN
         INTO state, since, detail;
         RETURN;
     END IF;
+    kinds := vtq._describe_failing_kinds(queue);
     SELECT b.* INTO breaker FROM vtq._open_breaker(queue) AS b;
     IF FOUND THEN
         SELECT 'breaker_open', breaker.opened_at,
-            format('every attempt fails, so the circuit breaker is open in %s', vtq._number(breaker.open_worker_ct, 'worker')),
-            counts.last_error_class, breaker.last_error
+            format('every attempt fails, so the circuit breaker is open in %s', vtq._number(breaker.open_worker_ct, 'worker'))
+                || coalesce('. ' || kinds.detail, ''),
+            coalesce(kinds.last_error_class, counts.last_error_class), coalesce(kinds.last_error, breaker.last_error)
+        INTO state, since, detail, last_error_class, last_error;
+        RETURN;
+    END IF;
+    IF kinds.detail IS NOT NULL THEN
+        SELECT 'failing', kinds.since, kinds.detail, kinds.last_error_class, kinds.last_error
         INTO state, since, detail, last_error_class, last_error;
         RETURN;
     END IF;
     failures := vtq._recent_failures(queue, setting, at - period);
-    IF failures.failed_ct >= 5 AND failures.failed_ct > failures.done_ct THEN
+    IF vtq._is_failing(failures.failed_ct, failures.done_ct) THEN
         SELECT 'failing', failures.since,
             format('%s of the last %s attempts failed', failures.failed_ct, failures.failed_ct + failures.done_ct),
             counts.last_error_class, failures.last_error
@@ -155,6 +164,36 @@ BEGIN
         SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;
     END IF;
 END;
+$$;
+
+-- vtq._is_failing: whether these numbers of failed and successful attempts make a queue or a job kind unhealthy.
+CREATE OR REPLACE FUNCTION vtq._is_failing(failed_ct bigint, done_ct bigint)
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT $1 >= 5 AND $1 > $2
+$$;
+
+-- vtq._is_failed_attempt: whether an outcome in the attempts table counts as a failure for health.
+CREATE OR REPLACE FUNCTION vtq._is_failed_attempt(outcome text)
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT $1 IN ('failed', 'panicked', 'timed_out', 'permanent', 'undecodable', 'abandoned', 'never_started')
+$$;
+
+-- vtq._error_line: the class and the beginning of the text of an attempt's error, or else its code or outcome.
+CREATE OR REPLACE FUNCTION vtq._error_line(class text, message text, code text, outcome text)
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT coalesce(nullif(concat_ws(': ', $1, left($2, 200)), ''), $3, $4)
 $$;
 
 -- vtq._has_unnamed_consumer: whether a SQL client that has not set vtq.worker appears to consume a queue.
@@ -243,16 +282,13 @@ BEGIN
     EXECUTE format($sql$
         SELECT count(*) AS ct, count(*) FILTER (WHERE f.is_unresolved) AS unresolved_ct, min(f.ended_at) AS first_at,
             coalesce(min(f.msg_id) FILTER (WHERE f.attempt = 1), min(f.msg_id)) AS first_id, max(f.msg_id) AS last_id,
-            (array_agg(
-                coalesce(nullif(concat_ws(': ', f.error_class, left(f.error_message, 200)), ''), f.error_code, f.outcome)
-                ORDER BY f.ended_at DESC
-            ))[1] AS error
+            (array_agg(vtq._error_line(f.error_class, f.error_message, f.error_code, f.outcome) ORDER BY f.ended_at DESC))[1] AS error
         FROM (
             SELECT a.*, coalesce(
                 (SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id), (SELECT true FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
             ) AS is_unresolved
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $1 ORDER BY r.ended_at DESC LIMIT 5000) AS a
-            WHERE a.outcome IN ('failed', 'panicked', 'timed_out', 'permanent', 'undecodable', 'abandoned', 'never_started')
+            WHERE vtq._is_failed_attempt(a.outcome)
             LIMIT $2
         ) AS f
     $sql$, queue, queue || '_dlq', queue || '_attempts') INTO latest USING from_at, max_rows;

@@ -39,9 +39,9 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     from_at timestamptz := coalesce(since, at - interval '1 h');
-    -- A little more than a day: the caller's "a day ago" was earlier than this call.
-    is_recent boolean := from_at >= at - interval '1 day 1 min';
-    unit interval := CASE WHEN is_recent THEN '1 min' ELSE '1 h' END;
+    period record := vtq._stats_period(from_at, '1 day');
+    is_recent boolean := period.minutes = 1;
+    unit interval := period.unit;
     duration interval := coalesce(
         vtq._check_duration('step', step, unit, '8 days'),
         CASE WHEN from_at >= at - interval '2 h 1 min' THEN interval '1 min' ELSE interval '1 h' END
@@ -52,8 +52,7 @@ BEGIN
         RAISE EXCEPTION 'step % is not allowed: it must be a whole number of %', step,
             CASE WHEN is_recent THEN 'minutes' ELSE 'hours when since is more than a day ago' END USING ERRCODE = '22023';
     END IF;
-    from_at := greatest(from_at, at - interval '8 days');
-    from_at := date_bin(unit, from_at + unit - interval '1 us', 'epoch');
+    from_at := period.from_at;
     IF NOT EXISTS (SELECT FROM vtq._figure AS e WHERE e.queue = figures.queue AND e.minutes = 0) THEN
         IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = figures.queue AND q.on_ack = 'archive') THEN
             RETURN QUERY
@@ -67,7 +66,7 @@ BEGIN
     WITH kept AS MATERIALIZED (
         SELECT date_bin(duration, f.began_at, from_at) AS step_at, f.done_ct, f.failed_ct, f.dead_ct, f.waited, f.ran
         FROM vtq._figure AS f
-        WHERE f.queue = figures.queue AND f.minutes = CASE WHEN is_recent THEN 1 ELSE 60 END AND f.began_at >= from_at
+        WHERE f.queue = figures.queue AND f.minutes = period.minutes AND f.began_at >= from_at
     ),
     counted AS (
         SELECT k.step_at, sum(k.done_ct)::bigint AS done_ct, sum(k.failed_ct)::bigint AS failed_ct, sum(k.dead_ct)::bigint AS dead_ct
@@ -97,6 +96,32 @@ $$;
 
 COMMENT ON FUNCTION vtq.figures(text, timestamptz, interval)
     IS 'Returns a queue''s statistics by minute, hour or day, with outcome counts, wait times and run times: SELECT * FROM vtq.figures(''orders'').';
+
+-- vtq._stats_period: selects the rows of statistics that cover the time since a given start.
+--   since          the start. One that is over eight days ago counts as eight days ago
+--   minutes_kept   how long the table keeps its rows for minutes
+--   returns  minutes, unit: the period of the rows, 1 or 60 minutes · from_at: the start of the first row
+CREATE OR REPLACE FUNCTION vtq._stats_period(
+    since timestamptz,
+    minutes_kept interval,
+    OUT minutes smallint,
+    OUT unit interval,
+    OUT from_at timestamptz
+)
+RETURNS record
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    at timestamptz := clock_timestamp();
+BEGIN
+    -- The extra minute allows for the time since the caller computed "a day ago".
+    minutes := CASE WHEN since >= at - minutes_kept - interval '1 min' THEN 1 ELSE 60 END;
+    unit := make_interval(mins => minutes);
+    from_at := date_bin(unit, greatest(since, at - interval '8 days') + unit - interval '1 us', 'epoch');
+END;
+$$;
 
 -- vtq._archived_stats: computes vtq.figures from a queue's archive and attempts, if no worker has reported statistics.
 --   queue    queue name
@@ -214,8 +239,9 @@ $$;
 --   worker_id    its row in vtq._worker
 --   turn         the report's sequence number; a repeated report is ignored
 --   counted_for  the duration that the report covers
---   `figures`    [{"queue", "done_ct", "failed_ct", "dead_ct", "waited", "waited_for", "ran", "ran_for"}], as in vtq._figure
---   writes   vtq._figure, vtq._hand_in
+--   `figures`    [{"queue", "done_ct", "failed_ct", "dead_ct", "waited", "waited_for", "ran", "ran_for"}], as in vtq._figure.
+--                The optional key "kinds" has a list of such objects, with "kind" in place of "queue"
+--   writes   vtq._figure, vtq._kind_figure, vtq._hand_in
 --   index    _figure_pk
 -- Rows are locked in key order, so that two workers cannot deadlock. A worker reports every 15 s. Its counts are added
 -- to the minute that contains the midpoint of counted_for.
@@ -257,6 +283,7 @@ BEGIN
     SET done_ct = f.done_ct + excluded.done_ct, failed_ct = f.failed_ct + excluded.failed_ct, dead_ct = f.dead_ct + excluded.dead_ct,
         waited = vtq._sum_counts(f.waited, excluded.waited), waited_for = f.waited_for + excluded.waited_for,
         ran = vtq._sum_counts(f.ran, excluded.ran), ran_for = f.ran_for + excluded.ran_for;
+    PERFORM vtq._add_kind_stats(figures, counted_at);
 END;
 $$;
 

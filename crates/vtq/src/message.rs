@@ -2,6 +2,8 @@
 
 pub(crate) mod payload;
 
+use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -64,6 +66,8 @@ pub struct Message {
     pub(crate) max_attempts: i32,
     /// How many deliveries expired before their start was recorded. Workers look it up for suspects only.
     pub(crate) unstarted_ct: i32,
+    /// The kind, if the worker has parsed it from the headers as they are now.
+    pub(crate) parsed_kind: Option<Arc<str>>,
     /// The headers, an object, as JSON text.
     #[debug("{} bytes", headers.as_ref().map_or(0, |headers| headers.get().len()))]
     pub headers: Option<Box<RawValue>>,
@@ -78,11 +82,16 @@ pub struct Message {
 
 /// Returns the job kind in a message's headers. It skips the other headers, which may be large or deeply nested.
 pub(crate) fn kind_in(headers: &RawValue) -> Option<String> {
+    borrow_kind(headers).map(Cow::into_owned)
+}
+
+fn borrow_kind(headers: &RawValue) -> Option<Cow<'_, str>> {
     #[derive(serde::Deserialize)]
-    struct Headers {
-        vtq_kind: Option<String>,
+    struct Headers<'a> {
+        #[serde(borrow)]
+        vtq_kind: Cow<'a, str>,
     }
-    serde_json::from_str::<Headers>(headers.get()).ok()?.vtq_kind
+    serde_json::from_str::<Headers<'_>>(headers.get()).ok().map(|headers| headers.vtq_kind)
 }
 
 impl Message {
@@ -94,6 +103,18 @@ impl Message {
     /// Returns the message's [job kind](crate::Job::KIND), if it has one.
     pub fn kind(&self) -> Option<String> {
         kind_in(self.headers.as_deref()?)
+    }
+
+    /// Parses the kind once for both the statistics and the choice of a handler.
+    pub(crate) fn parse_kind(&mut self) {
+        // The search spares messages without a kind the parsing.
+        let headers = self.headers.as_deref().filter(|headers| headers.get().contains(KIND_HEADER));
+        self.parsed_kind = headers.and_then(borrow_kind).map(Arc::from);
+    }
+
+    /// Like [`kind`](Self::kind), but uses the result of [`parse_kind`](Self::parse_kind).
+    pub(crate) fn known_kind(&self) -> Option<Cow<'_, str>> {
+        self.parsed_kind.as_deref().map(Cow::Borrowed).or_else(|| borrow_kind(self.headers.as_deref()?))
     }
 
     /// Returns the [batch](crate::batch) of which the message is a member.
@@ -178,6 +199,7 @@ impl Message {
             is_suspect: false,
             max_attempts: 5,
             unstarted_ct: 0,
+            parsed_kind: None,
             headers: None,
             body,
         }
@@ -208,6 +230,7 @@ impl Message {
             is_suspect: row.try_get(11)?,
             max_attempts: 0,
             unstarted_ct: 0,
+            parsed_kind: None,
         })
     }
 }

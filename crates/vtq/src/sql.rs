@@ -177,6 +177,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_STUCK_HANDLERS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 11,
+        name: "observe_jobs",
+        files: files!("schema/vtq._kind_figure", "schema/vtq._backlog"),
+        is_there: "true",
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -257,6 +264,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "batches/lifecycle",
     "batches/maintain",
     "batches/status",
+    "inspect/backlog_samples",
     "inspect/dlq_compare",
     "inspect/dlq_counts",
     "inspect/dlq_find",
@@ -269,10 +277,12 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/doctor/schema",
     "inspect/doctor/work",
     "inspect/explain",
+    "inspect/failing_kinds",
     "inspect/failures",
     "inspect/find",
     "inspect/health",
     "inspect/keys",
+    "inspect/kinds",
     "inspect/lint",
     "inspect/metrics",
     "inspect/next_in_lanes",

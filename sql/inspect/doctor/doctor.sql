@@ -387,7 +387,7 @@ BEGIN
             SELECT q.queue || s.suffix
             FROM unnest(queues) AS q (queue) CROSS JOIN unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
             UNION ALL
-            SELECT unnest('{_queue,_default,_former,_worker,_sleeper,_rate,_taken,_figure,_schedule,_tick}'::text[])
+            SELECT unnest('{_queue,_default,_former,_worker,_sleeper,_rate,_taken,_figure,_kind_figure,_backlog,_schedule,_tick}'::text[])
         ) AS n (name)
     ),
     held AS MATERIALIZED (

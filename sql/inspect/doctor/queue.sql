@@ -15,6 +15,7 @@ DECLARE
     setting vtq._queue := vtq._setting(queue);
     health record := vtq._assess_health(queue);
     counts record;
+    failing_kind text;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
     error_class text := coalesce('. Error class: ' || health.last_error_class, '');
     start_worker text := format('vtq start --queues %s --exec COMMAND', queue);
@@ -54,7 +55,16 @@ BEGIN
             code := 'queue.failing';
             says := format('failing%s: %s%s', since, health.detail, error_class);
             error_message := health.last_error;
-            remedy := format('Fix the cause. List the failed messages: vtq messages %s --min-attempts 1', queue);
+            SELECT k.kind INTO failing_kind FROM vtq.failing_kinds(queue) AS k LIMIT 1;
+            remedy := CASE
+                -- A command with a control character cannot be copied from a terminal.
+                WHEN failing_kind IS NULL OR failing_kind ~ '[[:cntrl:]]' THEN
+                    format('Fix the cause. List the failed messages: vtq messages %s --min-attempts 1', queue)
+                ELSE format(
+                    'Fix the cause, or cancel or move the jobs of this kind. List them: vtq messages %s --kind=''%s''',
+                    queue, replace(failing_kind, $q$'$q$, $q$'\''$q$)
+                )
+            END;
         WHEN 'falling_behind' THEN
             says := format('falling behind%s: it has %s. ', since, health.detail);
             IF counts.in_flight >= setting.max_in_flight THEN

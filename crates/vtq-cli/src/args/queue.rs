@@ -51,6 +51,8 @@ pub(crate) enum QueueCommand {
     /// Each option is listed with its source. Statistics cover the last hour, day and week. DONE counts completed messages, FAILED
     /// counts failed attempts that allowed a retry, and DEAD counts attempts that dead-lettered the message. WAIT is the time from
     /// due to started, and RUN is the handler's run time. Both are shown as percentiles.
+    ///
+    /// A further table lists the job kinds of the shortest period that has any. With --json, `kinds` has all three periods.
     Show(ShowArgs),
 }
 

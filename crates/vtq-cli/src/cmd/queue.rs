@@ -213,12 +213,13 @@ async fn show(global: &Global, output: Output, args: ShowArgs) -> anyhow::Result
         return Ok(Exit::Done);
     };
     let queue = vtq.queue(&name)?;
-    let stats = stats::fetch(&queue).await;
+    let (stats, kinds) = (stats::fetch(&queue).await, stats::fetch_kinds(&queue).await);
     let metrics =
         vtq.metrics_all(Exact::No).await?.into_iter().find(|metrics| metrics.queue == name.as_str());
     if output.is_json() {
         let mut document = document(name.as_str(), &options, metrics.as_ref(), &found);
         document["figures"] = stats::document(&stats);
+        document["kinds"] = stats::kind_document(&kinds);
         document["sources"] = Value::Object(sources);
         output.json(&document)?;
         return Ok(Exit::Done);
@@ -239,7 +240,7 @@ async fn show(global: &Global, output: Output, args: ShowArgs) -> anyhow::Result
         table.row([Cell::text("paused"), Cell::text(paused), Cell::text("")]);
     }
     output.table(table)?;
-    if let Some(table) = stats::table(&stats) {
+    for table in [stats::table(&stats), stats::kind_table(&kinds)].into_iter().flatten() {
         output.line("")?;
         output.table(table)?;
     }

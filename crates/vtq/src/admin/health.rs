@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use tokio_postgres::Row;
 
+use crate::admin::kinds::FailingKind;
 use crate::client::Vtq;
 use crate::error::{Error, ErrorKind, Result};
 use crate::queue::Queue;
@@ -27,7 +28,8 @@ pub enum HealthState {
     Paused,
     /// A message has been ready for over five minutes, or one expired in the last five minutes.
     FallingBehind,
-    /// In the last five minutes, at least five attempts failed and more failed than succeeded.
+    /// In the last five minutes, at least five attempts failed and more failed than succeeded. Or a
+    /// [job kind](QueueHealth::failing_kinds) keeps failing.
     Failing,
     /// A worker's circuit breaker is open.
     BreakerOpen,
@@ -93,6 +95,10 @@ pub struct QueueHealth {
     /// The class and text of that error. The text may quote a payload.
     #[debug(skip)]
     pub last_error: Option<String>,
+    /// The job kinds that keep failing, if the queue is failing or its circuit breaker is open. The latest error is that
+    /// of the first. The list is empty if the queue fails as a whole.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failing_kinds: Vec<FailingKind>,
     /// The number of running workers. `None` for an unreadable queue.
     pub workers: Option<u64>,
     /// Messages that have expired and are still queued, or were dead-lettered for that in the last five minutes. `None`
@@ -125,6 +131,7 @@ impl QueueHealth {
             detail: Some(detail.into()),
             last_error_class: None,
             last_error: None,
+            failing_kinds: Vec::new(),
             workers: None,
             expired: None,
             is_partially_paused: false,
@@ -180,12 +187,20 @@ async fn fetch(shard: Vtq, queue: Option<&str>) -> Result<Vec<QueueHealth>> {
             detail: column(row, "detail", what)?,
             last_error_class: column(row, "last_error_class", what)?,
             last_error: column(row, "last_error", what)?,
+            failing_kinds: Vec::new(),
             workers: count("worker_ct")?,
             expired: count("expired_ct")?,
             is_partially_paused: false,
         })
     };
-    shard.rows(what, HEALTH, &[&queue]).await?.iter().map(health).collect()
+    let mut queues = shard.rows(what, HEALTH, &[&queue]).await?.iter().map(health).collect::<Result<Vec<_>>>()?;
+    for health in &mut queues {
+        if matches!(health.state, HealthState::Failing | HealthState::BreakerOpen) {
+            // The queue may have been dropped or locked since. That must not hide the health of the others.
+            health.failing_kinds = shard.failing_kinds(&health.queue).await.unwrap_or_default();
+        }
+    }
+    Ok(queues)
 }
 
 /// Combines the results of all shards. `None` stands for a shard that is unavailable.
@@ -234,6 +249,27 @@ fn merge_queue(parts: &[QueueHealth]) -> Option<QueueHealth> {
         workers: parts.iter().try_fold(0, |most, part| Some(part.workers?.max(most))),
         expired: parts.iter().map(|part| part.expired).sum(),
         is_partially_paused,
+        failing_kinds: merge_kinds(earliest, parts),
         ..earliest.clone()
     })
+}
+
+/// Combines the failing kinds of all shards. Those of `first` lead, because the queue's latest error is from that shard.
+fn merge_kinds(first: &QueueHealth, parts: &[QueueHealth]) -> Vec<FailingKind> {
+    let mut kinds = first.failing_kinds.clone();
+    if kinds.is_empty() {
+        return kinds;
+    }
+    let others = parts.iter().filter(|part| !std::ptr::eq(*part, first));
+    for other in others.flat_map(|part| &part.failing_kinds) {
+        match kinds.iter_mut().find(|known| known.kind == other.kind) {
+            Some(known) => {
+                known.since = known.since.min(other.since);
+                known.failed += other.failed;
+                known.done += other.done;
+            }
+            None => kinds.push(other.clone()),
+        }
+    }
+    kinds
 }

@@ -38,24 +38,46 @@ pub struct Figures {
 
 impl FromRow for Figures {
     fn from_row(row: &Row, what: &str) -> Result<Self> {
-        let percentiles = |prefix: &str| {
-            let [p50, p95, p99] =
-                ["p50", "p95", "p99"].map(|name| duration(row, &format!("{prefix}_{name}"), what));
-            Ok(p50?.zip(p95?).zip(p99?).map(|((p50, p95), p99)| Percentiles { p50, p95, p99 }))
-        };
         Ok(Self {
             began_at: column(row, "began_at", what)?,
             done: call::count(row, "done_ct", what)?,
             failed: call::count(row, "failed_ct", what)?,
             dead: call::count(row, "dead_ct", what)?,
-            waited: percentiles("wait")?,
-            ran: percentiles("run")?,
+            waited: Percentiles::from_columns(row, "wait", what)?,
+            ran: Percentiles::from_columns(row, "run", what)?,
             is_estimated: column(row, "estimated", what)?,
         })
     }
 }
 
 listed!(Figures: |row| row.began_at, merge(done, failed, dead, waited, ran, is_estimated));
+
+/// The largest backlog of a queue in one interval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BacklogSample {
+    /// The start of the interval.
+    pub began_at: DateTime<Utc>,
+    /// Messages that were ready or waited behind others. `None` if the queue was not maintained then, on any one shard.
+    pub messages: Option<u64>,
+}
+
+impl FromRow for BacklogSample {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        let messages = column::<Option<i64>>(row, "message_ct", what)?.map(i64::unsigned_abs);
+        Ok(Self { began_at: column(row, "began_at", what)?, messages })
+    }
+}
+
+impl Listed for BacklogSample {
+    fn key(&self) -> impl Ord + use<> {
+        self.began_at
+    }
+
+    fn add(&mut self, other: Self) {
+        self.messages = self.messages.zip(other.messages).map(|(one, other)| one + other);
+    }
+}
 
 /// Percentiles of a duration, accurate to 9 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +89,14 @@ pub struct Percentiles {
     pub p95: Duration,
     /// The 99th percentile.
     pub p99: Duration,
+}
+
+impl Percentiles {
+    /// Decodes the columns `PREFIX_p50`, `PREFIX_p95` and `PREFIX_p99`.
+    pub(super) fn from_columns(row: &Row, prefix: &str, what: &str) -> Result<Option<Self>> {
+        let [p50, p95, p99] = ["p50", "p95", "p99"].map(|name| duration(row, &format!("{prefix}_{name}"), what));
+        Ok(p50?.zip(p95?).zip(p99?).map(|((p50, p95), p99)| Self { p50, p95, p99 }))
+    }
 }
 
 impl Merge for Percentiles {
@@ -205,6 +235,13 @@ impl Queue {
             FROM vtq.figures($1, clock_timestamp() - $2, $3)";
         let params: Params<'_> = &[&self.name.as_str(), &Interval(last), &Interval(step)];
         self.query("read statistics of", statement, params).on_all().await
+    }
+
+    /// Returns the backlog in the intervals of [`figures`](Self::figures). Maintenance samples it at most once a minute.
+    pub async fn backlog_history(&self, last: Duration, step: Duration) -> Result<Vec<BacklogSample>> {
+        let statement = "SELECT began_at, message_ct FROM vtq._backlog_history($1, clock_timestamp() - $2, $3)";
+        let params: Params<'_> = &[&self.name.as_str(), &Interval(last), &Interval(step)];
+        self.query("read the backlog history of", statement, params).on_all().await
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::merge::{Listed, merged};
 use crate::admin::dead_letters::DeadLetterCounts;
+use crate::admin::kinds::KindTotals;
 use crate::admin::stats::Totals;
 use crate::client::Vtq;
 use crate::error::{Error, Result};
@@ -42,6 +43,7 @@ impl Vtq {
 #[derive(Debug, Default)]
 pub struct ShardCounters {
     totals: LastKnown<Totals>,
+    kinds: LastKnown<KindTotals>,
     dead_letters: LastKnown<DeadLetterCounts>,
 }
 
@@ -52,6 +54,11 @@ impl ShardCounters {
     /// Like [`Vtq::totals`], but fails only if an unavailable shard has never been read.
     pub async fn totals(&self, vtq: &Vtq) -> Result<Vec<Totals>> {
         sum(&self.totals, vtq.on_present(|shard| async move { shard.totals().await }).await?, |_| {})
+    }
+
+    /// Like [`totals`](Self::totals), for each job kind.
+    pub async fn kind_totals(&self, vtq: &Vtq) -> Result<Vec<KindTotals>> {
+        sum(&self.kinds, vtq.on_present(|shard| async move { shard.kind_totals().await }).await?, |_| {})
     }
 
     /// Like [`Vtq::dead_letter_counts`], but fails only if an unavailable shard has never been read.

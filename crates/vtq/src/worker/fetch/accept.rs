@@ -19,7 +19,8 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
 }
 
 /// Registers the messages of a read as held deliveries. Returns the ones that are to run.
-fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
+fn begin(shared: &Shared, queue: usize, mut claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
+    claimed.iter_mut().for_each(|one| one.message.parse_kind());
     let leased_for = shared.visibility_timeout(queue);
     let read_at = Instant::now();
     let due_for = |message: &Message| {
@@ -37,6 +38,7 @@ fn begin(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment
         is_start_recorded: false,
         has_lane: *has_lane,
         batch_id: message.batch_id(),
+        kind: message.parsed_kind.clone(),
         leased_at,
         leased_for,
         due_for: due_for(message),

@@ -26,7 +26,7 @@ pub fn select_kind<'a>(
     message: &Message,
     mut kinds: impl ExactSizeIterator<Item = Option<&'a str>>,
 ) -> Result<usize, Outcome> {
-    let kind = message.kind();
+    let kind = message.known_kind();
     if kind.is_none() && kinds.len() == 1 {
         return Ok(0);
     }

@@ -18,7 +18,9 @@ impl Next {
     ///
     /// A handler's error is returned as [`Outcome::Failed`], except that [`Failure::defer`](crate::Failure::defer) is
     /// returned as [`Outcome::Deferred`].
-    pub async fn run(self, message: Message, context: Context) -> Outcome {
+    pub async fn run(self, mut message: Message, context: Context) -> Outcome {
+        // The middleware may have changed the headers.
+        message.parsed_kind = None;
         self.0.start(message, context).await.resolve_deferral()
     }
 }

@@ -11,6 +11,7 @@ use crate::worker::settle::breaker;
 use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::state::Shared;
+use crate::worker::shared::stats::Attempt;
 use crate::worker::shared::wake::News;
 
 /// A delivery and its recorded result.
@@ -62,7 +63,7 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
         shared.wake_for(queue, News::Unblocked);
     }
     if let Some(waited) = delivery.waited {
-        lock(&shared.stats).count(queue, ending, waited, ran);
+        lock(&shared.stats).count(queue, delivery.kind.as_deref(), Attempt { ending, waited, ran });
     }
     if let Some(listener) = delivery.cancel.output().on_recorded.take() {
         // This fails if the handler no longer waits.

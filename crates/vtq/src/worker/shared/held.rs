@@ -3,6 +3,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -29,6 +30,7 @@ pub(crate) struct HeldDelivery {
     /// Whether other messages may be waiting for this one to end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
     pub(crate) batch_id: Option<BatchId>,
+    pub(crate) kind: Option<Arc<str>>,
     /// When the last successful claim or renewal for this lease was sent.
     pub(crate) leased_at: Moment,
     /// The minimum duration of the lease, counted from `leased_at`.
@@ -67,6 +69,7 @@ impl HeldDelivery {
             is_start_recorded: false,
             has_lane: false,
             batch_id: None,
+            kind: None,
             leased_at: Moment::now(),
             leased_for: Duration::from_secs(3600),
             due_for: Duration::ZERO,

@@ -1,8 +1,9 @@
-//! This worker's statistics for each queue since it last sent them to the database. Nothing is stored for single messages.
+//! This worker's statistics for each queue and job kind since it last sent them to the database.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::worker::ending::Ending;
 
@@ -16,6 +17,14 @@ const BUCKETS: usize = 133;
 const EVERY: u64 = 15;
 /// How many flushes are skipped after the database rejects one. This amounts to one hour.
 const SKIPPED_AFTER_REFUSAL: u32 = 240;
+/// How many kinds of a queue one batch counts separately. It equals `vtq._max_kinds`.
+const MAX_KINDS: usize = 100;
+/// The same for all queues together, which bounds the duration of a flush.
+const MAX_KINDS_IN_ALL_QUEUES: usize = 1000;
+/// The longest kind that a send accepts, in characters. A plain `INSERT` can store a longer one.
+const MAX_KIND_LENGTH: usize = 200;
+/// The name under which the kinds beyond these limits are counted. No send accepts it as a kind.
+const OTHER_KINDS: &str = "";
 
 /// Durations, counted in logarithmic buckets.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -33,10 +42,17 @@ impl Histogram {
     }
 }
 
-/// The statistics of one queue, in the format of `vtq._hand_in`.
+/// An attempt that has ended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attempt {
+    pub(crate) ending: Ending,
+    pub(crate) waited: Duration,
+    pub(crate) ran: Duration,
+}
+
+/// The counts and durations of some attempts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(crate) struct QueueStats {
-    queue: String,
+struct Counts {
     done_ct: u64,
     failed_ct: u64,
     dead_ct: u64,
@@ -44,6 +60,39 @@ pub(crate) struct QueueStats {
     waited_for: f64,
     ran: Histogram,
     ran_for: f64,
+}
+
+impl Counts {
+    fn add(&mut self, Attempt { ending, waited, ran }: Attempt) {
+        self.done_ct += u64::from(ending == Ending::Done);
+        self.failed_ct += u64::from(ending == Ending::Retried);
+        self.dead_ct += u64::from(ending == Ending::Dead);
+        self.waited.add(waited);
+        self.waited_for += waited.as_secs_f64();
+        self.ran.add(ran);
+        self.ran_for += ran.as_secs_f64();
+    }
+}
+
+/// The statistics of one queue, in the format of `vtq._hand_in`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub(crate) struct QueueStats {
+    queue: String,
+    #[serde(flatten)]
+    counts: Counts,
+    /// The attempts of messages that have a kind.
+    #[serde(serialize_with = "list_kinds")]
+    kinds: HashMap<Box<str>, Counts>,
+}
+
+fn list_kinds<S: Serializer>(kinds: &HashMap<Box<str>, Counts>, serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct KindStats<'a> {
+        kind: &'a str,
+        #[serde(flatten)]
+        counts: &'a Counts,
+    }
+    serializer.collect_seq(kinds.iter().map(|(kind, counts)| KindStats { kind, counts }))
 }
 
 /// One batch of statistics for the database.
@@ -60,6 +109,8 @@ pub(crate) struct StatsBatch {
 pub(crate) struct Stats {
     /// By the queue's index in `Shared::queues`.
     counting: Vec<QueueStats>,
+    /// How many kinds `counting` has.
+    kind_ct: usize,
     /// When the first attempt in `counting` was counted; `None` while there is none.
     began: Option<Instant>,
     /// The batch that was sent and is not confirmed yet.
@@ -78,21 +129,25 @@ impl Stats {
         self.counting.push(QueueStats { queue: queue.to_owned(), ..QueueStats::default() });
     }
 
-    /// Counts an attempt by its result.
-    pub(crate) fn count(&mut self, queue: usize, ending: Ending, waited: Duration, ran: Duration) {
-        let queue_stats = &mut self.counting[queue];
-        match ending {
-            Ending::Done => queue_stats.done_ct += 1,
-            Ending::Retried => queue_stats.failed_ct += 1,
-            Ending::Dead => queue_stats.dead_ct += 1,
+    /// Counts an attempt for its queue and its kind.
+    pub(crate) fn count(&mut self, queue: usize, kind: Option<&str>, attempt: Attempt) {
+        match attempt.ending {
+            Ending::Done | Ending::Retried | Ending::Dead => {}
             // It is not known how these ended, or they will run again and be counted then.
             Ending::GivenBack | Ending::Superseded | Ending::LeaseLost | Ending::Unknown => return,
         }
-        queue_stats.waited.add(waited);
-        queue_stats.waited_for += waited.as_secs_f64();
-        queue_stats.ran.add(ran);
-        queue_stats.ran_for += ran.as_secs_f64();
         self.began.get_or_insert_with(Instant::now);
+        let QueueStats { counts, kinds, .. } = &mut self.counting[queue];
+        counts.add(attempt);
+        let Some(kind) = kind else { return };
+        if let Some(counts) = kinds.get_mut(kind) {
+            return counts.add(attempt);
+        }
+        let has_room = kinds.len() - usize::from(kinds.contains_key(OTHER_KINDS)) < MAX_KINDS
+            && self.kind_ct < MAX_KINDS_IN_ALL_QUEUES
+            && kind.chars().nth(MAX_KIND_LENGTH).is_none();
+        self.kind_ct += usize::from(has_room);
+        kinds.entry(if has_room { kind } else { OTHER_KINDS }.into()).or_default().add(attempt);
     }
 
     /// Returns the batch to send now, if any: one every 15 s, or immediately with `is_end`. An unconfirmed batch is
@@ -110,8 +165,9 @@ impl Stats {
             && let Some(began) = self.began.take()
         {
             self.sequence += 1;
+            self.kind_ct = 0;
             let all = self.counting.iter_mut();
-            let stats = all.filter(|queue_stats| !queue_stats.ran.0.is_empty()).map(|queue_stats| {
+            let stats = all.filter(|queue_stats| !queue_stats.counts.ran.0.is_empty()).map(|queue_stats| {
                 let next = QueueStats { queue: queue_stats.queue.clone(), ..QueueStats::default() };
                 std::mem::replace(queue_stats, next)
             });
@@ -136,12 +192,16 @@ impl Stats {
 mod tests {
     use super::*;
 
+    fn ended(ending: Ending) -> Attempt {
+        Attempt { ending, waited: Duration::ZERO, ran: Duration::ZERO }
+    }
+
     fn counted(ran: &[Duration]) -> Stats {
         let mut stats = Stats::default();
         stats.add_queue("idle");
         stats.add_queue("q");
         for ran in ran {
-            stats.count(1, Ending::Done, Duration::ZERO, *ran);
+            stats.count(1, None, Attempt { ran: *ran, ..ended(Ending::Done) });
         }
         stats
     }
@@ -166,24 +226,42 @@ mod tests {
     fn batch_without_a_response_is_sent_again_unchanged() {
         let mut stats = counted(&[Duration::ZERO]);
         let first = stats.due(true).unwrap();
-        stats.count(1, Ending::Dead, Duration::ZERO, Duration::ZERO);
+        stats.count(1, None, ended(Ending::Dead));
 
         assert_eq!(stats.due(true).as_ref(), Some(&first));
         stats.arrived();
         let second = stats.due(true).unwrap();
 
         assert_eq!((first.sequence, second.sequence), (1, 2));
-        assert_eq!((first.stats.len(), first.stats[0].done_ct, first.stats[0].dead_ct), (1, 1, 0));
-        assert_eq!((second.stats[0].done_ct, second.stats[0].dead_ct), (0, 1));
+        assert_eq!((first.stats.len(), first.stats[0].counts.done_ct, first.stats[0].counts.dead_ct), (1, 1, 0));
+        assert_eq!((second.stats[0].counts.done_ct, second.stats[0].counts.dead_ct), (0, 1));
         stats.arrived();
         assert_eq!(stats.due(true), None);
+    }
+
+    #[test]
+    fn kinds_beyond_the_limits_are_counted_together_until_the_next_batch() {
+        let mut stats = Stats::default();
+        (0..11).for_each(|queue| stats.add_queue(&queue.to_string()));
+        for _ in 0..2 {
+            stats.count(0, Some(&"é".repeat(201)), ended(Ending::Done));
+            for (queue, kind) in (0..11).flat_map(|queue| (0..150).map(move |kind| (queue, kind))) {
+                stats.count(queue, Some(&format!("{kind:é<200}")), ended(Ending::Done));
+            }
+
+            let batch = stats.due(true).unwrap();
+            stats.arrived();
+
+            let sizes = |queue: &QueueStats| (queue.kinds.len(), queue.kinds[OTHER_KINDS].done_ct);
+            assert_eq!([0, 9, 10].map(|queue| sizes(&batch.stats[queue])), [(101, 51), (101, 50), (1, 150)]);
+        }
     }
 
     #[test]
     fn delivery_without_a_result_is_not_counted() {
         let mut stats = counted(&[]);
         for ending in [Ending::GivenBack, Ending::LeaseLost, Ending::Unknown, Ending::Superseded] {
-            stats.count(1, ending, Duration::ZERO, Duration::ZERO);
+            stats.count(1, Some("a"), ended(ending));
         }
 
         assert_eq!(stats.due(true), None);
