@@ -52,14 +52,22 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "Queue {{ $labels.queue }} dead-lettered {{ $value }} messages in the last minute"
-          description: "To see the causes, run: vtq dlq causes {{ $labels.queue }}. To stop further failures, run: vtq pause {{ $labels.queue }}"
+          description: "To see the causes, run: vtq dlq causes {{ $labels.queue }}. If jobs of all kinds fail, run: vtq pause {{ $labels.queue }}"
       - alert: VtqMostRunsFail
-        expr: vtq_health{state="failing"} == 1
+        # VtqKindFails covers failures that are limited to some job kinds.
+        expr: vtq_health{state="failing"} == 1 unless on (queue) vtq_kind_failing
         for: 3m
         labels: { severity: page }
         annotations:
           summary: "Most attempts in queue {{ $labels.queue }} are failing"
           description: "Messages are dead-lettered when they run out of attempts. To see the errors, run: vtq messages {{ $labels.queue }} --state retrying"
+      - alert: VtqKindFails
+        expr: vtq_kind_failing == 1
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "Jobs of kind {{ $labels.kind }} keep failing in queue {{ $labels.queue }}"
+          description: "Fix the cause, or cancel or move the jobs of this kind. To see the last error, run: vtq doctor {{ $labels.queue }}"
       - alert: VtqDeadLettersLie
         expr: vtq_messages{state="dead"} > 0
         for: 1d

@@ -93,6 +93,9 @@ async fn collect(watch: &Watch) -> Registry {
     if let Some(totals) = known(deadline, watch.totals()).await {
         registry.register_collector(Box::new(totals::All(totals)));
     }
+    if let Some(kinds) = known(deadline, watch.kind_totals()).await {
+        registry.register_collector(Box::new(totals::ByKind(kinds)));
+    }
     let findings = known(deadline, watch.findings()).await;
     findings::register(&mut registry, findings.as_deref().map(Vec::as_slice), &snapshot);
     registry.register_collector(Box::new(quantiles::All(snapshot)));
@@ -155,7 +158,11 @@ fn register_messages(registry: &mut Registry, snapshot: &Snapshot) {
 fn register_health(registry: &mut Registry, snapshot: &Snapshot) {
     let states = Family::<InState, Number>::default();
     let errors = Family::<WithErrorClass, Number>::default();
+    let kinds = Family::<OfKind, Number>::default();
     for QueueSnapshot { health, .. } in &snapshot.queues {
+        for failing in &health.failing_kinds {
+            kinds.get_or_create(&OfKind { queue: health.queue.clone(), kind: failing.kind.clone() }).set(1.0);
+        }
         for state in HealthState::ALL {
             let labels = InState { queue: health.queue.clone(), state: state.as_str() };
             states.get_or_create(&labels).set(flag(health.state == *state));
@@ -167,6 +174,7 @@ fn register_health(registry: &mut Registry, snapshot: &Snapshot) {
         }
     }
     registry.register("health", "1 for the queue's health state, 0 for the other states", states);
+    registry.register("kind_failing", "1 for each job kind that keeps failing", kinds);
     registry.register("last_error_info", "The latest error class of a queue that is failing", errors);
 
     let mut each = |name: &str, help: &str, value: Value| {
@@ -239,7 +247,7 @@ fn register_stuck_handlers(registry: &mut Registry, snapshot: &Snapshot) {
     );
 }
 
-/// Makes a user's text safe as a label value, which the encoder does not escape.
+/// Reduces a user's text to a short label value without special characters.
 fn plain(text: &str) -> String {
     text.chars().filter(|letter| letter.is_alphanumeric() || " _.:-".contains(*letter)).take(100).collect()
 }

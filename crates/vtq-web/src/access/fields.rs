@@ -48,6 +48,7 @@ const PUBLIC: &[&str] = &[
     // States and outcomes.
     "error_class", "error_code", "is_paused", "last_error_class", "outcome", "partially_paused", "state", "where",
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
+    "failing_kinds", "failing_kinds.done", "failing_kinds.failed",
     // Counts.
     "ahead", "attempt", "dead", "delayed", "died", "done_last_minute", "error_attempt", "expired", "heartbeat_age_s",
     "in_flight", "letters", "max_attempts", "oldest_ready_s", "percent", "priority", "read_ct", "ready", "redrives",

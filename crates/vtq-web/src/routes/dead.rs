@@ -27,7 +27,7 @@ pub(super) async fn show(
     Path(name): Path<String>,
     Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
-    let snapshot = watch.snapshot().await?;
+    let snapshot = watch.snapshot_for(&name).await?;
     if snapshot.queue(&name).is_none() {
         return Err(Rejection::no_queue(&name, &snapshot));
     }

@@ -11,6 +11,7 @@ use vtq::admin::Scope;
 
 use super::{Rejection, done, render};
 use crate::search::bulk::{self, Tally};
+use crate::view::history::Selection;
 use crate::view::queue::{self, PageData};
 use crate::view::{PAUSE_REASON, Visitor};
 use crate::watch::Watch;
@@ -19,16 +20,23 @@ pub(super) async fn show(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(name): Path<String>,
+    Query(selection): Query<Selection>,
 ) -> Result<Response, Rejection> {
-    let snapshot = watch.snapshot().await?;
+    let snapshot = watch.snapshot_for(&name).await?;
     let Some(found) = snapshot.queue(&name) else { return Err(Rejection::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
     // If one of these queries fails, the page is shown without that section.
-    let (options, dlq_summary, acts, done) =
-        tokio::join!(handle.options(), watch.dlq_summary_soon(&handle), handle.acts(), watch.done(&handle));
+    let (options, dlq_summary, acts, done, history) = tokio::join!(
+        handle.options(),
+        watch.dlq_summary_soon(&handle),
+        handle.acts(),
+        watch.done(&handle),
+        watch.history(&handle, selection.period())
+    );
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
     let (dlq_summary, done) = (dlq_summary.ok().flatten(), done.ok().flatten());
     let done = done.as_ref().map_or(&[][..], |done| done.as_slice());
+    let history = history.ok().flatten();
     let differences = watch.shard_differences().await.unwrap_or_default();
     let data = PageData {
         options: options.as_ref(),
@@ -36,6 +44,8 @@ pub(super) async fn show(
         dlq_summary: dlq_summary.as_deref(),
         acts: &acts,
         done,
+        history: history.as_deref(),
+        selection: &selection,
     };
     Ok(render(&watch, &visitor, &queue::view(found, &snapshot, &data, &visitor)))
 }

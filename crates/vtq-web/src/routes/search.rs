@@ -59,7 +59,7 @@ async fn show(watch: &Watch, visitor: &Visitor, params: &Params) -> Result<Respo
     names.retain(|name| visitor.access.allows(Scope::View, name));
     let queues = match &search.queue {
         Some(name) if !names.contains(name) => {
-            return Err(Rejection::no_queue(name, &*watch.snapshot().await?));
+            return Err(Rejection::no_queue(name, &*watch.snapshot_for(name).await?));
         }
         Some(name) => vec![watch.vtq.queue(name)?],
         None => names.iter().map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?,

@@ -102,13 +102,13 @@ fn ticks(hour: &Hour) -> Vec<(f64, chrono::DateTime<chrono::Utc>)> {
 }
 
 /// Returns a round spacing at which three grid lines reach the largest value.
-fn scale(most: u64) -> u64 {
+pub(super) fn scale(most: u64) -> u64 {
     let third = most.div_ceil(3).max(1);
     let power = 10_u64.pow(third.ilog10());
     [1, 2, 5, 10].into_iter().map(|factor| factor * power).find(|&step| step >= third).unwrap_or(third)
 }
 
-fn percent(value: u64, top: u64) -> f64 {
+pub(super) fn percent(value: u64, top: u64) -> f64 {
     100.0 * value as f64 / top.max(1) as f64
 }
 

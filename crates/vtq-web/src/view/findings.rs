@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use vtq::admin::{Diagnosis, HealthState};
 
-use super::{Visitor, act_button, command, health};
+use super::{Visitor, act_button, command, health, kinds};
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{duration, pluralize};
@@ -92,6 +92,11 @@ fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor)
         }
         ("queue.dead_letters", Some(name), _) => link(&format!("/q/{name}/dead"), "Review and retry"),
         ("queue.failing" | "queue.breaker_open", Some(_), _) => {
+            if let Some((queue, failing)) =
+                queue.and_then(|queue| Some((queue, queue.health.failing_kinds.first()?)))
+            {
+                return link(&kinds::failed_jobs_url(queue, &failing.kind), "View jobs of this kind");
+            }
             let are_all_dead =
                 queue.is_some_and(|queue| queue.metrics.retrying == Some(0) && queue.metrics.dead > Some(0));
             link(

@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 use vtq::admin::{HealthState, QueueHealth};
 
-use super::Visitor;
 use super::error_text::{cut, name};
+use super::{Visitor, kinds};
 use crate::watch::QueueSnapshot;
-use crate::words::capitalize;
+use crate::words::{capitalize, pluralize};
 
 /// Renders the table cell with the state of a queue.
 pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
@@ -17,19 +17,23 @@ pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
         _ if health.needs_attention() => "retry",
         _ => "",
     };
-    let cause = last_error(health, visitor).or_else(|| health.detail.clone());
+    let cause = last_error(health, visitor).or_else(|| detail(health));
     html! {
         td class=(class) {
             (health.label()) (period(queue, visitor))
+            @if let Some(kinds) = failing_kinds(health) { ": " bdi { (kinds) } }
             @if let Some(cause) = cause { ": " bdi { (cause) } }
         }
     }
 }
 
 /// Returns the words before and after the queue's name in a heading, without the final period.
-pub(super) fn heading(queue: &QueueSnapshot, visitor: &Visitor) -> (&'static str, String) {
+pub(super) fn heading(queue: &QueueSnapshot, visitor: &Visitor) -> (String, String) {
     let period = period(queue, visitor);
-    match queue.health.state {
+    if let Some(kinds) = failing_kinds(&queue.health) {
+        return (format!("Jobs of {kinds} in "), format!(" have been failing{period}"));
+    }
+    let (before, after) = match queue.health.state {
         HealthState::Unreadable => ("", " cannot be read".into()),
         HealthState::NoWorker => ("No worker is processing ", String::new()),
         HealthState::BreakerOpen => ("The circuit breaker of ", format!(" has been open{period}")),
@@ -37,12 +41,27 @@ pub(super) fn heading(queue: &QueueSnapshot, visitor: &Visitor) -> (&'static str
             ("", format!(" has been {}{period}", queue.health.label()))
         }
         _ => ("", format!(" is {}{period}", queue.health.label())),
-    }
+    };
+    (before.into(), after)
+}
+
+/// Names the failing kinds: `kind “sync” and 2 other kinds`.
+fn failing_kinds(health: &QueueHealth) -> Option<String> {
+    let (first, others) = health.failing_kinds.split_first()?;
+    Some(match others.len() {
+        0 => format!("kind {}", kinds::quoted(&first.kind)),
+        more => format!("kind {} and {}", kinds::quoted(&first.kind), pluralize(more as u64, "other kind")),
+    })
+}
+
+/// Returns the cause without the characters with which a kind could reorder the text around it.
+fn detail(health: &QueueHealth) -> Option<String> {
+    health.detail.as_deref().map(|detail| cut(detail, usize::MAX))
 }
 
 /// Returns a queue's state and its cause in one line, without the text of an error.
 pub(super) fn summary(queue: &QueueSnapshot, visitor: &Visitor) -> String {
-    let detail = queue.health.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+    let detail = detail(&queue.health).map(|detail| format!(": {detail}")).unwrap_or_default();
     let class = error_class(queue).map(|class| format!(" ({})", cut(class, 60))).unwrap_or_default();
     format!("{}{}{detail}{class}", queue.health.label(), period(queue, visitor))
 }
@@ -56,7 +75,7 @@ pub(super) fn error_class(queue: &QueueSnapshot) -> Option<&str> {
 /// Returns the cause of a problem and the last error as sentences. It is empty if the queue has no problem.
 pub(super) fn explanation(health: &QueueHealth, visitor: &Visitor) -> Markup {
     html! {
-        @if let Some(detail) = health.detail.as_ref().filter(|_| health.needs_attention()) { (capitalize(detail)) ". " }
+        @if let Some(detail) = detail(health).filter(|_| health.needs_attention()) { (capitalize(&detail)) ". " }
         @if let Some(error) = last_error(health, visitor) { "The last error was “" bdi { (error) } "”. " }
     }
 }

@@ -8,6 +8,8 @@ mod dots;
 pub(crate) mod error_text;
 mod findings;
 mod health;
+pub(crate) mod history;
+mod kinds;
 pub(crate) mod message;
 pub(crate) mod now;
 pub(crate) mod payload;

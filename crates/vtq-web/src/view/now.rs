@@ -5,7 +5,7 @@ use vtq::admin::{Diagnosis, HealthState};
 
 use super::error_text::{class_prefix, with_class, with_errors};
 use super::queue_list::{self, Selection, urgency};
-use super::{View, Visitor, chart, command, findings, health};
+use super::{View, Visitor, chart, command, findings, health, kinds};
 use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{capitalize, count, duration, pluralize};
@@ -41,6 +41,10 @@ impl<'a> Headline<'a> {
         let worst = |goes_on: bool| {
             outages()
                 .filter(|(_, outage)| outage.to.is_none() == goes_on && (goes_on || outage.left > 0))
+                // The failed jobs of this kind have all succeeded, or an operator has removed them.
+                .filter(|(queue, outage)| {
+                    outage.kind.is_none() || outage.left > 0 || queue.metrics.retrying != Some(0)
+                })
                 .max_by_key(|(_, outage)| outage.died)
         };
         if snapshot.queues.is_empty() {
@@ -88,6 +92,14 @@ fn ongoing_outage(queue: &QueueSnapshot) -> Option<&Outage> {
     queue.outage.as_ref().filter(|outage| outage.to.is_none())
 }
 
+/// Returns the job kind to which a queue's failures are limited.
+fn failing_kind(queue: &QueueSnapshot) -> Option<&str> {
+    match queue.health.state {
+        HealthState::Failing | HealthState::BreakerOpen => Some(&queue.health.failing_kinds.first()?.kind),
+        _ => ongoing_outage(queue)?.kind.as_deref(),
+    }
+}
+
 pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) -> View {
     let headline = if data.error.is_some() { Headline::Away } else { Headline::of(snapshot) };
     let (title, head, act) = describe(&headline, snapshot, data, visitor);
@@ -130,6 +142,10 @@ fn describe(
         html! { a.btn.quiet[!is_main] href=(format!("/q/{}/dead", queue.name())) { (text) } }
     };
     let outage_actions = |queue: &QueueSnapshot| {
+        // A pause would also stop the kinds that succeed.
+        if let Some(kind) = failing_kind(queue) {
+            return kinds::actions(queue, kind);
+        }
         let is_paused = queue.metrics.is_paused;
         html! {
             @if !is_paused { (super::pause_button(queue.name(), true, visitor)) }
@@ -191,15 +207,18 @@ fn describe(
                 0 => "for over an hour".to_owned(),
                 _ => format!("since {}", clock.when(outage.from)),
             };
+            let kind = failing_kind(queue)
+                .map(|kind| format!("Kind {} in ", kinds::quoted(kind)))
+                .unwrap_or_default();
             let head = html! {
-                h1 { (class) (link(queue)) " has had more failures than usual " (since) "." }
+                h1 { (class) (kind) (link(queue)) " has had more failures than usual " (since) "." }
                 p.lead {
                     (impact(queue, outage, visitor))
                     @if queue.metrics.is_paused { "The queue is paused, so the remaining messages are waiting." }
-                    @else { "Pause the queue to stop further failures." }
+                    @else if kind.is_empty() { "Pause the queue to stop further failures." }
                 }
             };
-            let title = format!("{} has had more failures than usual {since}.", queue.name());
+            let title = format!("{kind}{} has had more failures than usual {since}.", queue.name());
             (title, head, Some(outage_actions(queue)))
         }
         Headline::Failed(queue, outage) => {

@@ -7,8 +7,10 @@ use serde_json::{Map, Value};
 use vtq::Backoff;
 use vtq::admin::{Act, ShardDifference};
 
-use super::{View, Visitor, chart, done, error_text, health, workers};
+use super::history::{self, Selection};
+use super::{View, Visitor, chart, done, error_text, health, kinds, workers};
 use crate::watch::done::Span;
+use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capitalize, count, duration, number, pluralize};
 
@@ -23,6 +25,8 @@ pub(crate) struct PageData<'a> {
     pub(crate) acts: &'a [Act],
     /// The statistics of each period. It is empty if workers have recorded none.
     pub(crate) done: &'a [Span],
+    pub(crate) history: Option<&'a History>,
+    pub(crate) selection: &'a Selection,
 }
 
 pub(crate) fn view(
@@ -41,7 +45,8 @@ pub(crate) fn view(
         h1 { (error_text::class_prefix(class)) (title) }
         p.lead { (health::explanation(&queue.health, visitor)) @if queue.is_readable() { (lead(queue)) } }
         div.act {
-            @if dead > 0 { a.btn href=(format!("/q/{name}/dead")) { "View dead letters" } }
+            @if let Some(failing) = queue.health.failing_kinds.first() { (kinds::actions(queue, &failing.kind)) }
+            @else if dead > 0 { a.btn href=(format!("/q/{name}/dead")) { "View dead letters" } }
             @if metrics.is_paused || metrics.is_partially_paused { (super::act_button(&format!("/q/{name}/resume"), "Resume the queue", dead == 0, &format!("vtq resume {name}"), visitor)) }
             @if !metrics.is_paused { (super::pause_button(name, false, visitor)) }
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
@@ -59,6 +64,10 @@ pub(crate) fn view(
             }
         }
         (recent_acts(name, data.acts, visitor))
+        @if let Some(history) = data.history {
+            @if !history.kinds.is_empty() { (kinds::section(queue, &history.kinds, data.selection)) }
+            (history::section(name, history, data.selection, visitor))
+        }
         @if !data.done.is_empty() {
             section #done {
                 h2 { "Throughput" }

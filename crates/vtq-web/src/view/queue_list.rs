@@ -67,6 +67,8 @@ impl Selection {
         html! {
             th.n[is_numeric] aria-sort=[(self.sort == sort).then_some(order)] {
                 a href=(format!("{}#queues", params.url("/"))) { (label) }
+                // On a phone, the headings are only read aloud, and the form sorts instead of the links.
+                span.unlinked { (label) }
             }
         }
     }

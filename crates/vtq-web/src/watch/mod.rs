@@ -2,6 +2,7 @@
 
 mod cache;
 pub(crate) mod done;
+pub(crate) mod history;
 pub(crate) mod outage;
 
 use std::collections::{HashMap, VecDeque};
@@ -12,15 +13,16 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::{sleep, timeout};
 use vtq::admin::{
-    Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, HealthState, Metrics, QueueHealth,
-    RedriveFilter, ShardDifference, Simulation, Throughput, TimeToDeadLetter, Totals, WorkerInfo,
-    WorkerState,
+    Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, HealthState, KindTotals, Metrics,
+    QueueHealth, RedriveFilter, ShardDifference, Simulation, Throughput, TimeToDeadLetter, Totals,
+    WorkerInfo, WorkerState,
 };
 use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
 use self::cache::{Cached, REFRESH_WAIT};
 use self::done::Span;
+use self::history::{History, Period};
 use self::outage::{Hour, Outage};
 use crate::lock;
 use crate::query_error::QueryError;
@@ -163,6 +165,7 @@ pub(crate) struct Watch {
     snapshot: Cached<Snapshot>,
     findings: Cached<Vec<Diagnosis>>,
     totals: Cached<Vec<Totals>>,
+    kind_totals: Cached<Vec<KindTotals>>,
     dead_letter_counts: Cached<Vec<DeadLetterCounts>>,
     counters: Arc<ShardCounters>,
     shard_differences: Cached<Vec<ShardDifference>>,
@@ -173,6 +176,8 @@ pub(crate) struct Watch {
     dlq_summaries: Mutex<HashMap<String, Cached<DlqSummary>>>,
     /// By queue.
     done: Mutex<HashMap<String, Cached<Vec<Span>>>>,
+    /// By queue and period.
+    histories: Mutex<HashMap<(String, &'static str), Cached<History>>>,
     examples: Mutex<CachedExamples>,
     /// The IDs of the changes for which the caches were invalidated, the oldest first.
     changes: Mutex<VecDeque<u64>>,
@@ -189,6 +194,7 @@ impl Watch {
             snapshot: Cached::default(),
             findings: Cached::with_weight(|_| 2),
             totals: Cached::default(),
+            kind_totals: Cached::default(),
             dead_letter_counts: Cached::default(),
             counters: Arc::default(),
             shard_differences: Cached::default(),
@@ -196,6 +202,7 @@ impl Watch {
             available_shards: Mutex::default(),
             dlq_summaries: Mutex::default(),
             done: Mutex::default(),
+            histories: Mutex::default(),
             examples: Mutex::default(),
             changes: Mutex::default(),
             ahead: Arc::default(),
@@ -207,6 +214,18 @@ impl Watch {
         self.redrives.note_visit();
         let query = take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last());
         self.unless_unavailable(self.snapshot.get(query)).await
+    }
+
+    /// Returns a snapshot that has the queue `name` if it exists now. A cached one may be from before it was created,
+    /// renamed or dropped.
+    pub(crate) async fn snapshot_for(&self, name: &str) -> Result<Arc<Snapshot>, QueryError> {
+        let snapshot = self.snapshot().await?;
+        let names = self.unless_unavailable(async { Ok(self.vtq.queue_names().await?) }).await?;
+        if snapshot.queue(name).is_some() == names.iter().any(|known| known.as_str() == name) {
+            return Ok(snapshot);
+        }
+        self.snapshot.discard();
+        self.snapshot().await
     }
 
     /// Awaits a query that may be slow, but fails early if the database does not respond at all.
@@ -269,6 +288,12 @@ impl Watch {
         self.totals.get(async move { counters.totals(&vtq).await }).await
     }
 
+    /// Like `totals`, for each job kind.
+    pub(crate) async fn kind_totals(&self) -> Result<Arc<Vec<KindTotals>>, QueryError> {
+        let (vtq, counters) = (self.vtq.clone(), self.counters.clone());
+        self.kind_totals.get(async move { counters.kind_totals(&vtq).await }).await
+    }
+
     /// How many messages each queue has dead-lettered.
     pub(crate) async fn dead_letter_counts(&self) -> Result<Arc<Vec<DeadLetterCounts>>, QueryError> {
         let (vtq, counters) = (self.vtq.clone(), self.counters.clone());
@@ -288,6 +313,7 @@ impl Watch {
             self.snapshot.discard();
             self.findings.discard();
             self.totals.invalidate();
+            self.kind_totals.invalidate();
             self.dead_letter_counts.invalidate();
         }
         available
@@ -332,6 +358,21 @@ impl Watch {
             .or_insert_with(|| Cached::with_weight(weight))
             .clone();
         cached.get_soon(done::fetch(queue.clone())).await
+    }
+
+    /// Returns a queue's statistics over a period, or `None` while a slow first query is running.
+    pub(crate) async fn history(
+        &self,
+        queue: &Queue,
+        period: Period,
+    ) -> Result<Option<Arc<History>>, QueryError> {
+        let weight =
+            |history: &History| if history.steps.iter().any(|step| step.is_estimated) { 10 } else { 1 };
+        let cached = lock(&self.histories)
+            .entry((queue.name().to_string(), period.name))
+            .or_insert_with(|| Cached::with_weight(weight))
+            .clone();
+        cached.get_soon(history::fetch(queue.clone(), period)).await
     }
 
     /// Returns three dead letters of a cause, and the fields that its messages have in common.
@@ -466,7 +507,7 @@ async fn take_snapshot(
         let mut outage = hour.outage(throughput.as_ref().and_then(|throughput| throughput.done));
         if let Some(outage) = &mut outage {
             // If this fails, the outage is shown without details.
-            let _ = add_outage_details(&vtq, &metrics.queue, outage).await;
+            let _ = add_outage_details(&vtq, &metrics.queue, &hour, outage).await;
         }
         let workers = serving(&workers, &metrics.queue).count();
         queues.push(QueueSnapshot { metrics, health, hour, throughput, workers, outage });
@@ -474,8 +515,8 @@ async fn take_snapshot(
     Ok(Snapshot { at, queues, workers })
 }
 
-/// Adds the errors of an outage and the number of its remaining dead letters.
-async fn add_outage_details(vtq: &Vtq, queue: &str, outage: &mut Outage) -> vtq::Result<()> {
+/// Adds the errors of an outage, the number of its remaining dead letters, and its job kind.
+async fn add_outage_details(vtq: &Vtq, queue: &str, hour: &Hour, outage: &mut Outage) -> vtq::Result<()> {
     let queue = vtq.queue(queue)?;
     outage.errors = queue.errors(Some(outage.from), outage.to).await?;
     let mut from = RedriveFilter::new().dead_after(outage.from);
@@ -484,5 +525,8 @@ async fn add_outage_details(vtq: &Vtq, queue: &str, outage: &mut Outage) -> vtq:
         from = from.error_class(class);
     }
     outage.left = queue.dlq_count(&outage.to.into_iter().fold(from, RedriveFilter::dead_before)).await?;
+    if outage.to.is_none() {
+        outage.kind = hour.failing_kind(outage, &queue.kind_figures(outage.duration()).await?);
+    }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, DurationRound, TimeDelta, Utc};
-use vtq::admin::FailedWith;
+use vtq::admin::{FailedWith, KindFigures};
 
 /// The number of minutes in the window.
 pub(crate) const HOUR: usize = 60;
@@ -40,6 +40,8 @@ pub(crate) struct Outage {
     pub(crate) left: u64,
     /// The errors of the failed deliveries, the most frequent first.
     pub(crate) errors: Vec<FailedWith>,
+    /// The job kind to which the failures of an ongoing outage are limited, if any.
+    pub(crate) kind: Option<String>,
 }
 
 impl Outage {
@@ -91,7 +93,7 @@ impl Hour {
         self.failures() == [0; HOUR]
     }
 
-    /// Finds the last outage of the hour, and leaves its `errors` and `left` empty. `done` is the number of messages
+    /// Finds the last outage of the hour, and leaves its `errors`, `left` and `kind` empty. `done` is the number of messages
     /// done within the last minute, if known.
     ///
     /// The baseline is the lower quartile of the failures per minute, and at least 1 % of `done`. If failures outnumber
@@ -121,7 +123,18 @@ impl Hour {
             died_last_minute: self.died[HOUR - 2],
             left: 0,
             errors: Vec::new(),
+            kind: None,
         })
+    }
+
+    /// Returns the one of several `kinds` that has nine tenths of their failures, and most of those of the outage.
+    pub(crate) fn failing_kind(&self, outage: &Outage, kinds: &[KindFigures]) -> Option<String> {
+        let failures = |kind: &KindFigures| kind.failed + kind.dead;
+        let worst = kinds.iter().max_by_key(|kind| failures(kind)).filter(|_| kinds.len() > 1)?;
+        // These include messages without a kind, and attempts that workers have not reported yet.
+        let in_outage: u64 = outage.minutes.clone().map(|minute| self.failed(minute)).sum();
+        let is_limited = 10 * failures(worst) >= 9 * kinds.iter().map(failures).sum::<u64>();
+        worst.kind.clone().filter(|_| is_limited && 2 * failures(worst) > in_outage)
     }
 }
 

@@ -193,7 +193,8 @@ async fn fetch(shard: Vtq, queue: Option<&str>) -> Result<Vec<QueueHealth>> {
             is_partially_paused: false,
         })
     };
-    let mut queues = shard.rows(what, HEALTH, &[&queue]).await?.iter().map(health).collect::<Result<Vec<_>>>()?;
+    let mut queues =
+        shard.rows(what, HEALTH, &[&queue]).await?.iter().map(health).collect::<Result<Vec<_>>>()?;
     for health in &mut queues {
         if matches!(health.state, HealthState::Failing | HealthState::BreakerOpen) {
             // The queue may have been dropped or locked since. That must not hide the health of the others.

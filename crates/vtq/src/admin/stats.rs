@@ -94,7 +94,8 @@ pub struct Percentiles {
 impl Percentiles {
     /// Decodes the columns `PREFIX_p50`, `PREFIX_p95` and `PREFIX_p99`.
     pub(super) fn from_columns(row: &Row, prefix: &str, what: &str) -> Result<Option<Self>> {
-        let [p50, p95, p99] = ["p50", "p95", "p99"].map(|name| duration(row, &format!("{prefix}_{name}"), what));
+        let [p50, p95, p99] =
+            ["p50", "p95", "p99"].map(|name| duration(row, &format!("{prefix}_{name}"), what));
         Ok(p50?.zip(p95?).zip(p99?).map(|((p50, p95), p99)| Self { p50, p95, p99 }))
     }
 }
@@ -239,7 +240,8 @@ impl Queue {
 
     /// Returns the backlog in the intervals of [`figures`](Self::figures). Maintenance samples it at most once a minute.
     pub async fn backlog_history(&self, last: Duration, step: Duration) -> Result<Vec<BacklogSample>> {
-        let statement = "SELECT began_at, message_ct FROM vtq._backlog_history($1, clock_timestamp() - $2, $3)";
+        let statement =
+            "SELECT began_at, message_ct FROM vtq._backlog_history($1, clock_timestamp() - $2, $3)";
         let params: Params<'_> = &[&self.name.as_str(), &Interval(last), &Interval(step)];
         self.query("read the backlog history of", statement, params).on_all().await
     }

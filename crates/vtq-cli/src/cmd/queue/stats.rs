@@ -67,7 +67,8 @@ fn row(name: &str, numbers: Option<Numbers>) -> Vec<Cell> {
         None => ["?"; 3].map(Cell::number),
     });
     for durations in numbers.map_or([None; 2], |numbers| numbers.durations) {
-        let durations = durations.map_or([None; 3], |Percentiles { p50, p95, p99, .. }| [p50, p95, p99].map(Some));
+        let durations =
+            durations.map_or([None; 3], |Percentiles { p50, p95, p99, .. }| [p50, p95, p99].map(Some));
         row.extend(durations.map(|duration| Cell::optional(duration.map(brief))));
     }
     row

@@ -233,7 +233,10 @@ mod tests {
         let second = stats.due(true).unwrap();
 
         assert_eq!((first.sequence, second.sequence), (1, 2));
-        assert_eq!((first.stats.len(), first.stats[0].counts.done_ct, first.stats[0].counts.dead_ct), (1, 1, 0));
+        assert_eq!(
+            (first.stats.len(), first.stats[0].counts.done_ct, first.stats[0].counts.dead_ct),
+            (1, 1, 0)
+        );
         assert_eq!((second.stats[0].counts.done_ct, second.stats[0].counts.dead_ct), (0, 1));
         stats.arrived();
         assert_eq!(stats.due(true), None);

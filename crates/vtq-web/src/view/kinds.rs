@@ -1,0 +1,130 @@
+//! The job kinds of a queue: their table, and the actions for a kind that is failing.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use vtq::admin::KindFigures;
+
+use super::done::{durations, number};
+use super::error_text::cut;
+use super::history::{self, Selection};
+use crate::search::criteria::{DEAD, Search};
+use crate::watch::QueueSnapshot;
+
+/// A value of the parameter `sort`, its column's label, and the number by which it sorts in descending order.
+type Column = (&'static str, &'static str, fn(&KindFigures) -> Option<u128>);
+
+const COLUMNS: [Column; 8] = [
+    ("done", "Completed", |kind| Some(kind.done.into())),
+    ("failed", "Failed", |kind| Some(kind.failed.into())),
+    ("dead", "Dead-lettered", |kind| Some(kind.dead.into())),
+    ("failure_rate", "Failure rate", |kind| Some((failure_rate(kind) * 1e12) as u128)),
+    ("wait_p50", "Wait p50", |kind| Some(kind.waited?.p50.as_micros())),
+    ("wait_p95", "Wait p95", |kind| Some(kind.waited?.p95.as_micros())),
+    ("run_p50", "Run time p50", |kind| Some(kind.ran?.p50.as_micros())),
+    ("run_p95", "Run time p95", |kind| Some(kind.ran?.p95.as_micros())),
+];
+
+/// Returns the percentage of a kind's attempts that failed.
+fn failure_rate(kind: &KindFigures) -> f64 {
+    let failed = kind.failed + kind.dead;
+    100.0 * failed as f64 / (failed + kind.done).max(1) as f64
+}
+
+/// Returns a kind in quotes, short enough for a heading.
+pub(super) fn quoted(kind: &str) -> String {
+    format!("“{}”", cut(kind, 60))
+}
+
+/// Returns the address of a kind's queued messages.
+pub(super) fn messages_url(queue: &str, kind: &str) -> String {
+    Search::new(Some(queue), None).with("kind", kind).url()
+}
+
+fn dead_letters_url(queue: &str, kind: &str) -> String {
+    Search::new(Some(queue), Some(DEAD)).with("kind", kind).url()
+}
+
+/// Returns the address of a kind's failed jobs, which are its dead letters if nothing is being retried.
+pub(super) fn failed_jobs_url(queue: &QueueSnapshot, kind: &str) -> String {
+    if are_all_dead(queue) { dead_letters_url(queue.name(), kind) } else { messages_url(queue.name(), kind) }
+}
+
+fn are_all_dead(queue: &QueueSnapshot) -> bool {
+    queue.metrics.retrying == Some(0) && queue.metrics.dead > Some(0)
+}
+
+/// Renders links to the lists in which a failing kind's jobs can be retried, cancelled or moved, and to its last error.
+pub(super) fn actions(queue: &QueueSnapshot, kind: &str) -> Markup {
+    let (name, failing) = (queue.name(), &queue.health.failing_kinds);
+    html! {
+        a.btn.quiet[are_all_dead(queue)] href=(messages_url(name, kind)) { "View jobs of this kind" }
+        @if queue.metrics.dead > Some(0) {
+            a.btn.quiet[!are_all_dead(queue)] href=(dead_letters_url(name, kind)) { "View its dead letters" }
+        }
+        @if let Some(failing) = failing.iter().find(|failing| failing.kind == kind) {
+            a.btn.quiet href=(format!("/q/{name}/{}", failing.last_msg_id)) { "View its last error" }
+        }
+    }
+}
+
+/// Renders the table. By default, failing kinds come first, and then those with the most failures.
+pub(super) fn section(queue: &QueueSnapshot, kinds: &[KindFigures], selection: &Selection) -> Markup {
+    // The kinds are ordered by name and the sorts are stable, so ties stay in that order.
+    let mut kinds: Vec<&KindFigures> = kinds.iter().collect();
+    match COLUMNS.iter().find(|(value, ..)| *value == selection.sort) {
+        Some((_, _, number)) => kinds.sort_by_key(|kind| Reverse(number(kind))),
+        None if selection.sort == "kind" => {}
+        None => kinds.sort_by_key(|kind| Reverse((is_failing(queue, kind), kind.failed + kind.dead))),
+    }
+    let heading = |sort: &str, label: &str| {
+        let order = if sort == "kind" { "ascending" } else { "descending" };
+        html! {
+            th.n[sort != "kind"] aria-sort=[(selection.sort == sort).then_some(order)] {
+                a href=(format!("{}#kinds", history::url(queue.name(), selection.period(), sort))) { (label) }
+            }
+        }
+    };
+    html! {
+        section #kinds {
+            div.heading { h2 { "Job kinds" } (history::choices(queue.name(), selection, "kinds")) }
+            table {
+                thead {
+                    tr {
+                        (heading("kind", "Kind"))
+                        @for (sort, label, _) in COLUMNS { (heading(sort, label)) }
+                        th { span.sr { "Links" } }
+                    }
+                }
+                tbody { @for kind in kinds { (row(queue, kind)) } }
+            }
+        }
+    }
+}
+
+fn is_failing(queue: &QueueSnapshot, kind: &KindFigures) -> bool {
+    queue.health.failing_kinds.iter().any(|failing| kind.kind.as_ref() == Some(&failing.kind))
+}
+
+fn row(queue: &QueueSnapshot, figures: &KindFigures) -> Markup {
+    let rate = failure_rate(figures);
+    html! {
+        tr {
+            td {
+                @match &figures.kind {
+                    Some(kind) => a.m href=(messages_url(queue.name(), kind)) { bdi { (cut(kind, 200)) } },
+                    None => span.why { (KindFigures::OTHER_KINDS) },
+                }
+                @if is_failing(queue, figures) { " " span.dead { "failing" } }
+            }
+            (number(figures.done, "completed", "")) (number(figures.failed, "failed", "retry")) (number(figures.dead, "dead-lettered", "dead"))
+            td.n.z[rate == 0.0] data-l="failure rate" {
+                @if rate > 0.0 && rate < 1.0 { "< 1%" } @else { (format!("{}%", rate.floor())) }
+            }
+            (durations(figures.waited, "wait")) (durations(figures.ran, "run time"))
+            td.n.when.why {
+                @if let Some(kind) = &figures.kind { a href=(dead_letters_url(queue.name(), kind)) { "Dead letters" } }
+            }
+        }
+    }
+}
