@@ -1,5 +1,6 @@
 """The demo as somebody starts it, and a browser that looks at it."""
 
+import itertools
 import os
 import re
 import shutil
@@ -8,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import sync_playwright
 
 from proxy import HOST, NGINX_ADDRESS, behind_nginx
@@ -128,3 +130,19 @@ def on_screen(page, width, theme="light"):
 def picture(page, name):
     """Keeps a picture, for people to look at."""
     page.screenshot(path=PICTURES / f"{name}.png", full_page=True, animations="disabled")
+
+
+def check_accessibility(page):
+    """Runs axe-core with its best practices, and with the rule for labels that it disables by default."""
+    found = Axe().run(page, options={"rules": {"label-content-name-mismatch": {"enabled": True}, "target-size": {"enabled": True}}})
+    assert found.violations_count == 0, f"{page.url} at {page.viewport_size}: {found.generate_report()}"
+
+
+def review(page, name):
+    """Checks that a page is accessible and fits a phone, and keeps its pictures."""
+    for width, theme in itertools.product([390, 1440], ["dark", "light"]):
+        picture(on_screen(page, width, theme), f"{name}-{width}-{theme}")
+        assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{name} scrolls sideways at {width}"
+        # Two runs cover both layouts and both sets of colors.
+        if (width, theme) in [(390, "dark"), (1440, "light")]:
+            check_accessibility(page)

@@ -96,6 +96,12 @@ CROSS JOIN (VALUES (1, interval '1 min', interval '1 day'), (60, '1 h', '8 days'
 WHERE c.at > now() - t.kept
 GROUP BY t.minutes, date_bin(t.length, c.at, 'epoch');
 
+-- The backlog grew during the outage. Nothing maintained the queue for a while before it.
+INSERT INTO vtq._backlog (queue, minutes, began_at, message_ct)
+SELECT f.queue, f.minutes, f.began_at, f.done_ct / f.minutes / 10 + f.failed_ct / 2
+FROM vtq._figure AS f
+WHERE f.minutes > 0 AND f.began_at NOT BETWEEN now() - interval '52 min' AND now() - interval '38 min';
+
 -- What goes on now.
 DO $$
 DECLARE

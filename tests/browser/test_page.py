@@ -7,10 +7,9 @@ import re
 import subprocess
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
-from conftest import VTQ, on_screen, picture, wait_until
+from conftest import VTQ, check_accessibility, on_screen, picture, wait_until
 from proxy import HOST
 
 expect.set_options(timeout=30_000)
@@ -232,13 +231,15 @@ def test_times_are_in_the_viewers_time_zone(shop, browse):
     page.wait_for_selector("#clock:has-text('JST')")
 
 
-@pytest.mark.parametrize("path", ["/", "/q/webhooks", "/q/webhooks/dead", "/q/webhooks/letters", "/search", "/workers", "/schedules"])
+@pytest.mark.parametrize(
+    "path",
+    ["/", "/q/webhooks", "/q/webhooks/dead", "/q/webhooks/letters", "/search", "/workers", "/schedules", "/batches", "/q/typo"],
+)
 def test_page_is_accessible(shop, browse, path):
-    for theme in THEMES:
-        page = browse(with_token(shop, path), theme=theme)
-        found = Axe().run(page, options={"runOnly": ["wcag2a", "wcag2aa", "wcag21aa", "wcag22aa"]})
-        assert found.violations_count == 0, found.generate_report()
-        assert page.locator("h1").count() == 1
+    page = browse(with_token(shop, path), expected_status=404 if "typo" in path else None)
+    for width, theme in [(390, "dark"), (1440, "light")]:
+        check_accessibility(on_screen(page, width, theme))
+    assert page.locator("h1").count() == 1
     for width in (*WIDTHS, 320):
         on_screen(page, width)
         assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{path} scrolls sideways at {width}"

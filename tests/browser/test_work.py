@@ -1,13 +1,11 @@
 """Searching, bulk operations, schedules, secrets and batches, as an operator uses them."""
 
-import itertools
 import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
-from conftest import VTQ, Site, on_screen, picture
+from conftest import VTQ, Site, review
 from playwright.sync_api import expect
 from proxy import behind_nginx
 
@@ -36,15 +34,6 @@ def visit(site, browse, path, **options):
 
 def contents(site):
     return site.ask(f"{CONTENTS} ORDER BY 1, 2")
-
-
-def review(page, name):
-    """Checks that a page is accessible and fits a phone, and keeps its pictures."""
-    found = Axe().run(page, options={"runOnly": ["wcag2a", "wcag2aa", "wcag21aa", "wcag22aa"]})
-    assert found.violations_count == 0, found.generate_report()
-    for width, theme in itertools.product([390, 1440], ["dark", "light"]):
-        picture(on_screen(page, width, theme), f"{name}-{width}-{theme}")
-        assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{name} scrolls sideways at {width}"
 
 
 def test_queue_list_is_filtered_and_sorted(work, browse):

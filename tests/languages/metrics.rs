@@ -23,7 +23,8 @@ fn promtool(args: &[&str], input: &[u8]) {
 async fn promtool_accepts_every_metric() {
     let db = TestDb::with_queue().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
-    vtq.queue("q").unwrap().send(&1).await.unwrap();
+    let send = r#"SELECT vtq.send('q', '1', '{"vtq_kind": "Odd\"\\\n\r\u001b}é"}')"#;
+    db.client().await.batch_execute(send).await.unwrap();
     let capsule = Capsule::new(["q"], handler_fn(|_, _| async {}));
     let worker = Worker::builder(&vtq).capsule(capsule).once().build().unwrap();
     let page = Page::new(&vtq).worker(worker.health()).router();
@@ -36,9 +37,13 @@ async fn promtool_accepts_every_metric() {
     let body = to_bytes(page.oneshot(request).await.unwrap().into_body(), 1 << 20).await.unwrap();
 
     let text = String::from_utf8_lossy(&body);
-    for name in
-        ["vtq_run_seconds{", "vtq_ran_seconds_bucket{", "vtq_worker_done_total ", "vtq_last_error_info{"]
-    {
+    for name in [
+        "vtq_run_seconds{",
+        "vtq_ran_seconds_bucket{",
+        "vtq_worker_done_total ",
+        "vtq_last_error_info{",
+        "vtq_kind_ran_seconds_bucket{",
+    ] {
         assert!(text.contains(name), "{name} is missing in {text}");
     }
     promtool(&["check", "metrics"], &body);

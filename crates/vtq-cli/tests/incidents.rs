@@ -21,10 +21,11 @@ use vtq_tests::{Frozen, connect, install, own_cluster, wait_until};
 use crate::worker::{LIMIT, Worker, World};
 
 /// A queue in trouble, the cause that doctor must name, its state in `/metrics`, and the alert that must fire.
-const INCIDENTS: [(&str, &str, &str, &str); 5] = [
+const INCIDENTS: [(&str, &str, &str, &str); 6] = [
     ("keyed", "no worker is running, and it has 3 messages ready", "no_worker", "VtqNoWorker"),
     ("outage", "the circuit breaker is open", "breaker_open", "VtqCircuitBreakerOpen"),
     ("failing", "attempts failed", "failing", "VtqMostRunsFail"),
+    ("kinds", r#"attempts of kind "sync" failed"#, "failing", "VtqKindFails"),
     ("expiring", "messages are expiring", "falling_behind", "VtqMessagesExpire"),
     ("unreadable", "it is unreadable", "unreadable", "VtqQueueUnreadable"),
 ];
@@ -87,6 +88,13 @@ impl Stage {
     async fn fail_every_attempt(&self, queue: &str, options: &str) -> Worker {
         let worker = self.worker(queue, options, "echo bank is down >&2; exit 1").await;
         self.send(queue, 30, "").await;
+        worker
+    }
+
+    async fn fail_one_kind_of_twelve(&self) -> Worker {
+        let worker = self.worker("kinds", "{}", "case $VTQ_HEADERS in *sync*) exit 1; esac").await;
+        let kind = "CASE n % 12 WHEN 1 THEN 'sync' ELSE 'kind ' || n % 12 END";
+        self.send("kinds", 72, &format!(", jsonb_build_object('vtq_kind', {kind})")).await;
         worker
     }
 
@@ -195,6 +203,7 @@ async fn doctor_names_each_incident_and_an_alert_fires() {
     stage.kill_all_workers_and_send_keyed_messages().await;
     let _outage = stage.fail_every_attempt("outage", "{}").await;
     let _failing = stage.fail_every_attempt("failing", r#"{"circuit_breaker": false}"#).await;
+    let _kinds = stage.fail_one_kind_of_twelve().await;
     let _expiring = stage.let_messages_expire().await;
     let _lock = stage.lock_a_queue().await;
     // The server caches a slow snapshot for longer, so it is scraped only after all incidents have developed.
@@ -209,7 +218,11 @@ async fn doctor_names_each_incident_and_an_alert_fires() {
     };
     wait_until(2 * LIMIT, "a scrape of all incidents", shows_all).await;
 
-    let mut expected = vec![firing(r#"queue="healthy""#, 0)];
+    let mut expected = vec![
+        firing(r#"queue="healthy""#, 0),
+        firing(r#"queue="kinds",kind="sync""#, 1),
+        firing(r#"queue="kinds",alertname="VtqMostRunsFail""#, 0),
+    ];
     for (queue, cause, _, alert) in INCIDENTS {
         let ended = stage.vtq(&["doctor", queue]).ended().await;
 

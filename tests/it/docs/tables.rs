@@ -103,6 +103,8 @@ const GROUPS: [(&str, &[&str]); 12] = [
             "errors",
             "throughput",
             "figures",
+            "kind_figures",
+            "failing_kinds",
             "explain",
             "workers",
             "stuck_handlers",

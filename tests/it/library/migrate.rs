@@ -150,7 +150,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (6, "keep_figures"),
             (8, "add_safeguards"),
             (9, "record_key_history"),
-            (10, "record_stuck_handlers")
+            (10, "record_stuck_handlers"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -225,6 +225,7 @@ async fn second_migration_changes_nothing() {
         "add_safeguards",
         "record_key_history",
         "record_stuck_handlers",
+        "observe_jobs",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 10] = [
+const ALL: [(i32, &str); 11] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -39,6 +39,7 @@ const ALL: [(i32, &str); 10] = [
     (8, "add_safeguards"),
     (9, "record_key_history"),
     (10, "record_stuck_handlers"),
+    (11, "observe_jobs"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -79,10 +80,12 @@ async fn lost_migration_history_is_recreated() {
 async fn missing_catalog_tables_are_recreated() {
     for table in [
         "_audit",
+        "_backlog",
         "_default",
         "_figure",
         "_former",
         "_hand_in",
+        "_kind_figure",
         "_low_water",
         "_paced_redrive",
         "_queue",

@@ -5,6 +5,7 @@ mod assistant;
 mod bulk;
 mod health;
 mod jobs;
+mod kind_figures;
 mod kinds;
 mod numbers;
 mod overview;

@@ -124,6 +124,11 @@ async fn alerts_and_dashboard_use_only_existing_metrics() {
     let stuck = r#"SELECT vtq._worker_heartbeat('w', 'host', 1, '0.1.0', '{shop}', '0', 0);
         SELECT vtq._record_stuck_handlers('w', '[{"queue": "shop", "msg_id": 1, "attempt": 1, "seconds": 1}]')"#;
     site.run(stuck).await;
+    let failing_kind = r#"SELECT vtq.send('shop', '1', '{"vtq_kind": "a"}') FROM generate_series(1, 5)"#;
+    site.run(failing_kind).await;
+    let capsule = Capsule::new(["shop"], handler_fn(|_, _| async { Err::<(), _>(vtq::Failure::new("no")) }));
+    let worker = Worker::builder(&site.vtq).capsule(capsule).once().build().unwrap();
+    worker.run(std::future::pending()).await.unwrap();
     let metrics = site.glance("/metrics").await;
 
     for file in ["alerts.yml", "grafana.json"] {

@@ -43,6 +43,34 @@ async fn database_that_has_not_joined_is_not_used() {
 }
 
 #[tokio::test]
+async fn kinds_are_summed_over_the_shards() {
+    let two = Two::joined().await;
+    let send =
+        "SELECT vtq.send('q', to_jsonb(n), jsonb_build_object('vtq_kind', E'\\x1b' || n), max_attempts => 1)
+        FROM unnest('{1,1,1,1,1,2}'::integer[]) AS n";
+    for shard in &two.0 {
+        shard.sql(send).await;
+    }
+    let start = ["start", "--queues", "q", "--exec", "grep -q 2", "--once"];
+    let mut command = two.0[0].command(&start);
+    command.env("VTQ_SHARD_URLS", format!("{} {}", two.0[0].db.url(), two.0[1].db.url()));
+    run(command).expect(0);
+
+    let (text, json) = (two.run("queue show q").done(), two.run("queue show q --json").json());
+    let health = &two.run("queues --json").json()[0]["health"];
+
+    let kinds = json["kinds"]["last_week"].as_array().unwrap();
+    let counts: Vec<_> = kinds
+        .iter()
+        .map(|kind| (kind["kind"].as_str(), kind["done"].as_u64(), kind["dead"].as_u64()))
+        .collect();
+    assert_eq!(counts, [(Some("\u{1b}1"), Some(0), Some(10)), (Some("\u{1b}2"), Some(2), Some(0))]);
+    assert!(text.to_lowercase().contains("kind, last hour") && !text.contains('\u{1b}'), "{text}");
+    assert_eq!(health["state"], "failing");
+    assert_eq!(health["failing_kinds"][0]["failed"], 10);
+}
+
+#[tokio::test]
 async fn messages_are_sent_dead_lettered_and_retried_as_in_one_queue() {
     let two = Two::joined().await;
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -96,7 +96,7 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
             }
             body {
                 header.top {
-                    a.brand href="/" aria-label=(format!("vtq, database {database}")) {
+                    a.brand href="/" {
                         svg width="20" height="18" aria-hidden="true" {
                             path d="M1.5 1v16M4.5 1v16M9.5 1v16M18.5 1v16" stroke="currentColor" stroke-width="2" {}
                         }

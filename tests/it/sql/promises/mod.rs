@@ -31,6 +31,7 @@ mod health;
 mod ids;
 mod inline;
 mod keys;
+mod kinds;
 mod lanes;
 mod lanes_race;
 mod lanes_stale;
