@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, start, wait_until
+from conftest import VTQ, Site, review, start, wait_until
 from playwright.sync_api import Page, Route, expect
-from test_work import review, visit
+from test_work import visit
 
 Browse = Callable[..., Page]
 
@@ -115,7 +115,6 @@ def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse) -> 
 def test_refresh_keeps_the_focus_on_the_same_operation(site: Site, browse: Browse) -> None:
     cancel = """SELECT vtq.cancel_all('undone', '{{"msg_id": {}}}')""".format
     site.ask(f"SELECT vtq.create_queue('undone'); SELECT vtq.send_batch('undone', '{{1,2}}'); {cancel(1)}")
-    wait_until("the queue's page", lambda: visit(site, browse, "/q/undone", expected_status=404).locator("#acts").count() == 1)
     page = visit(site, browse, "/q/undone")
     buttons = page.get_by_role("button", name="Undo", exact=True)
     buttons.focus()

@@ -50,6 +50,7 @@ const PUBLIC: &[&str] = &[
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
     "operation", "operation.act", "operation.began_at", "operation.is_alone", "operation.kept_until", "operation.role",
     "operation.sent_to", "operation.verb",
+    "failing_kinds", "failing_kinds.done", "failing_kinds.failed",
     // Counts.
     "ahead", "attempt", "dead", "delayed", "died", "done_last_minute", "error_attempt", "expired", "heartbeat_age_s",
     "in_flight", "letters", "max_attempts", "oldest_ready_s", "percent", "priority", "read_ct", "ready", "redrives",

@@ -33,6 +33,7 @@ mod ids;
 mod inline;
 mod interrupt;
 mod keys;
+mod kinds;
 mod lanes;
 mod lanes_race;
 mod lanes_stale;
