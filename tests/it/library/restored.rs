@@ -39,7 +39,7 @@ const ALL: [(i32, &str); 11] = [
     (8, "add_safeguards"),
     (9, "record_key_history"),
     (10, "record_stuck_handlers"),
-    (11, "add_idempotency_keys"),
+    (11, "observe_jobs"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -80,11 +80,13 @@ async fn lost_migration_history_is_recreated() {
 async fn missing_catalog_tables_are_recreated() {
     for table in [
         "_audit",
+        "_backlog",
         "_default",
         "_figure",
         "_former",
         "_hand_in",
         "_idempotency_key",
+        "_kind_figure",
         "_low_water",
         "_paced_redrive",
         "_queue",

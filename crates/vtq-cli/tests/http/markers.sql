@@ -11,7 +11,7 @@ DECLARE
         "payload": {"MK_PAYLOAD": "MK_PAYLOAD", "password": "MK_SECRET", "z": "{\"token\": \"MK_SECRET\"}"},
         "headers": {"MK_HEADER": "MK_HEADER", "authorization": "MK_SECRET"}
     }';
-    error CONSTANT jsonb := '{"error_class": "Declined", "error_code": "402", "error_message": "MK_ERROR", "detail": "MK_ERROR\nMK_ERROR"}';
+    error CONSTANT jsonb := '{"class": "Declined", "code": "402", "message": "MK_ERROR", "detail": "MK_ERROR\nMK_ERROR"}';
     fate text;
     n integer := 0;
     m record;

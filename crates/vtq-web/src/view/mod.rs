@@ -1,5 +1,6 @@
 //! The pages, one per file. They are rendered on the server, and a script only refreshes them.
 
+mod backlog;
 pub(crate) mod batches;
 mod chart;
 pub(crate) mod dead;
@@ -8,11 +9,14 @@ mod dots;
 pub(crate) mod error_text;
 mod findings;
 mod health;
+pub(crate) mod history;
+mod kinds;
 pub(crate) mod message;
 pub(crate) mod now;
 pub(crate) mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_list;
+mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod workers;
@@ -94,7 +98,7 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
             }
             body {
                 header.top {
-                    a.brand href="/" aria-label=(format!("vtq, database {database}")) {
+                    a.brand href="/" {
                         svg width="20" height="18" aria-hidden="true" {
                             path d="M1.5 1v16M4.5 1v16M9.5 1v16M18.5 1v16" stroke="currentColor" stroke-width="2" {}
                         }

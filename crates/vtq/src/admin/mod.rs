@@ -14,6 +14,7 @@
 //! | Install or upgrade the schema | [`Vtq::migrate`](crate::Vtq::migrate), [`SchemaState`] |
 
 mod audit;
+mod backlog;
 pub(crate) mod bulk;
 mod causes;
 mod clock;
@@ -27,6 +28,7 @@ mod grant;
 mod health;
 mod history;
 mod keys;
+pub(crate) mod kinds;
 pub(crate) mod lint;
 pub(crate) mod maintain;
 mod mask;
@@ -37,6 +39,7 @@ mod query;
 pub(crate) mod queues;
 pub(crate) mod redrive;
 mod resend;
+mod running;
 mod settings;
 mod simulate;
 pub(crate) mod stats;
@@ -45,6 +48,7 @@ mod undo;
 pub(crate) mod workers;
 
 pub use self::audit::{AuditEntry, AuditFilter};
+pub use self::backlog::{Backlog, Share};
 pub use self::bulk::BatchReport;
 pub use self::causes::{Cause, Common, Deaths};
 pub use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetterDetail};
@@ -52,11 +56,12 @@ pub use self::doctor::Diagnosis;
 pub use self::export::{ExportedLetter, ImportedLetters};
 pub use self::failures::{FailedWith, Failures};
 pub use self::filter::{MessageFilter, RedriveFilter};
-pub use self::find::{FoundMessage, Payload};
+pub use self::find::{FoundMessage, Payload, Preview};
 pub use self::grant::Purpose;
 pub use self::health::{HealthState, QueueHealth};
 pub use self::history::{Attempt, Became, MessageOutcome};
 pub use self::keys::KeyInUse;
+pub use self::kinds::{FailingKind, KindFigures, KindTotals};
 pub use self::lint::{Finding, Severity};
 pub use self::maintain::Swept;
 pub use self::mask::mask_secrets;
@@ -65,9 +70,10 @@ pub use self::paced_redrive::{RedrivePace, RedrivePlan, RedriveState, RedriveSta
 pub use self::purge::Purge;
 pub use self::redrive::{RedriveOptions, Redriven};
 pub use self::resend::Resent;
+pub use self::running::RunningMessage;
 pub use self::settings::Setting;
 pub use self::simulate::{SimulatedFailure, Simulation, TimeToDeadLetter};
-pub use self::stats::{Figures, Histogram, Percentiles, Throughput, Totals};
+pub use self::stats::{BacklogSample, Figures, Histogram, Percentiles, Throughput, Totals};
 pub use self::tokens::{Scope, Token};
 pub use self::undo::{Act, KeptMessage, MovedReport, Undo};
 pub use self::workers::{StuckHandler, WorkerInfo, WorkerState};
