@@ -77,7 +77,7 @@ COMMENT ON FUNCTION vtq.backlog(text, jsonb)
 -- vtq._sample: picks up to 1000 of the queued messages that match a filter, and counts all of them.
 --   queue, filter   as in vtq.backlog
 --   returns  msg_ids: in random order · total · is_estimated: whether the total is extrapolated · checked_ct: the matches that were read
---   index    see vtq._candidate_ids; otherwise about 1000 random pages, and all pages if those have under 100 matches
+--   index    see vtq._candidate_ids; otherwise about 1000 random pages, and more until they have 100 matches
 -- The same pages are picked each time, so the estimates do not jump while the queue stays the same.
 CREATE OR REPLACE FUNCTION vtq._sample(
     queue text, filter jsonb, OUT msg_ids bigint[], OUT total bigint, OUT is_estimated boolean, OUT checked_ct bigint
@@ -109,7 +109,7 @@ BEGIN
         ) INTO msg_ids, checked_ct
         USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before;
         EXIT WHEN share = 1 OR checked_ct >= 100;
-        share := 1;
+        share := least(1, share * 200 / greatest(checked_ct, 0.001));
     END LOOP;
     total := round(checked_ct / share);
     is_estimated := share < 1;

@@ -271,6 +271,10 @@ BEGIN
     USING setting.priorities, at, setting.max_attempts::integer,
         CASE WHEN is_estimated THEN pages / pages_sampled ELSE 1 END,
         least(100, 100 * pages_sampled / greatest(pages, 1));
+    -- Messages in flight are at the front, and a sample would miss a few of them.
+    IF (counts -> 'in_flight')::bigint < counted_to / 2 THEN
+        sampled := sampled || jsonb_build_object('in_flight', counts -> 'in_flight');
+    END IF;
     -- A side that was fully counted keeps its exact counts. The other side uses the sample's counts.
     SELECT coalesce(jsonb_object_agg(c.state, c.ct), '{}') INTO counts
     FROM (

@@ -1,6 +1,7 @@
 //! The handlers that list matches: `/search`, `/q/NAME/messages` and `/q/NAME/letters`.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -85,6 +86,7 @@ async fn find(
         Ok(filter) => filter,
         Err(problem) => return Ok(Err(problem)),
     };
+    let began = Instant::now();
     let mut matches = match list::page(queues, &filter, &cursor).await {
         Err(error) if error.kind() == ErrorKind::InvalidArgument => {
             return Ok(Err(capitalize(&format!("{error}."))));
@@ -93,7 +95,7 @@ async fn find(
     };
     matches.total = match after.is_none() && matches.next.is_none() {
         true => Some(Total::Exact(matches.rows.len() as u64)),
-        false => list::total(queues, &filter, !search.is_archived()).await,
+        false => list::total(queues, &filter, !search.is_archived(), began).await,
     };
     Ok(Ok(matches))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use tokio::time::timeout;
@@ -14,8 +14,9 @@ use crate::query_error::QueryError;
 
 /// The number of rows on a page.
 const PAGE_SIZE: u16 = 50;
-/// How long a page waits for the number of its matches.
-const TOTAL_WAIT: Duration = Duration::from_millis(700);
+/// A page waits for the number of its matches until this long after its search began, but at least the minimum.
+const TOTAL_WAIT: Duration = Duration::from_millis(800);
+const MIN_TOTAL_WAIT: Duration = Duration::from_millis(200);
 
 /// A message or a dead letter in a list.
 #[derive(Debug)]
@@ -118,8 +119,13 @@ pub(crate) enum Total {
     Analyzed(Backlog),
 }
 
-/// Counts the matches. `is_queued` is whether they are queued messages.
-pub(crate) async fn total(queues: &[Queue], filter: &Filter, is_queued: bool) -> Option<Total> {
+/// Counts the matches. `is_queued` is whether they are queued messages, and `began` when the search began.
+pub(crate) async fn total(
+    queues: &[Queue],
+    filter: &Filter,
+    is_queued: bool,
+    began: Instant,
+) -> Option<Total> {
     let count = |queue: Queue| async move {
         match filter {
             Filter::Messages(filter) => queue.count(filter).await,
@@ -134,7 +140,7 @@ pub(crate) async fn total(queues: &[Queue], filter: &Filter, is_queued: bool) ->
             _ => super::for_each(queues, count).await.into_iter().sum::<vtq::Result<u64>>().map(Total::Exact),
         }
     };
-    timeout(TOTAL_WAIT, total).await.ok()?.ok()
+    timeout(TOTAL_WAIT.saturating_sub(began.elapsed()).max(MIN_TOTAL_WAIT), total).await.ok()?.ok()
 }
 
 /// Lists the matches after a cursor. If there are several queues, one that cannot be read does not hide the others.

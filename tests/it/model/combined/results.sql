@@ -6,7 +6,7 @@ AS $$
 DECLARE
     m record;
 BEGIN
-    FOR m IN SELECT q.*, vtq._is_leased(q) AS is_leased FROM model.queued AS q ORDER BY q.queue, q.msg_id LOOP
+    FOR m IN SELECT q.*, vtq._is_leased(q) AND NOT vtq._is_interrupted(q) AS is_leased FROM model.queued AS q ORDER BY q.queue, q.msg_id LOOP
         SET LOCAL ROLE send_unique;
         -- After a move or a redrive, a first request is a change, because of which an undo leaves the message.
         IF m.is_awaited IS NULL AND (m.message ->> 'n')::integer % 3 <> 0 AND (m.headers ?| '{vtq_redrives,vtq_moved_from}') IS NOT TRUE THEN

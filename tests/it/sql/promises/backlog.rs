@@ -51,6 +51,11 @@ async fn large_backlog_is_sampled_throughout_and_a_rare_match_is_counted_exactly
         );
     }
     assert_eq!(rows[1]["value"], "acme");
+    s.read(3).await;
+    assert_eq!(
+        s.row("SELECT in_flight, estimated FROM vtq.metrics('q')").await,
+        json!({"in_flight": 3, "estimated": true})
+    );
     let rare =
         s.rows(r#"SELECT message_ct, is_estimated FROM vtq.backlog('q', '{"message": {"n": 7}}')"#).await;
     assert_eq!(rare, json!([{"message_ct": 1, "is_estimated": false}]));
