@@ -3,14 +3,15 @@
 -- vtq.backlog: the most frequent kinds, keys, headers and payload values of the queued messages that match a filter.
 --   queue    queue name
 --   filter   as in vtq.find, without the states of the archive
---   returns  first a row with the part total, which is about all matches. Then up to 5 rows each for the parts kind,
---            group_key, exclusive_key and headers, and up to 10 for message. key: the header, or the path in the payload ·
+--   returns  first a row with the part total, which is about all matches. Then up to 10 rows each for the parts kind,
+--            group_key, exclusive_key, message and headers. key: the header, or the path in the payload ·
 --            match: the vtq.find filter for the value · message_ct: how many messages have it · is_estimated: whether
 --            that count is extrapolated from a sample · sampled_ct: the size of that sample
 --   index    see vtq._sample
 --   raises   VT001, 22023; 55P03 where another session has locked the table for over a second
--- A value is listed if two sampled messages, and at least 1 % of them, have it. The most frequent come first, but a value
--- that all of them have comes last, because it selects nothing.
+-- A value is listed if two sampled messages, and at least 1 % of them, have it. Values that all of them have are limited
+-- separately, because such a value may be the source of a flood or only a constant. The most frequent come first, except
+-- for constant numbers and booleans.
 CREATE OR REPLACE FUNCTION vtq.backlog(queue text, filter jsonb DEFAULT '{}')
 RETURNS TABLE (part text, key text, value jsonb, match jsonb, message_ct bigint, is_estimated boolean, sampled_ct bigint)
 LANGUAGE plpgsql
@@ -58,15 +59,18 @@ BEGIN
             GROUP BY f.part, f.path, f.value, f.match
         ),
         ranked AS (
-            SELECT c.*, row_number() OVER (PARTITION BY c.part ORDER BY c.found_ct = c.sampled_ct, c.found_ct DESC, c.path, c.value) AS rank
+            SELECT c.*, row_number() OVER (
+                PARTITION BY c.part, c.found_ct = c.sampled_ct ORDER BY c.found_ct DESC, jsonb_typeof(c.value) <> 'string', c.path, c.value
+            ) AS rank
             FROM counted AS c
             WHERE c.found_ct >= greatest(2, c.sampled_ct / 100)
         )
         SELECT r.part, CASE WHEN r.part IN ('headers', 'message') THEN array_to_string(r.path, '.') END, r.value, r.match,
             round(r.found_ct::numeric * $2 / r.sampled_ct)::bigint, $3 OR r.sampled_ct < $2, r.sampled_ct
         FROM ranked AS r
-        WHERE r.rank <= CASE r.part WHEN 'message' THEN 10 ELSE 5 END
-        ORDER BY array_position('{kind,group_key,exclusive_key,message,headers}', r.part), r.rank
+        WHERE r.rank <= 5
+        ORDER BY array_position('{kind,group_key,exclusive_key,message,headers}', r.part),
+            r.found_ct = r.sampled_ct AND jsonb_typeof(r.value) <> 'string', r.found_ct DESC, r.rank
     $sql$, queue) USING sample.msg_ids, sample.total, sample.is_estimated;
 END;
 $$;

@@ -111,11 +111,12 @@ COMMENT ON FUNCTION vtq.dlq_common(text, jsonb)
 --   depth    how many levels are searched. With 1, only the keys of an object; otherwise also the first 10 elements of arrays
 --   returns  the outer values first. path: the keys that lead to the value · fragment: the smallest document that has the
 --            value at that place, for the operator @>
--- It has no settings, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._fields(document jsonb, depth integer)
 RETURNS TABLE (path text[], value jsonb, fragment jsonb)
 LANGUAGE sql
 IMMUTABLE
+ROWS 5
+SET search_path = pg_catalog
 AS $$
     WITH RECURSIVE found (level, path, value, prefix, suffix) AS (
         SELECT 0, '{}'::text[], document, '', ''

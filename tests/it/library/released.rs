@@ -332,8 +332,14 @@ async fn a_queue_of_another_role_works_with_its_old_functions() {
     let error = format!("{:?}", vtq.migrate().await.unwrap_err());
     assert!(error.contains("orders") && error.contains("needs new columns"), "{error}");
     assert_eq!(values(&client, "SELECT (to_regclass('vtq._batch') IS NULL)::text").await, ["true"]);
-    let give_back =
-        format!("ALTER TABLE vtq.orders OWNER TO {role}; ALTER TABLE vtq.orders_dlq OWNER TO {role}");
+    let give_back = format!(
+        "ALTER TABLE vtq.orders OWNER TO {role}; ALTER TABLE vtq.orders_dlq OWNER TO {role};
+        DO $$ DECLARE part regclass; BEGIN
+            FOR part IN SELECT relid FROM pg_partition_tree('vtq.orders_archive') LOOP
+                EXECUTE format('ALTER TABLE %s OWNER TO {role}', part);
+            END LOOP;
+        END $$"
+    );
     client.batch_execute(&give_back).await.unwrap();
     vtq.migrate().await.unwrap();
 

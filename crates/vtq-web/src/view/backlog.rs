@@ -11,8 +11,8 @@ use crate::search::criteria::Search;
 use crate::watch::jobs::BACKLOG_STATES;
 use crate::words::{count, pluralize};
 
-/// The most rows for each kind of value.
-const ROWS_PER_PART: usize = 4;
+/// The most rows for each kind of value. The results of several shards can have more.
+const ROWS_PER_PART: usize = 10;
 
 /// Renders the section of a queue's page.
 pub(super) fn section(queue: &str, backlog: Option<&Backlog>, visitor: &Visitor) -> Markup {
@@ -88,7 +88,7 @@ fn row(queue: &str, search: &Search, share: &Share, backlog: &Backlog, visitor: 
                 span { (percent.round()) "%" }
             } }
             td.n data-l="messages" {
-                @if backlog.sampled < backlog.total { "about " (count(rounded(share.messages))) } @else { (count(share.messages)) }
+                @if backlog.sampled < backlog.total { "about " (count(rounded(share.messages).min(if backlog.is_estimated { u64::MAX } else { backlog.total }))) } @else { (count(share.messages)) }
             }
         }
     })

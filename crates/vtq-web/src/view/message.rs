@@ -180,7 +180,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
 /// Renders the stored fields that the sentences above them do not state.
 fn details(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let keys = [("Unique key", "unique_key"), ("Group", "group_key"), ("Exclusive key", "exclusive_key")];
-    let times = [("Sent", "enqueued_at"), ("Expires", "expires_at"), ("Retried until", "retry_until")];
+    let times = [("Expires", "expires_at"), ("Retried until", "retry_until")];
     let max_attempts = data.facts["policy"]["max_attempts"]["value"].as_u64();
     html! {
         @if let Some(priority) = data.facts["priority"].as_i64() {

@@ -87,7 +87,7 @@ impl Merge for Backlog {
 impl Queue {
     /// Finds the most frequent kinds, keys, headers and payload values in a sample of the matching queued messages.
     ///
-    /// Within each part the most frequent value is first, but a value that all messages have is last.
+    /// Within each part the most frequent value is first, but a number or a boolean that all messages have is last.
     ///
     /// # SQL
     /// `vtq.backlog`
@@ -104,7 +104,7 @@ impl Queue {
         whole.shares.sort_by_key(|share| {
             (
                 parts.iter().position(|part| *part == share.part),
-                share.messages == total,
+                share.messages == total && !share.value.get().starts_with('"'),
                 u64::MAX - share.messages,
             )
         });

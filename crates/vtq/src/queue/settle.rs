@@ -331,7 +331,7 @@ pub(crate) async fn release<C: Caller>(
     call::values(client, &format!("release messages in queue `{queue}`"), sql::RELEASE, &params).await
 }
 
-/// Releases those of the messages that an operator has interrupted; see `vtq._release_interrupted`.
+/// Releases the messages that an operator has interrupted, and ignores the others; see `vtq._release_interrupted`.
 pub(crate) async fn release_interrupted<C: Caller>(
     client: &C,
     queue: &QueueName,

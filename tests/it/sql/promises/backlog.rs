@@ -34,6 +34,17 @@ async fn each_frequent_value_has_the_filter_that_selects_its_messages() {
 }
 
 #[tokio::test]
+async fn value_that_all_messages_have_is_not_displaced_by_others() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', jsonb_build_object('tenant', 'acme', 'shelf', n % 20)) FROM generate_series(1, 100) AS n").await;
+
+    assert_eq!(
+        s.values::<String>("SELECT key FROM vtq.backlog('q') WHERE part = 'message' LIMIT 2").await,
+        ["tenant", "shelf"]
+    );
+}
+
+#[tokio::test]
 async fn large_backlog_is_sampled_throughout_and_a_rare_match_is_counted_exactly() {
     let s = Session::with_queue("{}").await;
     s.run(
