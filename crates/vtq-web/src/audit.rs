@@ -210,3 +210,14 @@ pub(crate) async fn acts_by_actor(vtq: &Vtq, queue: &Queue) -> vtq::Result<Vec<A
     }
     Ok(acts)
 }
+
+/// Returns `vtq.explain`. If an operation has removed the message, its token or user replaces the role in the same way.
+pub(crate) async fn explain_by_actor(vtq: &Vtq, queue: &Queue, id: MessageId) -> vtq::Result<Value> {
+    let mut facts: Value = serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default();
+    if let Some(act) = facts["operation"]["act"].as_i64()
+        && let Some(actor) = vtq.audit_actors(&[act]).await.unwrap_or_default().remove(&act.to_string())
+    {
+        facts["operation"]["role"] = actor;
+    }
+    Ok(facts)
+}

@@ -22,6 +22,7 @@ use vtq::{Reason, Vtq};
 
 use crate::Rights;
 use crate::access::Access;
+use crate::audit::explain_by_actor;
 use crate::query_error::QueryError;
 use crate::watch::{QueueSnapshot, Watch};
 
@@ -232,8 +233,8 @@ impl Tools {
         annotations(read_only_hint = true)
     )]
     async fn explain(&self, Parameters(of): Parameters<OfMessage>) -> Answer {
-        let facts = self.watch.vtq.queue(&of.queue)?.explain(of.msg_id).await?;
-        Ok(CallToolResult::structured(serde_json::from_str(facts.get()).unwrap_or_default()))
+        let queue = self.watch.vtq.queue(&of.queue)?;
+        Ok(CallToolResult::structured(explain_by_actor(&self.watch.vtq, &queue, of.msg_id).await?))
     }
 }
 

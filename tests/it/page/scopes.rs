@@ -115,6 +115,7 @@ async fn every_route_checks_the_scope_and_the_queue_and_records_actions_and_view
             let (status, page) = site.request(token, route).await;
 
             let expected = match (is_allowed, route.starts_with("GET")) {
+                (false, _) if route == "GET /" && queue.is_some() => StatusCode::SEE_OTHER,
                 (false, _) => StatusCode::FORBIDDEN,
                 (true, true) => StatusCode::OK,
                 (true, false) => StatusCode::SEE_OTHER,

@@ -121,7 +121,10 @@ fn expand(route: &str) -> Vec<String> {
     let line =
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
-    let for_each_id = |line: String| BTreeSet::from(IDS.map(|id| line.replace("{id}", &id.to_string())));
+    // A dead letter, a completed, a retrying and a running message cover the changes.
+    let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };
+    let for_each_id =
+        |line: String| BTreeSet::from_iter(ids.iter().map(|id| line.replace("{id}", &id.to_string())));
     lines.flat_map(for_each_id).collect()
 }
 

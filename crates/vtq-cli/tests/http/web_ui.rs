@@ -122,6 +122,8 @@ async fn operations_name_the_token_and_record_their_count() {
             "the cancel in SQL"
         );
     }
+    let cancelled = site.call(request("GET", "/q/orders/9", None), "").await.text;
+    assert!(cancelled.contains("operator-5") && !cancelled.contains("postgres"), "{cancelled}");
 }
 
 #[tokio::test]

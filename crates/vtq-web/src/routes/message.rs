@@ -11,6 +11,7 @@ use vtq::admin::{MessageFilter, Resent, Undo};
 
 use super::{Rejection, done, render};
 use crate::access::Field;
+use crate::audit::explain_by_actor;
 use crate::view::Visitor;
 use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
 use crate::view::payload::{Contents, Mode};
@@ -34,7 +35,7 @@ pub(super) async fn show(
     let queue = watch.vtq.queue(&name)?;
     let ids = [id];
     let reveal = visitor.access.reveal(&name, &ids);
-    let facts = reveal.document(serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default());
+    let facts = reveal.document(explain_by_actor(&watch.vtq, &queue, id).await?);
     let attempts = queue.attempts(id).await?;
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
     // If this query fails, the page is shown without the result.
