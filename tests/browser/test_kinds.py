@@ -23,10 +23,10 @@ for line in sys.stdin:
 """
 # Every second job has only one attempt, so that the failing kind has both dead letters and retries.
 SEND = f"""
-SELECT vtq.create_queue('jobs', '{{"backoff": {{"kind": "fixed", "base": 3600, "max": 3600}}}}');
-SELECT vtq.send('jobs', to_jsonb(n), jsonb_build_object('vtq_kind', kind), max_attempts => 1 + n % 2)
+SELECT vtq.create_queue('default', '{{"backoff": {{"kind": "fixed", "base": 3600, "max": 3600}}}}');
+SELECT vtq.send('default', to_jsonb(n), jsonb_build_object('vtq_kind', kind), max_attempts => 1 + n % 2)
 FROM generate_series(1, 20) AS n, unnest('{{{",".join(KINDS)}}}'::text[]) AS kind ORDER BY n;
-SELECT vtq.send('jobs', '0', '{{"vtq_kind": "reminder"}}', delay => '1 day');
+SELECT vtq.send('default', '0', '{{"vtq_kind": "reminder"}}', delay => '1 day');
 """
 
 
@@ -36,14 +36,14 @@ def incident(demo):
     url = demo.url.rsplit("/", 1)[0] + "/kinds"
     env = {**os.environ, "DATABASE_URL": url}
     subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
-    command = [VTQ, "start", "--queues", "jobs: 2", "--pipe", shlex.join([sys.executable, "-c", HANDLER])]
+    command = [VTQ, "start", "--queues", "default: 2", "--pipe", shlex.join([sys.executable, "-c", HANDLER])]
     with behind_nginx(VTQ, env) as (link, replicas):
         site = Site(link, url, replicas)
         site.ask(SEND)
         site.vtq("maintain")
         with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as worker:
             try:
-                attempts = "SELECT sum(done_ct + failed_ct + dead_ct) FROM vtq.kind_figures('jobs')"
+                attempts = "SELECT sum(done_ct + failed_ct + dead_ct) FROM vtq.kind_figures('default')"
                 wait_until("the worker's counts", lambda: site.ask(attempts) == "240")
                 yield site
             finally:
@@ -79,7 +79,7 @@ def test_queue_page_ranks_the_kinds_and_charts_each_period(incident, browse):
 
 def test_failing_kind_is_named_on_the_overview_and_resolved(incident, browse):
     page = browse(incident.link)
-    expect(page.locator("h1")).to_contain_text("CrmError: Jobs of kind “sync_crm” in jobs have been failing")
+    expect(page.locator("h1")).to_contain_text("CrmError: Jobs of kind “sync_crm” in default have been failing")
     expect(page.locator(".lead")).to_contain_text("the API token has expired")
     assert "Pause" not in page.inner_text("main")
     review(page, "kinds-overview")
@@ -92,4 +92,4 @@ def test_failing_kind_is_named_on_the_overview_and_resolved(incident, browse):
     page.click("nav >> text=Overview")
 
     expect(page.locator("h1")).to_have_text("No queue needs attention.")
-    assert incident.ask("SELECT headers ->> 'vtq_kind' FROM vtq.jobs") == "reminder"
+    assert incident.ask("SELECT headers ->> 'vtq_kind' FROM vtq.default") == "reminder"

@@ -102,6 +102,7 @@ fn title(queue: &QueueSnapshot, dead: u64, visitor: &Visitor) -> String {
     let state = format!("{before}{}{after}", queue.name());
     match dead {
         0 => format!("{state}."),
+        _ if !queue.health.failing_kinds.is_empty() => format!("{state}."),
         _ => format!("{state}. It has {}.", pluralize(dead, "dead letter")),
     }
 }

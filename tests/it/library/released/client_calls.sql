@@ -16,6 +16,7 @@ SELECT * FROM vtq._drop_unused_functions(NULL::text[], NULL::text[], NULL::boole
 SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
 SELECT * FROM vtq._holds_key(NULL::vtq._message);
+SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._length(NULL::text);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._open_shard(NULL::text[], NULL::bytea[], NULL::integer[]);
@@ -40,6 +41,7 @@ SELECT * FROM vtq._worker_wakes(NULL::text);
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_for(NULL::text[], NULL::integer);
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_in(NULL::text[], NULL::integer, NULL::text);
 SELECT batch_id, error FROM vtq._batch_obstacle(NULL::bigint[]);
+SELECT began_at, message_ct FROM vtq._backlog_history(NULL::text, NULL::timestamp with time zone, NULL::interval);
 SELECT code, severity, object, says, remedy, error_message FROM vtq._diagnose(NULL::text[]);
 SELECT due_in, is_written FROM vtq._worker_sleeps(NULL::text[], NULL::text, NULL::interval);
 SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL::interval);
