@@ -11,13 +11,15 @@ use vtq::{Error, ErrorKind};
 pub(crate) struct QueryError {
     pub(crate) kind: ErrorKind,
     text: String,
+    /// The database's own text, if it quotes a key. Not every caller may read that.
+    pub(crate) text_with_key: Option<String>,
 }
 
 impl QueryError {
     /// Returns the error for a query that did not finish in time.
     pub(crate) fn no_answer(limit: Duration) -> Self {
         let text = format!("the database did not respond within {}", crate::words::duration(limit));
-        Self { kind: ErrorKind::Timeout, text }
+        Self { kind: ErrorKind::Timeout, text, text_with_key: None }
     }
 
     /// Whether the database is temporarily unavailable.
@@ -29,7 +31,15 @@ impl QueryError {
 impl From<Error> for QueryError {
     fn from(error: Error) -> Self {
         let causes = std::iter::successors(Some(&error as &dyn StdError), |&error| error.source());
-        Self { kind: error.kind(), text: vtq::join_causes(causes) }
+        let (kind, text) = (error.kind(), vtq::join_causes(causes));
+        if kind == ErrorKind::KeyTaken {
+            return Self {
+                kind,
+                text: "another message has the same unique key".to_owned(),
+                text_with_key: Some(text),
+            };
+        }
+        Self { kind, text, text_with_key: None }
     }
 }
 

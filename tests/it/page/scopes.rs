@@ -16,7 +16,7 @@ const ROUTES: &[Route] = &[
     ("GET /workers", Scope::View, true, None),
     ("GET /schedules", Scope::View, true, None),
     ("GET /batches", Scope::View, true, None),
-    ("GET /search", Scope::View, true, None),
+    ("GET /search", Scope::View, true, Some("view_payload")),
     ("GET /search?state=dead", Scope::View, true, Some("view_error")),
     ("GET /search?error=secret", Scope::Read, true, Some("view_payload")),
     ("GET /search/bulk?do=remove", Scope::Operate, true, None),
@@ -24,7 +24,7 @@ const ROUTES: &[Route] = &[
     ("GET /q/shop/dead", Scope::View, false, Some("view_error")),
     ("GET /q/shop/letters", Scope::View, false, Some("view_error")),
     ("GET /q/shop/letters?message=1", Scope::Read, false, Some("view_payload")),
-    ("GET /q/shop/messages", Scope::View, false, None),
+    ("GET /q/shop/messages", Scope::View, false, Some("view_payload")),
     ("GET /q/shop/messages?group_key=g", Scope::Read, false, Some("view_payload")),
     ("GET /q/shop/bulk?do=remove", Scope::Operate, false, None),
     ("GET /q/shop/1", Scope::View, false, Some("view_error")),
@@ -197,8 +197,10 @@ async fn revealing_masked_values_is_recorded_after_a_view_of_the_payload() {
     let site = site().await;
     let token = site.token("reader", &[Scope::Read], None).await;
 
-    site.request(&token, "GET /q/shop/3?message=show").await;
-    site.request(&token, "GET /q/shop/3?message=reveal").await;
+    site.run(r#"SELECT vtq.send('shop', '{"password": "S3CRET"}')"#).await;
+
+    site.request(&token, "GET /q/shop/4?message=show").await;
+    site.request(&token, "GET /q/shop/4?message=reveal").await;
 
     assert_eq!(site.actions_of("reader").await, ["view_secrets", "view_payload"]);
 }

@@ -46,11 +46,14 @@ const PUBLIC_COLUMNS: [&str; 9] =
     ["error_class", "error_code", "outcome", "policy", "role", "unique_until", "verb", "worker", "queue"];
 
 /// Returns the requests for a route that needs more than its path. A body follows the path after a space.
+/// Dead letter 1 cannot be retried, and the error for that quotes its key.
 fn variants(route: &str) -> &'static [&'static str] {
     match route {
         "GET /go" => &["?to=orders/1"],
         "GET /search/bulk" | "GET /q/{queue}/bulk" => &["?do=remove"],
-        "POST /search/bulk" | "POST /q/{queue}/bulk" => &[" do=retry&state=dead&row=orders/1"],
+        "POST /search/bulk" | "POST /q/{queue}/bulk" => {
+            &[" do=retry&state=dead&row=orders/1", " do=retry&state=dead&row=orders/8"]
+        }
         "POST /schedules" => &[" do=run&schedule=nightly"],
         "POST /q/{queue}/dead" => &[" act=stop&cause="],
         "POST /q/{queue}/purge" => &[" cause={cause}&number={dead}"],
@@ -61,7 +64,7 @@ fn variants(route: &str) -> &'static [&'static str] {
             "messages/bulk" => &[r#" {"messages": [{"payload": 1}]}"#],
             "leases/{lease}/fail" => &[r#" {"error_message": "no"}"#],
             "leases/{lease}/defer" => &[r#" {"delay_seconds": 60}"#],
-            "dead-letters/retry" => &[r#" {"msg_ids": [1, 8]}"#],
+            "dead-letters/retry" => &[r#" {"msg_ids": [1]}"#, r#" {"msg_ids": [1, 8]}"#],
             "dead-letters/purge" => &[r#" {"confirm": "orders", "msg_ids": [9]}"#],
             _ => &[""],
         },
@@ -121,7 +124,7 @@ fn expand(route: &str) -> Vec<String> {
     let line =
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
-    // A dead letter, a completed, a retrying and a running message cover the changes.
+    // Changes need only dead letters, and a completed, a retrying and a running message.
     let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };
     let for_each_id =
         |line: String| BTreeSet::from_iter(ids.iter().map(|id| line.replace("{id}", &id.to_string())));

@@ -48,7 +48,7 @@ async fn options_of_a_send_are_stored() {
     let shown = site.get(&format!("{SEND}/1")).await.json(200);
     assert_eq!((&shown["kind"], &shown["next_at"]), (&json!("mail"), &json!("2100-01-01T00:00:00Z")));
     let again = json!({"payload": 2, "unique_key": "u", "options": {"on_conflict": "error"}});
-    site.post(SEND, again).await.problem(409, "key_taken");
+    assert!(site.post(SEND, again).await.problem(409, "key_taken").contains("unique_key \"u\""));
 }
 
 #[tokio::test]

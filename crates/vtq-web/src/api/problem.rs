@@ -32,6 +32,8 @@ pub(crate) struct Problem {
     index: Option<usize>,
     #[serde(skip)]
     challenge: Option<Challenge>,
+    #[serde(skip)]
+    detail_with_key: Option<Box<str>>,
 }
 
 impl Problem {
@@ -45,6 +47,7 @@ impl Problem {
             detail: detail.into(),
             index: None,
             challenge: None,
+            detail_with_key: None,
         }
     }
 
@@ -68,6 +71,12 @@ impl Problem {
 
     pub(super) fn at(self, index: usize) -> Self {
         Self { index: Some(index), ..self }
+    }
+
+    /// Lets the detail quote a key, because the request itself has named it.
+    pub(super) fn with_own_key(mut self) -> Self {
+        self.detail = self.detail_with_key.take().map_or(self.detail, Into::into);
+        self
     }
 
     /// Logs an error of the server or its database. The client gets no host names, role names or SQL.
@@ -112,7 +121,9 @@ impl From<Error> for Problem {
             ErrorKind::Refused => (StatusCode::CONFLICT, "conflict"),
             _ => return Self::of_server(error),
         };
-        Self { index: error.index(), ..Self::new(status, code, QueryError::from(error).to_string()) }
+        let (index, error) = (error.index(), QueryError::from(error));
+        let problem = Self::new(status, code, error.to_string());
+        Self { index, detail_with_key: error.text_with_key.map(Into::into), ..problem }
     }
 }
 

@@ -139,10 +139,13 @@ impl Submission {
         let messages: Vec<Outgoing> =
             messages.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
         let reports = match (idempotency, messages.as_slice()) {
-            (Some(idempotency), _) => idempotency.send(&target.queue, &messages, &options).await?,
-            (None, [only]) if !is_bulk => vec![target.queue.send_report(only, &options).await?],
-            (None, _) => target.queue.send_batch_report(&messages, &options).await?,
+            (Some(idempotency), _) => idempotency.send(&target.queue, &messages, &options).await,
+            (None, [only]) if !is_bulk => {
+                target.queue.send_report(only, &options).await.map(|report| vec![report]).map_err(Into::into)
+            }
+            (None, _) => target.queue.send_batch_report(&messages, &options).await.map_err(Into::into),
         };
+        let reports = reports.map_err(Problem::with_own_key)?;
         Ok((announce(api, target, &reports).await, reports.iter().map(Sent::from).collect()))
     }
 }

@@ -79,13 +79,10 @@ impl From<QueryError> for Rejection {
             }
             _ => (StatusCode::SERVICE_UNAVAILABLE, "The request failed.", "vtq doctor"),
         };
-        let text = crate::words::capitalize(&format!("{error}."));
+        let sentence = |text: &str| crate::words::capitalize(&format!("{text}."));
+        let text = sentence(&error.to_string());
         let mut rejection = Self::new(status, title, &text, command);
-        if error.kind == ErrorKind::KeyTaken {
-            rejection.text =
-                "Another message has the same key. Try again when it has left the queue.".to_owned();
-            rejection.text_with_key = Some(text);
-        }
+        rejection.text_with_key = error.text_with_key.as_ref().map(|text| sentence(text));
         rejection.unavailable = error.is_unavailable().then(|| Box::new(error));
         rejection
     }
