@@ -123,7 +123,7 @@ async fn failing_kind_makes_its_queue_unhealthy_until_its_jobs_are_gone() {
 
     let health = s.row("SELECT state, detail, last_error_class, last_error FROM vtq.health('q')").await;
     let finding = s.row("SELECT says, remedy FROM vtq._diagnose(NULL) WHERE code = 'queue.failing'").await;
-    s.run("SELECT vtq.cancel('q', ARRAY(SELECT msg_id FROM vtq.q))").await;
+    s.run("SELECT vtq.cancel('q', msg_id) FROM vtq.q").await;
 
     let detail = r#"10 of the last 10 attempts of kind "sync" failed"#;
     assert_eq!(
