@@ -103,7 +103,7 @@ def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse) -> 
         assert "S3CRET" not in page.content()
         review(page, "flood-list")
         page.get_by_label("All matches").check()
-        page.select_option("[name=to]", "mails_slow")
+        page.select_option("select[name=to]", "mails_slow")
         page.get_by_role("button", name="Move", exact=True).click()
         page.locator("#confirm button").click()
 

@@ -79,7 +79,7 @@ def test_message_page_shows_the_history_and_the_payload_on_request(demo, browse)
     event = demo.ask(f"SELECT message ->> 'event' FROM vtq.show('demo', {letter})")
     assert f'"event": "{event}"' not in page.content()
     page.click("text=Show the payload")
-    expect(page.locator("pre").first).to_contain_text(f'"event": "{event}"')
+    expect(page.locator("#contents pre").first).to_contain_text(f'"event": "{event}"')
 
 
 def test_retry_tests_five_dead_letters_first(demo, browse):
