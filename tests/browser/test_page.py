@@ -100,7 +100,7 @@ def test_retry_tests_five_dead_letters_first(demo, browse):
 def test_workers_and_schedules(shop, browse):
     page = browse(with_token(shop, "/workers"))
     running = shop.ask("SELECT worker_id FROM vtq.workers() ORDER BY started_at")
-    assert sorted(page.locator("tbody span.m").all_inner_texts()) == sorted(running.splitlines())
+    assert sorted(page.locator("section.first tbody span.m").all_inner_texts()) == sorted(running.splitlines())
 
     page.click("text=Schedules")
     expect(page.locator("tbody tr td").first).to_have_text(shop.ask("SELECT name FROM vtq.schedule_list()"))

@@ -4,6 +4,8 @@ SELECT * FROM vtq._ack_results(NULL::text, NULL::bigint[], NULL::integer[], NULL
 SELECT * FROM vtq._admit_arrivals(NULL::text);
 SELECT * FROM vtq._announce_sleep(NULL::text[], NULL::text, NULL::interval);
 SELECT * FROM vtq._as_worker(NULL::integer, NULL::text);
+SELECT * FROM vtq._audit_actors(NULL::bigint[]);
+SELECT * FROM vtq._audit_complete(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._audit_purge();
 SELECT * FROM vtq._audit_write(NULL::jsonb);
 SELECT * FROM vtq._become_shard(NULL::integer);
@@ -24,6 +26,7 @@ SELECT * FROM vtq._queues_to_copy();
 SELECT * FROM vtq._rebuild_queues();
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
 SELECT * FROM vtq._record_stuck_handlers(NULL::text, NULL::jsonb);
+SELECT * FROM vtq._release_interrupted(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer);
 SELECT * FROM vtq._release_suspects(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
 SELECT * FROM vtq._renew_lapsed(NULL::text, NULL::interval, NULL::integer);
 SELECT * FROM vtq._repair(NULL::boolean);
@@ -48,9 +51,11 @@ SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL:
 SELECT is_enabled, has_messages, after_ready_at, after_msg_id FROM vtq._breaker_probe(NULL::text, NULL::text, NULL::interval, NULL::boolean, NULL::interval);
 SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
+SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
 SELECT overdue_ct, after_ready_at FROM vtq._overdue(NULL::text, NULL::interval, NULL::integer);
+SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
 SELECT queue, is_permitted FROM vtq._queues_for_worker(NULL::text[]);
