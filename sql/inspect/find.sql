@@ -152,6 +152,8 @@ AS $$
 DECLARE
     next_ids bigint[] := criteria.next_ids;
     method text := CASE WHEN criteria.few IS NULL THEN 'newest' ELSE 'index' END;
+    max_candidates CONSTANT integer := 5000;
+    candidates bigint[];
     ids bigint[];
 BEGIN
     LOOP
@@ -169,6 +171,19 @@ BEGIN
             WHEN next_ids IS NULL AND criteria.states && '{ready,waiting}' AND NOT filter ?| '{headers,message}' THEN 'index'
             ELSE 'scan'
         END;
+        IF method = 'scan' AND criteria.states && '{ready,waiting}' AND filter ?| '{headers,message}' THEN
+            -- A flood can have a million matches, and these states are costly. So first check only the newest of them.
+            PERFORM set_config('enable_seqscan', 'on', true);
+            EXECUTE vtq._page_sql('scan', queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._live_condition(queue, '{}'), max_candidates)
+            INTO candidates
+            USING filter, criteria.at, criteria.max_attempts, NULL::text[], criteria.few, criteria.sent_after, criteria.sent_before,
+                before_msg_id;
+            PERFORM set_config('enable_seqscan', 'off', true);
+            EXECUTE vtq._page_sql('index', queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._live_condition(queue, next_ids), qty) INTO ids
+            USING filter, criteria.at, criteria.max_attempts, criteria.states, candidates, criteria.sent_after, criteria.sent_before,
+                before_msg_id;
+            EXIT WHEN cardinality(ids) = qty OR cardinality(candidates) < max_candidates;
+        END IF;
         PERFORM set_config('enable_seqscan', (method = 'scan')::text, true);
     END LOOP;
     RETURN ids;

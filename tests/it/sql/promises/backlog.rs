@@ -73,6 +73,24 @@ async fn large_backlog_is_sampled_throughout_and_a_rare_match_is_counted_exactly
 }
 
 #[tokio::test]
+async fn flood_is_found_behind_newer_messages_and_behind_its_own_delayed_ones() {
+    let s = Session::with_queue("{}").await;
+    let send = |payload: &str, delay: &str| {
+        format!(
+            "SELECT count(*) FROM vtq.send_batch('q', array_fill('{payload}'::jsonb, '{{5100}}'), delay => '{delay}');"
+        )
+    };
+    let flood = r#"{"tenant": "acme"}"#;
+    let newest =
+        format!(r#"SELECT msg_id FROM vtq.find('q', '{{"state": "ready", "message": {flood}}}', 2)"#);
+
+    s.run(&(send(flood, "0") + &send("1", "0"))).await;
+    assert_eq!(s.values::<i64>(&newest).await, [5100, 5099]);
+    s.run(&send(flood, "1 h")).await;
+    assert_eq!(s.values::<i64>(&newest).await, [5100, 5099]);
+}
+
+#[tokio::test]
 async fn message_has_the_same_fields_wherever_it_is_stored() {
     let s = Session::with_queue("{}").await;
     s.run(r#"SELECT vtq.create_queue('other'); SELECT vtq.send('q', '7', '{"vtq_kind": "k"}', unique_key => 'u', group_key => 'g')"#).await;
