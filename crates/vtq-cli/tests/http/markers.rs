@@ -231,9 +231,15 @@ impl Results {
 async fn filled_site() -> Site {
     let site = Site::new().await;
     site.sql(FILL).await;
-    let page = async || send(&site, "GET /q/orders/dead", None).await.text;
-    wait_until(LIMIT, "the dead letters to be grouped", async || !page().await.contains("Grouping dead"))
-        .await;
+    let page = async |line| send(&site, line, None).await.text;
+    wait_until(LIMIT, "the backlog's analysis", async || {
+        page("GET /q/orders").await.contains(r#"id="backlog""#)
+    })
+    .await;
+    wait_until(LIMIT, "the dead letters to be grouped", async || {
+        !page("GET /q/orders/dead").await.contains("Grouping dead")
+    })
+    .await;
     site
 }
 

@@ -37,8 +37,10 @@ BEGIN
     PERFORM vtq.ack('orders', array_agg(r.msg_id), array_agg(r.read_ct)) FROM vtq.read('orders', qty => 20) AS r;
     -- From ID 48: waiting in a group, held back by key_rate twice, holding the key of dead letter 1, and ready.
     PERFORM vtq.enqueue(message || k) FROM jsonb_array_elements('[
-        {"group_key": "MK_KEY6"}, {"group_key": "MK_KEY3"}, {"exclusive_key": "MK_KEY1"}, {"unique_key": "MK_KEY1"}, {}, {}, {}, {}, {}
+        {"group_key": "MK_KEY6"}, {"group_key": "MK_KEY3"}, {"exclusive_key": "MK_KEY1"}, {"unique_key": "MK_KEY1"}, {}
     ]') AS k;
+    -- A backlog that is large enough to be analyzed.
+    PERFORM vtq.enqueue(jsonb_agg(message || CASE WHEN i > 5 THEN '{"group_key": "MK_KEY6"}' ELSE '{}' END::jsonb)) FROM generate_series(1, 55) AS i;
 END;
 $$;
 
