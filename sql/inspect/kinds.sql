@@ -44,19 +44,26 @@ BEGIN
         SELECT k.kind, sum(k.done_ct)::bigint AS done_ct, sum(k.failed_ct)::bigint AS failed_ct, sum(k.dead_ct)::bigint AS dead_ct
         FROM kept AS k
         GROUP BY k.kind
+    ),
+    buckets AS (
+        SELECT n.kind, n.position, sum(n.waited)::bigint AS waited, sum(n.ran)::bigint AS ran
+        FROM (
+            -- In the select list, these functions are faster than in FROM, where each call stores its rows.
+            SELECT k.kind, generate_series(1, greatest(cardinality(k.waited), cardinality(k.ran))) AS position,
+                unnest(k.waited) AS waited, unnest(k.ran) AS ran
+            FROM kept AS k
+        ) AS n
+        GROUP BY n.kind, n.position
+    ),
+    measured AS MATERIALIZED (
+        SELECT b.kind, vtq._percentiles(array_agg(b.waited ORDER BY b.position)) AS wait,
+            vtq._percentiles(array_agg(b.ran ORDER BY b.position)) AS run
+        FROM buckets AS b
+        GROUP BY b.kind
     )
     SELECT nullif(c.kind, ''), c.done_ct, c.failed_ct, c.dead_ct, m.wait[1], m.wait[2], m.wait[3], m.run[1], m.run[2], m.run[3]
     FROM counted AS c
-    CROSS JOIN LATERAL (
-        SELECT vtq._percentiles(array_agg(b.waited ORDER BY b.position)) AS wait,
-            vtq._percentiles(array_agg(b.ran ORDER BY b.position)) AS run
-        FROM (
-            SELECT n.position, sum(n.waited)::bigint AS waited, sum(n.ran)::bigint AS ran
-            FROM kept AS k CROSS JOIN LATERAL unnest(k.waited, k.ran) WITH ORDINALITY AS n (waited, ran, position)
-            WHERE k.kind = c.kind
-            GROUP BY n.position
-        ) AS b
-    ) AS m
+    LEFT JOIN measured AS m ON m.kind = c.kind
     ORDER BY nullif(c.kind, '') COLLATE "C";
 END;
 $$;
