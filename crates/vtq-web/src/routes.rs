@@ -164,7 +164,7 @@ async fn render_rejection(
 ) -> Response {
     let response = next.run(request).await;
     let Some(rejection) = response.extensions().get::<Arc<Rejection>>() else { return response };
-    match &rejection.unavailable {
+    match rejection.unavailable() {
         Some(error) => unavailable(&watch, &visitor, error),
         None => {
             let page = view::frame(&rejection.view(&visitor.access), &watch.database(), &visitor, false);

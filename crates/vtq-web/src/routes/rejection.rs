@@ -19,13 +19,11 @@ pub(super) struct Rejection {
     pub(super) status: StatusCode,
     title: String,
     text: String,
-    /// The database's explanation, if it quotes a key. It replaces `text` for visitors who may read keys.
-    text_with_key: Option<String>,
     /// The queues to suggest.
     queues: Vec<String>,
     command: String,
-    /// Set if the database is unavailable. The last snapshot is then shown instead of an error page.
-    pub(super) unavailable: Option<Box<QueryError>>,
+    /// The database's error, if that is the cause.
+    cause: Option<Box<QueryError>>,
 }
 
 impl Rejection {
@@ -47,19 +45,29 @@ impl Rejection {
 
     pub(super) fn new(status: StatusCode, title: &str, text: &str, command: &str) -> Self {
         let (title, text, command) = (title.into(), text.into(), command.into());
-        Self { status, title, text, text_with_key: None, queues: Vec::new(), command, unavailable: None }
+        Self { status, title, text, queues: Vec::new(), command, cause: None }
+    }
+
+    /// Returns the error if the database is unavailable. The last snapshot is then shown instead of an error page.
+    pub(super) fn unavailable(&self) -> Option<&QueryError> {
+        self.cause.as_deref().filter(|cause| cause.is_unavailable())
     }
 
     pub(super) fn view(&self, access: &Access) -> View {
         let queues = self.queues.iter().filter(|queue| access.allows(Scope::View, queue));
+        let with_key = self.cause.as_ref().and_then(|cause| cause.text_with_key.as_deref());
         let text =
-            access.reveal_in_path().text(Field::Key, self.text_with_key.as_ref()).unwrap_or(&self.text);
+            access.reveal_in_path().text(Field::Key, with_key).map_or_else(|| self.text.clone(), sentence);
         let body = html! {
             h1 { (self.title) }
             p.lead { (text) @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
         };
         View { is_live: false, ..View::new(self.title.clone(), body, self.command.clone()) }
     }
+}
+
+fn sentence(text: &str) -> String {
+    crate::words::capitalize(&format!("{text}."))
 }
 
 impl From<QueryError> for Rejection {
@@ -79,12 +87,8 @@ impl From<QueryError> for Rejection {
             }
             _ => (StatusCode::SERVICE_UNAVAILABLE, "The request failed.", "vtq doctor"),
         };
-        let sentence = |text: &str| crate::words::capitalize(&format!("{text}."));
-        let text = sentence(&error.to_string());
-        let mut rejection = Self::new(status, title, &text, command);
-        rejection.text_with_key = error.text_with_key.as_ref().map(|text| sentence(text));
-        rejection.unavailable = error.is_unavailable().then(|| Box::new(error));
-        rejection
+        let rejection = Self::new(status, title, &sentence(&error.to_string()), command);
+        Self { cause: Some(Box::new(error)), ..rejection }
     }
 }
 
@@ -93,7 +97,7 @@ impl From<Denied> for Rejection {
         if denied.token.is_none() && denied.scope == Scope::Operate {
             return Self::forbidden();
         }
-        let text = crate::words::capitalize(&format!("{denied}."));
+        let text = sentence(&denied.to_string());
         Self::new(StatusCode::FORBIDDEN, "Access denied.", &text, "vtq token list")
     }
 }
