@@ -3,7 +3,7 @@
 -- vtq._sample_backlog: stores the size of a queue's backlog, unless the current minute has a sample.
 --   queue    queue name
 --   writes   vtq._backlog
---   index    _backlog_pk, and those of vtq._count_states. The cost does not depend on the size of the queue
+--   index    _backlog_pk, and the indexes of vtq._count_states. The cost does not depend on the size of the queue
 CREATE OR REPLACE FUNCTION vtq._sample_backlog(queue text)
 RETURNS void
 LANGUAGE plpgsql

@@ -165,7 +165,7 @@ $$;
 
 -- vtq._describe_failing_kinds: the failing kinds of a queue as a part of its health.
 --   queue    queue name
---   returns  the columns of vtq.health; all null if no kind is failing. The error is that of the kind with the most failures
+--   returns  the columns of vtq.health; all null if no kind is failing. The error belongs to the kind with the most failures
 CREATE OR REPLACE FUNCTION vtq._describe_failing_kinds(
     queue text,
     OUT since timestamptz,

@@ -1,4 +1,4 @@
--- Statistics for each job kind. Workers report them together with those of the queue: see vtq._hand_in.
+-- Statistics for each job kind. Workers report them together with the queue's: see vtq._hand_in.
 
 -- vtq.kind_figures: the statistics of each job kind of a queue.
 --   queue    queue name

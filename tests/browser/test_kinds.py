@@ -6,14 +6,14 @@ import subprocess
 import sys
 
 import pytest
-from conftest import VTQ, Site, review, wait_until
+from conftest import VTQ, Site, on_screen, review, wait_until
 from playwright.sync_api import expect
 from proxy import behind_nginx
 
 # A worker reports its counts every 15 seconds, and the server caches them.
 expect.set_options(timeout=90_000)
 
-KINDS = "charge export import_csv invoice receipt refund reindex reminder resize sync_crm webhook welcome".split()
+KINDS = "{charge,export,import_csv,invoice,receipt,refund,reindex,reminder,resize,sync_crm,webhook,welcome}"
 HANDLER = """
 import json, sys
 for line in sys.stdin:
@@ -25,7 +25,7 @@ for line in sys.stdin:
 SEND = f"""
 SELECT vtq.create_queue('default', '{{"backoff": {{"kind": "fixed", "base": 3600, "max": 3600}}}}');
 SELECT vtq.send('default', to_jsonb(n), jsonb_build_object('vtq_kind', kind), max_attempts => 1 + n % 2)
-FROM generate_series(1, 20) AS n, unnest('{{{",".join(KINDS)}}}'::text[]) AS kind ORDER BY n;
+FROM generate_series(1, 20) AS n, unnest('{KINDS}'::text[]) AS kind ORDER BY n;
 SELECT vtq.send('default', '0', '{{"vtq_kind": "reminder"}}', delay => '1 day');
 """
 
@@ -64,6 +64,7 @@ def test_queue_page_ranks_the_kinds_and_charts_each_period(incident, browse):
     names = page.locator("#kinds tbody a.m")
     expect(names).to_have_count(12)
     expect(page.locator("#kinds tbody tr").first).to_contain_text("sync_crm failing")
+    assert on_screen(page, 800).evaluate("document.documentElement.scrollWidth") <= 800
     review(page, "kinds-queue")
 
     page.click("#kinds th >> text=Completed")

@@ -127,7 +127,7 @@ impl Hour {
         })
     }
 
-    /// Returns the one of several `kinds` that has nine tenths of their failures, and most of those of the outage.
+    /// Returns the one of several `kinds` that has nine tenths of their failures, and most of the outage's.
     pub(crate) fn failing_kind(&self, outage: &Outage, kinds: &[KindFigures]) -> Option<String> {
         let failures = |kind: &KindFigures| kind.failed + kind.dead;
         let worst = kinds.iter().max_by_key(|kind| failures(kind)).filter(|_| kinds.len() > 1)?;

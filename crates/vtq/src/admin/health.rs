@@ -255,7 +255,7 @@ fn merge_queue(parts: &[QueueHealth]) -> Option<QueueHealth> {
     })
 }
 
-/// Combines the failing kinds of all shards. Those of `first` lead, because the queue's latest error is from that shard.
+/// Combines the failing kinds of all shards. The kinds of `first` lead, because the latest error is from there.
 fn merge_kinds(first: &QueueHealth, parts: &[QueueHealth]) -> Vec<FailingKind> {
     let mut kinds = first.failing_kinds.clone();
     if kinds.is_empty() {
