@@ -1,4 +1,9 @@
 //! What the caller of a request may do. Actions and views of sensitive data are recorded under the caller's name.
+//!
+//! `fields.rs` classifies stored text, and `reveal.rs` hands it to a response.
+
+mod fields;
+mod reveal;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -7,6 +12,8 @@ use serde_json::{Value, json};
 use vtq::admin::{Scope, Token};
 use vtq::{MessageId, QueueName};
 
+pub(crate) use self::fields::Field;
+pub(crate) use self::reveal::Reveal;
 use crate::audit::{Audit, Entry};
 use crate::{Rights, lock};
 
@@ -54,16 +61,43 @@ pub(crate) struct Denied {
     /// The name of the caller's token, if it has one.
     pub(crate) token: Option<String>,
     pub(crate) scope: Scope,
-    /// Set if the caller has the scope, but not for this queue.
-    queue: Option<String>,
+    lack: Lack,
+}
+
+/// What a caller lacks.
+#[derive(Debug, Clone)]
+enum Lack {
+    Scope,
+    Queue(String),
+    AllQueues,
 }
 
 impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.token, &self.queue) {
-            (Some(token), Some(queue)) => write!(f, "token \"{token}\" does not apply to queue \"{queue}\""),
-            (Some(token), None) => write!(f, "token \"{token}\" lacks the scope {}", self.scope),
+        match (&self.token, &self.lack) {
+            (Some(token), Lack::Scope) => write!(f, "token \"{token}\" lacks the scope {}", self.scope),
+            (Some(token), Lack::Queue(queue)) => {
+                write!(f, "token \"{token}\" does not apply to queue \"{queue}\"")
+            }
+            (Some(token), Lack::AllQueues) => {
+                write!(f, "token \"{token}\" is limited to queues, so it may not add messages to a batch")
+            }
             (None, _) => write!(f, "this request needs a token with the scope {}", self.scope),
+        }
+    }
+}
+
+/// The audit entry of an action that is about to run.
+pub(crate) struct Recorded {
+    audit: Option<Arc<Audit>>,
+    entry: Entry,
+}
+
+impl Recorded {
+    /// Adds what is known only afterwards: `changed`, the number of messages, or `act`, the ID for an undo.
+    pub(crate) async fn complete(self, outcome: Value) {
+        if let Some(audit) = self.audit {
+            audit.complete(&self.entry, &outcome).await;
         }
     }
 }
@@ -72,7 +106,8 @@ impl fmt::Display for Denied {
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
     caller: Arc<Caller>,
-    audit: Arc<Audit>,
+    /// `None` for a local process, which has the database's credentials anyway.
+    audit: Option<Arc<Audit>>,
     /// The request's path, and the queue that it names.
     path: Arc<str>,
     queue: Option<QueueName>,
@@ -84,12 +119,30 @@ pub(crate) struct Access {
 
 impl Access {
     pub(crate) fn new(caller: Arc<Caller>, audit: Arc<Audit>, path: &str, queue: Option<QueueName>) -> Self {
-        Self { caller, audit, path: path.into(), queue, views: Arc::default(), lacks_token: false }
+        Self {
+            caller,
+            audit: Some(audit),
+            path: path.into(),
+            queue,
+            views: Arc::default(),
+            lacks_token: false,
+        }
+    }
+
+    /// The permissions of `vtq mcp`. Like other commands, it writes no audit log.
+    pub(crate) fn local(rights: Rights) -> Self {
+        let caller = Arc::new(Caller::with_rights("local", Kind::Anonymous, rights));
+        Self { caller, audit: None, path: "".into(), queue: None, views: Arc::default(), lacks_token: false }
     }
 
     /// The name that the audit log records.
     pub(crate) fn name(&self) -> &str {
         &self.caller.name
+    }
+
+    /// How the caller was identified.
+    pub(crate) fn kind(&self) -> Kind {
+        self.caller.kind
     }
 
     /// The queues that the caller is limited to, or `None` for all queues.
@@ -116,17 +169,17 @@ impl Access {
 
     /// Requires a scope, regardless of the queue.
     pub(crate) fn require_scope(&self, scope: Scope) -> Result<(), Denied> {
-        if self.has(scope) { Ok(()) } else { Err(self.denied(scope, None)) }
+        if self.has(scope) { Ok(()) } else { Err(self.denied(scope, Lack::Scope)) }
     }
 
     pub(crate) fn require(&self, scope: Scope, queue: &str) -> Result<(), Denied> {
         self.require_scope(scope)?;
-        if self.covers(queue) { Ok(()) } else { Err(self.denied(scope, Some(queue))) }
+        if self.covers(queue) { Ok(()) } else { Err(self.denied(scope, Lack::Queue(queue.to_owned()))) }
     }
 
-    fn denied(&self, scope: Scope, queue: Option<&str>) -> Denied {
+    fn denied(&self, scope: Scope, lack: Lack) -> Denied {
         let token = (self.caller.kind == Kind::Token).then(|| self.name().to_owned());
-        Denied { token, scope, queue: queue.map(str::to_owned) }
+        Denied { token, scope, lack }
     }
 
     /// Authorizes and records an operator's action. Call it before the change, so that a crash leaves no change unrecorded.
@@ -136,38 +189,36 @@ impl Access {
         queue: &str,
         ids: &[MessageId],
         details: Value,
-    ) -> Result<(), Denied> {
+    ) -> Result<Recorded, Denied> {
         self.require(Scope::Operate, queue)?;
-        let _ = self.audit.record(self.entry(action, Some(queue), ids, details)).await;
-        Ok(())
+        let entry = self.entry(action, Some(queue), ids, details);
+        self.record(entry.clone()).await;
+        Ok(Recorded { audit: self.audit.clone(), entry })
+    }
+
+    /// Authorizes messages that join a batch. A member can keep its batch from succeeding, and the batch may belong to
+    /// other queues.
+    pub(crate) fn require_for_batch_members(&self) -> Result<(), Denied> {
+        self.require_scope(Scope::Send)?;
+        if self.queues().is_none() { Ok(()) } else { Err(self.denied(Scope::Send, Lack::AllQueues)) }
     }
 
     /// Records what a producer or worker has done.
     pub(crate) async fn record_traffic(&self, action: &'static str, queue: &str, ids: &[MessageId]) {
         if !ids.is_empty() {
             let entry = Entry { is_traffic: true, ..self.entry(action, Some(queue), ids, json!({})) };
-            let _ = self.audit.record(entry).await;
+            self.record(entry).await;
         }
     }
 
-    /// Returns whether the response may contain an error message or a key, and if so notes the view.
-    pub(crate) fn reveals_error(&self) -> bool {
-        self.reveals_error_in(self.queue.as_ref().map(QueueName::as_str), &[])
+    /// Reveals the stored text of these messages. `ids` is empty for text that describes the queue as a whole.
+    pub(crate) fn reveal<'a>(&'a self, queue: &'a str, ids: &'a [MessageId]) -> Reveal<'a> {
+        Reveal { access: self, queue: Some(queue), ids }
     }
 
-    /// Like [`reveals_error`](Self::reveals_error), for a given queue or for all queues.
-    pub(crate) fn reveals_error_in(&self, queue: Option<&str>, ids: &[MessageId]) -> bool {
-        self.reveals("view_error", queue, ids)
-    }
-
-    /// Returns whether the response may contain payloads, headers or results, and if so notes the view.
-    pub(crate) fn reveals_payload(&self, queue: &str, ids: &[MessageId]) -> bool {
-        self.reveals("view_payload", Some(queue), ids)
-    }
-
-    /// Like [`reveals_payload`](Self::reveals_payload), for a payload whose secrets are not masked.
-    pub(crate) fn reveals_secrets(&self, queue: &str, ids: &[MessageId]) -> bool {
-        self.reveals("view_secrets", Some(queue), ids)
+    /// Reveals stored text of the queue in the request's path. Without one, it needs access to all queues.
+    pub(crate) fn reveal_in_path(&self) -> Reveal<'_> {
+        Reveal { access: self, queue: self.queue.as_ref().map(QueueName::as_str), ids: &[] }
     }
 
     fn reveals(&self, action: &'static str, queue: Option<&str>, ids: &[MessageId]) -> bool {
@@ -186,10 +237,20 @@ impl Access {
     /// Records the views of this request. The result completes when they are stored.
     pub(crate) fn record_views(&self) -> impl Future<Output = ()> + use<> {
         let views = std::mem::take(&mut *lock(&self.views));
-        let new = views.into_iter().filter(|view| self.audit.is_new_view(view));
-        let writes: Vec<_> = new.map(|view| self.audit.record(view)).collect();
+        let is_new = |view: &Entry| self.audit.as_ref().is_some_and(|audit| audit.is_new_view(view));
+        let writes: Vec<_> = views.into_iter().filter(is_new).map(|view| self.record(view)).collect();
         async move {
             for stored in writes {
+                stored.await;
+            }
+        }
+    }
+
+    /// Starts to write an entry. The result completes when it is stored.
+    fn record(&self, entry: Entry) -> impl Future<Output = ()> + use<> {
+        let stored = self.audit.as_ref().map(|audit| audit.record(entry));
+        async move {
+            if let Some(stored) = stored {
                 let _ = stored.await;
             }
         }

@@ -177,6 +177,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_STUCK_HANDLERS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 11,
+        name: "observe_jobs",
+        files: files!("schema/vtq._kind_figure", "schema/vtq._backlog", "schema/vtq._idempotency_key"),
+        is_there: "true",
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -230,6 +237,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/values",
     "core/workers",
     "admin/audit",
+    "admin/idempotency",
     "admin/bulk",
     "admin/compaction",
     "admin/defaults",
@@ -249,6 +257,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/redrive_to",
     "admin/rename",
     "admin/resend",
+    "admin/interrupt",
     "admin/revoke",
     "admin/tokens",
     "admin/undo",
@@ -257,7 +266,11 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "batches/lifecycle",
     "batches/maintain",
     "batches/status",
+    "inspect/backlog_samples",
     "inspect/dlq_compare",
+    "inspect/backlog",
+    "inspect/running",
+    "inspect/stored",
     "inspect/dlq_counts",
     "inspect/dlq_find",
     "inspect/dlq_list",
@@ -269,10 +282,12 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/doctor/schema",
     "inspect/doctor/work",
     "inspect/explain",
+    "inspect/failing_kinds",
     "inspect/failures",
     "inspect/find",
     "inspect/health",
     "inspect/keys",
+    "inspect/kinds",
     "inspect/lint",
     "inspect/metrics",
     "inspect/next_in_lanes",
@@ -325,6 +340,7 @@ pub(crate) const SEND: &str = "SELECT vtq.send($1, $2, $3, $4, $5, $6, $7, $8, $
 /// itself.
 pub(crate) const SEND_BATCH: &str = "SELECT ARRAY(SELECT vtq.send_batch($1, $2, $3, $4, $5, $6, $7, $8, $9))";
 pub(crate) const ENQUEUE: &str = "SELECT msg_id, outcome FROM vtq.enqueue($1, $2)";
+pub(crate) const ENQUEUE_ONCE: &str = "SELECT msg_id, outcome FROM vtq._enqueue_once($1, $2, $3)";
 pub(crate) const ENQUEUE_PARTS: &str = "\
 SELECT e.msg_id, e.outcome FROM unnest($1) WITH ORDINALITY AS p (part, n), vtq.enqueue(p.part, $2) AS e ORDER BY p.n, e.place";
 pub(crate) const BATCH_FINISH: &str = "SELECT vtq.batch_finish($1)";
@@ -430,6 +446,7 @@ pub(crate) const FAIL_MANY: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_many($1, $2, false, $3) ORDER BY place";
 pub(crate) const FAIL_CULPRIT: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
+pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";
 pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
 pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";

@@ -8,7 +8,7 @@ use maud::html;
 use vtq::admin::Scope;
 use vtq::{Error, ErrorKind};
 
-use crate::access::{Access, Denied};
+use crate::access::{Access, Denied, Field};
 use crate::query_error::QueryError;
 use crate::view::View;
 use crate::watch::Snapshot;
@@ -22,8 +22,8 @@ pub(super) struct Rejection {
     /// The queues to suggest.
     queues: Vec<String>,
     command: String,
-    /// Set if the database is unavailable. The last snapshot is then shown instead of an error page.
-    pub(super) unavailable: Option<Box<QueryError>>,
+    /// The database's error, if that is the cause.
+    cause: Option<Box<QueryError>>,
 }
 
 impl Rejection {
@@ -38,24 +38,36 @@ impl Rejection {
         Self { queues, ..rejection }
     }
 
-    pub(super) fn forbidden() -> Self {
+    fn forbidden() -> Self {
         let text = "To make changes, start the server with --allow act and open the link that it prints.";
         Self::new(StatusCode::FORBIDDEN, "Read-only access.", text, "vtq serve --allow act")
     }
 
     pub(super) fn new(status: StatusCode, title: &str, text: &str, command: &str) -> Self {
         let (title, text, command) = (title.into(), text.into(), command.into());
-        Self { status, title, text, queues: Vec::new(), command, unavailable: None }
+        Self { status, title, text, queues: Vec::new(), command, cause: None }
+    }
+
+    /// Returns the error if the database is unavailable. The last snapshot is then shown instead of an error page.
+    pub(super) fn unavailable(&self) -> Option<&QueryError> {
+        self.cause.as_deref().filter(|cause| cause.is_unavailable())
     }
 
     pub(super) fn view(&self, access: &Access) -> View {
         let queues = self.queues.iter().filter(|queue| access.allows(Scope::View, queue));
+        let with_key = self.cause.as_ref().and_then(|cause| cause.text_with_key.as_deref());
+        let text =
+            access.reveal_in_path().text(Field::Key, with_key).map_or_else(|| self.text.clone(), sentence);
         let body = html! {
             h1 { (self.title) }
-            p.lead { (self.text) @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
+            p.lead { (text) @for queue in queues { " " a.m href=(format!("/q/{queue}")) { (queue) } } }
         };
         View { is_live: false, ..View::new(self.title.clone(), body, self.command.clone()) }
     }
+}
+
+fn sentence(text: &str) -> String {
+    crate::words::capitalize(&format!("{text}."))
 }
 
 impl From<QueryError> for Rejection {
@@ -75,10 +87,8 @@ impl From<QueryError> for Rejection {
             }
             _ => (StatusCode::SERVICE_UNAVAILABLE, "The request failed.", "vtq doctor"),
         };
-        let text = crate::words::capitalize(&format!("{error}."));
-        let mut rejection = Self::new(status, title, &text, command);
-        rejection.unavailable = error.is_unavailable().then(|| Box::new(error));
-        rejection
+        let rejection = Self::new(status, title, &sentence(&error.to_string()), command);
+        Self { cause: Some(Box::new(error)), ..rejection }
     }
 }
 
@@ -87,7 +97,7 @@ impl From<Denied> for Rejection {
         if denied.token.is_none() && denied.scope == Scope::Operate {
             return Self::forbidden();
         }
-        let text = crate::words::capitalize(&format!("{denied}."));
+        let text = sentence(&denied.to_string());
         Self::new(StatusCode::FORBIDDEN, "Access denied.", &text, "vtq token list")
     }
 }

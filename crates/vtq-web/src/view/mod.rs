@@ -1,5 +1,6 @@
 //! The pages, one per file. They are rendered on the server, and a script only refreshes them.
 
+mod backlog;
 pub(crate) mod batches;
 mod chart;
 pub(crate) mod dead;
@@ -8,11 +9,14 @@ mod dots;
 pub(crate) mod error_text;
 mod findings;
 mod health;
+pub(crate) mod history;
+mod kinds;
 pub(crate) mod message;
 pub(crate) mod now;
 pub(crate) mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_list;
+mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod workers;
@@ -23,7 +27,7 @@ use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::Rights;
-use crate::access::Access;
+use crate::access::{Access, Kind};
 use crate::words::Clock;
 
 /// If a snapshot is older than this, the page shows when it was taken.
@@ -94,18 +98,22 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
             }
             body {
                 header.top {
-                    a.brand href="/" aria-label=(format!("vtq, database {database}")) {
+                    a.brand href="/" {
                         svg width="20" height="18" aria-hidden="true" {
                             path d="M1.5 1v16M4.5 1v16M9.5 1v16M18.5 1v16" stroke="currentColor" stroke-width="2" {}
                         }
                         "vtq " span { (database) }
                     }
                     nav aria-label="Views" {
-                        (link(Tab::Now, "/", "Overview"))
-                        (link(Tab::Search, "/search", "Search"))
-                        (link(Tab::Batches, "/batches", "Batches"))
-                        (link(Tab::Workers, "/workers", "Workers"))
-                        (link(Tab::Schedules, "/schedules", "Schedules"))
+                        @if visitor.access.queues().is_some() {
+                            (link(Tab::Now, "/", "Queues"))
+                        } @else {
+                            (link(Tab::Now, "/", "Overview"))
+                            (link(Tab::Search, "/search", "Search"))
+                            (link(Tab::Batches, "/batches", "Batches"))
+                            (link(Tab::Workers, "/workers", "Workers"))
+                            (link(Tab::Schedules, "/schedules", "Schedules"))
+                        }
                     }
                     form.jump role="search" aria-label="Go to" action="/go" {
                         label.sr for="j" { "Go to a queue or a message" }
@@ -131,7 +139,20 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                         @if visitor.lacks_token { span { "For more access, open the link that vtq serve printed at startup." } }
                     }
                 }
+                (identity(&visitor.access))
                 script { (PreEscaped(SCRIPT)) }
+            }
+        }
+    }
+}
+
+/// Names the visitor. The user of a proxy signs out at the proxy.
+fn identity(access: &Access) -> Markup {
+    html! {
+        @if access.kind() != Kind::Anonymous {
+            footer.who {
+                p { "Signed in as " b { bdi { (access.name()) } } }
+                @if access.kind() != Kind::User { form method="post" action="/sign-out" { button { "Sign out" } } }
             }
         }
     }
