@@ -120,7 +120,7 @@ def test_flush_knows_every_table(empty_url, python):
     source = "from vtq.django._schema import _QUEUE_TABLES, _SHARED_TABLES; print(*_QUEUE_TABLES, *_SHARED_TABLES)"
     flushed = [table.format("default") for table in finish(python(empty_url, "-c", source)).split()]
     settings = ["_default", "_former", "_migration", "_queue", "_schedule", "_subscription", "_token", "_token_queue"]
-    activity = ["_audit", "_figure", "_hand_in", "_sleeper", "_tick", "_worker"]
+    activity = ["_audit", "_backlog", "_figure", "_hand_in", "_kind_figure", "_sleeper", "_tick", "_worker"]
     with psycopg.connect(empty_url) as db:
         tables = db.execute("""
             SELECT relname FROM pg_class
