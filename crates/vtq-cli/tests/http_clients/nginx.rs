@@ -176,7 +176,7 @@ async fn twenty_restarts_under_load_lose_no_attempt_and_no_audit_entry() {
     load.work(&proxy).await;
 
     let sent = load.sent.lock().unwrap().clone();
-    println!("{} messages, {} requests repeated after 502", sent.len(), load.repeated.load(Relaxed));
+    eprintln!("{} messages, {} requests repeated after 502", sent.len(), load.repeated.load(Relaxed));
     assert_eq!(*load.acknowledged.lock().unwrap(), sent);
     assert_eq!(
         proxy.ids("SELECT msg_id FROM vtq.jobs UNION SELECT msg_id FROM vtq.jobs_dlq").await,
