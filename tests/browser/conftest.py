@@ -134,6 +134,8 @@ def picture(page, name):
 
 def check_accessibility(page):
     """Runs axe-core with its best practices, and with the rule for labels that it disables by default."""
+    # A change of the theme starts transitions, during which the colors do not match.
+    page.evaluate("document.getAnimations().forEach((animation) => animation.finish())")
     found = Axe().run(page, options={"rules": {"label-content-name-mismatch": {"enabled": True}, "target-size": {"enabled": True}}})
     assert found.violations_count == 0, f"{page.url} at {page.viewport_size}: {found.generate_report()}"
 
