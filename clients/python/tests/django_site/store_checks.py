@@ -163,16 +163,17 @@ def test_keys_depend_on_the_arguments_however_they_are_passed(db):
         tasks.sync.enqueue()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations immediately")
 def test_the_types_of_a_task_may_be_imported_only_for_type_checking(db):
-    def key(account: Missing) -> Missing:  # noqa: F821
-        return str(account)
-
-    @options(unique_key=key)
-    def function(account: Missing) -> Missing: ...  # noqa: F821
-
-    function.__qualname__ = "annotated"
-    task = framework.task(function)
+    # Python 3.14 defers annotations by itself, and evaluates them in another way.
+    header = "" if sys.version_info >= (3, 14) else "from __future__ import annotations"
+    source = f"""{header}
+def key(account: Missing) -> Missing: return str(account)
+@options(unique_key=key)
+def annotated(account: Missing) -> Missing: ...
+"""
+    names = {"__name__": __name__, "options": options}
+    exec(source, names)  # noqa: S102
+    task = framework.task(names["annotated"])
     task.enqueue(7)
 
     testing.assert_enqueued(connection, task, account=7)
