@@ -1,6 +1,6 @@
 -- Cancelling queued messages and making them due now, individually or by filter.
 
--- vtq.cancel: removes a queued message, even if it is running.
+-- vtq.cancel: removes a queued message, even if it is running. It also cancels the child jobs that its steps have started.
 --   queue    queue name
 --   msg_id   the message
 --   returns  true if it was removed; false if it was already completed or dead-lettered, or was never sent
@@ -29,6 +29,7 @@ BEGIN
     IF setting.on_ack = 'delete' AND has_table_privilege(to_regclass(format('vtq.%I', queue || '_attempts')), 'INSERT') THEN
         PERFORM vtq._record(queue, msg_id, 0, 0, NULL, 'cancelled', NULL, NULL, NULL);
     END IF;
+    PERFORM vtq._cancel_children(queue, ARRAY[msg_id], NULL);
     PERFORM vtq.batch_finish(ARRAY[batch_id]) WHERE batch_id IS NOT NULL;
     RETURN true;
 END;
@@ -66,8 +67,12 @@ AS $$
 DECLARE
     batch record := vtq._lock_batch(queue, filter, qty, after_msg_id);
 BEGIN
+    IF act = 0 THEN
+        act := vtq._new_operation_id();
+    END IF;
     PERFORM vtq._save_for_undo(queue, 'cancel', batch.msg_ids, act, filter);
     cancelled := vtq._cancel(queue, batch.msg_ids);
+    PERFORM vtq._cancel_children(queue, batch.msg_ids, act);
     PERFORM vtq._sweep_batches(queue) WHERE cancelled > 0;
     locked := cardinality(batch.locked_ids);
     last_msg_id := batch.last_msg_id;
@@ -229,7 +234,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._run_now(queue text, msg_ids bigint[])
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

@@ -6,7 +6,8 @@
 --   qty      the page size, 1 to 10000
 --   after_dead_lettered_at, after_msg_id
 --            the last row of the previous page; null for the first page
---   returns  msg_id, dead_lettered_at · letter: its row, with the queue's name under queue and its attempts under history
+--   returns  msg_id, dead_lettered_at · letter: its row, with the queue's name under queue, its attempts under history, and any
+--            steps under steps
 --   index    _<queue>_dlq_age
 --   raises   VT001, 22023, VT004
 CREATE OR REPLACE FUNCTION vtq.dlq_export(
@@ -37,7 +38,7 @@ BEGIN
                 SELECT coalesce(jsonb_agg(jsonb_strip_nulls(to_jsonb(a) - 'msg_id') ORDER BY a.read_ct), '[]')
                 FROM vtq.%2$I AS a WHERE a.msg_id = d.msg_id
             )
-        )
+        ) || vtq._exported_steps($7, d.msg_id, vtq._step_run(d))
         FROM vtq.%1$I AS d
         WHERE (d.dead_lettered_at, d.msg_id) > ($4, $5) AND %3$s
         ORDER BY d.dead_lettered_at, d.msg_id
@@ -56,7 +57,7 @@ COMMENT ON FUNCTION vtq.dlq_export(text, jsonb, integer, timestamptz, bigint)
 --   letters  the exported dead letters
 --   returns  imported: how many were added, unchanged and with their msg_id · present: how many were already in the
 --            dead-letter queue, the queue or its archive
---   writes   vtq.<queue>_dlq, vtq.<queue>_attempts; the sequence of the queue's ids
+--   writes   vtq.<queue>_dlq, vtq.<queue>_attempts, vtq._step; the sequence of the queue's ids
 --   index    primary keys
 --   raises   VT001, VT004; 22023 for an invalid element; VT007 if a different message has the id. Both errors have the
 --            COLUMN letters[N]. Their text begins with "letter N", which older clients parse
@@ -123,6 +124,7 @@ BEGIN
         CROSS JOIN LATERAL jsonb_populate_record(NULL::vtq.%1$I, h.delivery || jsonb_build_object('msg_id', u.dead_letter -> 'msg_id')) AS a
         ON CONFLICT DO NOTHING
     $sql$, queue || '_attempts') USING fresh;
+    PERFORM vtq._import_steps(queue, fresh);
     present := cardinality(letters) - imported;
     -- A new message must not get the id of an imported dead letter.
     PERFORM vtq._advance_ids(queue);
@@ -173,6 +175,9 @@ BEGIN
                     FROM jsonb_populate_recordset(NULL::vtq.%I, $1 -> 'history') AS a
                     WHERE num_nulls(a.read_ct, a.attempt, a.outcome, a.ended_at) > 0
                 $sql$, queue || '_attempts') INTO problem USING dead_letter;
+                IF dead_letter ? 'steps' THEN
+                    problem := coalesce(problem, vtq._exported_steps_problem(dead_letter -> 'steps'));
+                END IF;
             EXCEPTION WHEN data_exception OR datatype_mismatch THEN
                 problem := 'has an invalid value: ' || SQLERRM;
             END;

@@ -7,7 +7,8 @@
 --            outcomes, maintain the queue and run its schedules · fire: only send scheduled messages · plan: add and
 --            remove schedules and subscriptions, for all queues · operate: send, pause, cancel, redrive, purge · read: inspect ·
 --            batch: create batches, and send and count their members and follow-ups in this queue ·
---            serve: verify tokens, compare idempotent requests, and write and search the audit log, for all queues
+--            serve: verify tokens, compare idempotent requests, and write and search the audit log, for all queues ·
+--            signal: send signals to the queue's messages
 --   dry_run  only return the statements
 --   returns  the statements that were missing, in execution order; none if the role already has all the privileges
 --   raises   VT001, 22023; 42501 when the caller may not grant it
@@ -22,7 +23,7 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.grant(text, text, text, boolean)
-    IS 'Grants a role the privileges on a queue for one purpose: `send`, `send_unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch` or `serve`. Returns the GRANT statements that were missing.';
+    IS 'Grants a role the privileges on a queue for one purpose: `send`, `send_unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch`, `serve` or `signal`. Returns the GRANT statements that were missing.';
 
 -- vtq._grant: vtq.grant for several queues.
 --   queues   names of queues; the purposes plan and serve need none
@@ -41,7 +42,7 @@ DECLARE
     name text;
     missing text;
     is_changed boolean;
-    purposes CONSTANT text[] := '{send,send_unique,work,fire,plan,operate,read,batch,serve}';
+    purposes CONSTANT text[] := '{send,send_unique,work,fire,plan,operate,read,batch,serve,signal}';
 BEGIN
     PERFORM vtq._select_queues(queues);
     -- The command line spells it with a hyphen.
@@ -145,7 +146,7 @@ BEGIN
         (NULL, '_default', '{SELECT}'),
         (NULL, '_former', '{SELECT}'),
         (NULL, '_migration', '{SELECT}'),
-        ('{send,send_unique,fire,operate,read,batch}', '_sleeper', '{SELECT}'),
+        ('{send,send_unique,fire,operate,read,batch,signal}', '_sleeper', '{SELECT}'),
         -- A sender may not read other senders' messages, and may only write the columns that a send sets.
         ('{send,fire}', queue, ARRAY[
             'INSERT (enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message)',
@@ -172,6 +173,11 @@ BEGIN
         ('{work,operate}', '_taken', '{SELECT,INSERT,UPDATE}'),
         ('{send_unique,work,operate,read}', '_readable_result', '{SELECT}'),
         ('{send_unique,work,operate}', '_writable_result', '{SELECT,INSERT,UPDATE,DELETE}'),
+        ('{send_unique,work,operate,read,batch,signal}', '_readable_step', '{SELECT}'),
+        ('{send_unique,work,operate,signal}', '_writable_step', '{SELECT,INSERT,UPDATE,DELETE}'),
+        -- A signal locks its message, and makes it due.
+        ('{signal}', queue, '{SELECT,UPDATE}'),
+        ('{signal}', queue || '_dlq', '{SELECT,UPDATE}'),
         ('{work}', '_figure', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_kind_figure', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_backlog', '{SELECT,INSERT,UPDATE}'),

@@ -5,7 +5,7 @@
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
 --            with the message of each step that failed, and "results_expired" if any were. ran is false
 --            when another session is maintaining the queue
---   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure, vtq._kind_figure, vtq._backlog
+--   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure, vtq._kind_figure, vtq._backlog, vtq._step
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
 -- of 10000, so that no call holds its locks for long: call it again while one of the counts is 10000.
@@ -126,6 +126,7 @@ BEGIN
         ('backlog_retention', '_backlog'),
         ('dead_letter_counts', '_dead_letter_count'),
         ('undo_retention', '_' || queue || '_removed'),
+        ('steps', '_step'),
         ('archive_rows', NULL),
         ('vacuum_settings', NULL),
         ('compression', NULL),
@@ -185,6 +186,9 @@ BEGIN
             PERFORM vtq._merge_dead_letter_counts(queue);
         WHEN 'undo_retention' THEN
             PERFORM vtq._expire_undo(queue);
+        WHEN 'steps' THEN
+            PERFORM vtq._check_no_foreign_code(queue, '{}', ARRAY[to_regclass(format('vtq.%I', '_' || queue || '_removed'))]) WHERE is_delegated;
+            PERFORM vtq._expire_steps(queue);
         WHEN 'archive_rows' THEN
             PERFORM vtq._trim_archive(setting, is_delegated) WHERE setting.auto_ddl;
         WHEN 'compression' THEN

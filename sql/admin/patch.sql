@@ -31,6 +31,59 @@ CREATE OR REPLACE FUNCTION vtq.redrive_with(
 RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
+AS $$
+BEGIN
+    SELECT r.msg_ids, r.taken INTO msg_ids, taken FROM vtq._redrive_with(queue, filter, patch, message, to_queue, delay, qty, act, false) AS r;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.redrive_with(text, jsonb, jsonb, jsonb, text, interval, integer, bigint)
+    IS 'Retries up to qty dead letters with a change: vtq.redrive_with(''orders'', ''{"msg_id": 17}'', patch => ''{"customer": {"id": 7}}''). vtq.undo reverses it.';
+
+-- vtq.redrive_from_start: like vtq.redrive_with, but the messages begin without steps, so their handlers repeat all work.
+--   queue, filter, patch, message, to_queue, delay, qty, act, returns, writes, index, raises   as in vtq.redrive_with
+-- Earlier signals are forgotten too, and earlier children are not cancelled. vtq.undo restores the steps with the dead letter.
+CREATE OR REPLACE FUNCTION vtq.redrive_from_start(
+    queue text,
+    filter jsonb,
+    patch jsonb DEFAULT NULL,
+    message jsonb DEFAULT NULL,
+    to_queue text DEFAULT NULL,
+    delay interval DEFAULT NULL,
+    qty integer DEFAULT 1000,
+    act bigint DEFAULT 0,
+    OUT msg_ids bigint[],
+    OUT taken bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    SELECT r.msg_ids, r.taken INTO msg_ids, taken FROM vtq._redrive_with(queue, filter, patch, message, to_queue, delay, qty, act, true) AS r;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.redrive_from_start(text, jsonb, jsonb, jsonb, text, interval, integer, bigint)
+    IS 'Like vtq.redrive_with, but the messages begin without their steps.';
+
+-- vtq._redrive_with: the work of vtq.redrive_with and vtq.redrive_from_start.
+CREATE OR REPLACE FUNCTION vtq._redrive_with(
+    queue text,
+    filter jsonb,
+    patch jsonb,
+    message jsonb,
+    to_queue text,
+    delay interval,
+    qty integer,
+    act bigint,
+    is_from_start boolean,
+    OUT msg_ids bigint[],
+    OUT taken bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -38,7 +91,7 @@ DECLARE
     target CONSTANT text := coalesce(to_queue, queue);
     store CONSTANT regclass := to_regclass('vtq.' || quote_ident('_' || queue || '_removed'));
     named_ids CONSTANT bigint[] := vtq._filter_ids(filter -> 'msg_id');
-    change CONSTANT jsonb := CASE
+    change jsonb := CASE
         WHEN patch IS NOT NULL THEN jsonb_build_object('patch', patch)
         WHEN message IS NOT NULL THEN jsonb_build_object('message', message)
     END;
@@ -61,13 +114,13 @@ BEGIN
         WHEN change IS NOT NULL OR (act IS NOT NULL AND has_table_privilege(store, 'INSERT'))
             THEN coalesce(nullif(act, 0), vtq._new_operation_id())
     END;
+    IF is_from_start THEN
+        change := coalesce(change, '{}') || jsonb_build_object('restart', vtq._new_operation_id());
+    END IF;
     msg_ids := coalesce(vtq._redrive_some(queue, target, qty, filter, change, act, delay), '{}');
     taken := CASE WHEN cardinality(msg_ids) < qty THEN vtq._taken_ct(queue, target, filter) ELSE 0 END;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq.redrive_with(text, jsonb, jsonb, jsonb, text, interval, integer, bigint)
-    IS 'Retries up to qty dead letters with a change: vtq.redrive_with(''orders'', ''{"msg_id": 17}'', patch => ''{"customer": {"id": 7}}''). vtq.undo reverses it.';
 
 -- vtq._merge_patch: applies a JSON merge patch: https://www.rfc-editor.org/rfc/rfc7396#section-2
 --   target   the value to patch; null if it does not exist

@@ -108,7 +108,7 @@ BEGIN
     PERFORM vtq._call_pgmq_hook('_detach', queue);
     -- This locks the tables. Until then, other transactions may still add the rows that are deleted below.
     batch_ids := vtq._detach_batches(queue);
-    PERFORM vtq._require_visible_rows(queue, '{_result,_subscription,_taken,_token_queue,_paced_redrive}');
+    PERFORM vtq._require_visible_rows(queue, '{_result,_step,_subscription,_taken,_token_queue,_paced_redrive}');
     DELETE FROM vtq._rate AS r WHERE r.queue = drop_queue.queue;
     DELETE FROM vtq._sleeper AS s WHERE s.queue = drop_queue.queue;
     DELETE FROM vtq._taken AS t WHERE t.queue = drop_queue.queue;
@@ -118,6 +118,7 @@ BEGIN
     PERFORM vtq._remove_stats(queue, is_gone => true);
     PERFORM vtq._remove_kind_stats(queue, is_gone => true);
     PERFORM vtq._remove_backlog_samples(queue, is_gone => true);
+    PERFORM vtq._drop_queue_steps(queue) WHERE vtq._may_have_steps();
     -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);

@@ -118,7 +118,8 @@ COMMENT ON FUNCTION vtq.redrive_taken(text, jsonb)
 --   queue      the source queue
 --   to_queue   the target queue; it exists
 --   qty, filter   as in vtq.redrive_all
---   change     {"patch": a JSON merge patch} or {"message": a replacement payload}; null keeps the payloads
+--   change     {"patch": a JSON merge patch} or {"message": a replacement payload}; null keeps the payloads. The key
+--              restart has a new vtq._step_run
 --   act, delay   as in vtq._save_for_undo and vtq.redrive
 --   returns  the original ids of those moved, in no order
 --   writes   vtq.<queue>_dlq, vtq.<to_queue>; vtq._<queue>_removed if act is given
@@ -330,16 +331,17 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
+    is_patch boolean := change ?| '{patch,message}';
     moved record := vtq._enqueue_stored(to_queue, format($sql$
         SELECT CASE WHEN $2 IS NULL THEN to_jsonb(d) ELSE to_jsonb(d) || jsonb_build_object(
-            'message', CASE WHEN $2 ? 'patch' THEN vtq._merge_patch(d.message, $2 -> 'patch') ELSE $2 -> 'message' END,
-            'headers', d.headers || jsonb_build_object('vtq_patched', %L)
+            'message', CASE WHEN $2 ? 'patch' THEN vtq._merge_patch(d.message, $2 -> 'patch') ELSE coalesce($2 -> 'message', d.message) END,
+            'headers', d.headers || jsonb_strip_nulls(jsonb_build_object('vtq_patched', %L, 'vtq_restarted', $2 -> 'restart'))
         ) END
         FROM vtq.%I AS d WHERE d.msg_id = i.msg_id
-    $sql$, queue || '/' || act, queue || '_dlq'), msg_ids, vtq._redrive_origin(queue, to_queue), queue, due, change);
+    $sql$, CASE WHEN is_patch THEN queue || '/' || act END, queue || '_dlq'), msg_ids, vtq._redrive_origin(queue, to_queue), queue, due, change);
 BEGIN
     PERFORM vtq._save_for_undo(
-        queue, CASE WHEN change IS NULL THEN 'redrive' ELSE 'patch' END, moved.old_ids, act, filter, to_queue, moved.new_ids
+        queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
     RETURN moved.old_ids;

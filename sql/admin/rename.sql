@@ -46,7 +46,7 @@ BEGIN
         RAISE EXCEPTION 'queue "%" cannot be renamed now: another transaction has locked one of its tables for over 3 s', queue
             USING ERRCODE = '55P03', HINT = 'Try again. To find the transaction, run: SELECT * FROM vtq.doctor();';
     END;
-    PERFORM vtq._require_visible_rows(queue, '{_batch_count,_result,_subscription,_taken,_token_queue,_paced_redrive,_follow_up,_schedule}');
+    PERFORM vtq._require_visible_rows(queue, '{_batch_count,_result,_step,_subscription,_taken,_token_queue,_paced_redrive,_follow_up,_schedule}');
     -- Batches may still count on a lost queue that had the new name.
     PERFORM vtq._drop_lost_members(new_name);
     PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));

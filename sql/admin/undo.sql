@@ -194,6 +194,7 @@ BEGIN
         ids, 'restored'
     )).old_ids;
     EXECUTE format('DELETE FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = ANY ($2)', store) USING act, ids;
+    PERFORM vtq._resume_all(queue, ids);
     RETURN cardinality(ids);
 END;
 $$;

@@ -19,6 +19,7 @@ DECLARE
     store CONSTANT text := '_' || queue || '_removed';
     batch record := vtq._lock_moved(queue, act, vtq._undo_window(verb, qty), verb);
     gone bigint[] := batch.new_ids;
+    restored_ids bigint[] := batch.msg_ids;
 BEGIN
     IF gone IS NULL THEN
         RETURN 0;
@@ -45,12 +46,11 @@ BEGIN
     ELSIF vtq._undo_cancel(queue, act, batch.msg_ids, qty) < cardinality(gone) THEN
         -- The candidates that were not restored stay in the target queue.
         EXECUTE format($sql$
-            SELECT ARRAY(
-                SELECT b.new_id FROM unnest($2, $3) AS b (msg_id, new_id)
-                WHERE NOT EXISTS (SELECT FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = b.msg_id)
-            )
-        $sql$, store) INTO gone USING act, batch.msg_ids, batch.new_ids;
+            SELECT coalesce(array_agg(b.msg_id), '{}'), coalesce(array_agg(b.new_id), '{}') FROM unnest($2, $3) AS b (msg_id, new_id)
+            WHERE NOT EXISTS (SELECT FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = b.msg_id)
+        $sql$, store) INTO restored_ids, gone USING act, batch.msg_ids, batch.new_ids;
     END IF;
+    PERFORM vtq._move_steps(batch.target, gone, queue, restored_ids);
     PERFORM vtq._cancel(batch.target, gone);
     PERFORM vtq._remove_dead_letters(batch.target, gone, 'purged');
     RETURN cardinality(gone);

@@ -200,6 +200,7 @@ BEGIN
             EXIT WHEN ids = '{}';
             PERFORM vtq._save_for_undo(name, 'cancel', ids, act, jsonb_build_object('batch_id', batch_id));
             removed_ct := removed_ct + vtq._cancel(name, ids);
+            PERFORM vtq._cancel_children(name, ids, act);
         END LOOP;
     END LOOP;
     FOREACH name IN ARRAY queues LOOP

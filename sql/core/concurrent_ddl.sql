@@ -145,6 +145,7 @@ BEGIN
         SELECT s.* FROM (VALUES
             ('_batch_count', 'batches', 'vtq._batch_count WHERE queue = $1'),
             ('_result', 'results', 'vtq._writable_result WHERE queue = $1'),
+            ('_step', 'steps', 'vtq._writable_step WHERE queue = $1'),
             ('_subscription', 'subscriptions', 'vtq._subscription WHERE queue = $1'),
             ('_taken', 'unique keys', 'vtq._taken WHERE queue = $1'),
             ('_token_queue', 'tokens', 'vtq._token_queue WHERE queue = $1'),

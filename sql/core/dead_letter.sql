@@ -264,7 +264,7 @@ $$;
 --   queue    queue name
 --   msg_ids  messages locked by the caller, who is about to move them to the dead letters
 --   returns  their current ids, in the order given
---   writes   vtq.<queue>, vtq.<queue>_attempts: the attempts follow the new ids
+--   writes   vtq.<queue>, vtq.<queue>_attempts, vtq._step: the attempts and the steps follow the new ids
 --   index    primary keys
 -- Two messages can have the same id after the sequence was reset, as in a cutover: see vtq._advance_ids. DEFAULT takes
 -- the next id without a privilege on the sequence.
@@ -287,7 +287,7 @@ BEGIN
         RETURN msg_ids;
     END IF;
     FOR taken IN EXECUTE format($sql$
-        SELECT m.msg_id, m.enqueued_at
+        SELECT m.msg_id, m.enqueued_at, vtq._step_run(m) AS run
         FROM vtq.%1$I AS m
         WHERE m.msg_id = ANY ($1) AND EXISTS (SELECT FROM vtq.%2$I AS d WHERE d.msg_id = m.msg_id)
         ORDER BY m.msg_id
@@ -316,6 +316,7 @@ BEGIN
         EXECUTE format(
             'UPDATE vtq.%I AS a SET msg_id = $2 WHERE a.msg_id = $1 AND a.ended_at >= $3', queue || '_attempts'
         ) USING taken.msg_id, id, taken.enqueued_at;
+        PERFORM vtq._move_steps(queue, ARRAY[taken.msg_id], queue, ARRAY[id], taken.run);
         msg_ids := array_replace(msg_ids, taken.msg_id, id);
     END LOOP;
     RETURN msg_ids;

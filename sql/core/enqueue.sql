@@ -8,7 +8,7 @@
 --   due         when dead letters are due; null: now
 --   returns  the msg_id of each message, in order; null if another message has its unique key
 --   writes   vtq.<queue>; vtq._taken for redriven; vtq._batch_count for members; vtq._result for awaited messages of another
---            queue. The insert wakes sleeping workers
+--            queue, and vtq._step for their steps. The insert wakes sleeping workers
 --   raises   unique_violation if a message that is not new conflicts with one that the caller did not see. The caller then
 --            selects its messages again
 --
@@ -104,6 +104,9 @@ BEGIN
     END IF;
     IF has_awaited AND origin IN ('moved', 'redirected') THEN
         PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN e.is_awaited THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
+    END IF;
+    IF origin IN ('moved', 'redirected') THEN
+        PERFORM vtq._move_steps(from_queue, ARRAY(SELECT (unnest(entering)).msg_id), queue, ids);
     END IF;
     IF keeps_ids THEN
         PERFORM vtq._yield_heads(queue, entering);

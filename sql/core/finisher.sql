@@ -6,7 +6,7 @@
 -- vtq.batch_finish: ends the sealed batches that have no queued members, and sends their follow-ups.
 --   batch_ids  the batches to check; null: all
 --   returns  the batches that have ended or succeeded in this call, in order
---   writes   vtq._batch, vtq._batch_count, vtq._follow_up, and the queues of the follow-ups
+--   writes   vtq._batch, vtq._batch_count, vtq._follow_up, and the queues of the follow-ups; vtq._step for child jobs
 --   index    _<queue>_members, _<queue>_dlq_members
 -- It skips a batch that is locked, or whose queues the caller has no privileges on. A later sweep checks it again.
 CREATE OR REPLACE FUNCTION vtq.batch_finish(batch_ids bigint[] DEFAULT NULL)
@@ -267,6 +267,8 @@ BEGIN
     IF has_succeeded THEN
         PERFORM vtq._send_follow_up(batch_id, 'on_success', summary);
     END IF;
+    -- Dead letters that were lost have not succeeded.
+    PERFORM vtq._end_children(batch_id, counts.dead, counts.dropped) WHERE batch.state = 'sealed' OR counts.was_pending;
     PERFORM vtq._invalidate_batch_row(batch_id);
     UPDATE vtq._batch AS b
     SET state = CASE WHEN has_succeeded THEN 'succeeded' ELSE 'ended' END, ended_at = coalesce(b.ended_at, at),

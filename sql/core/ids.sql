@@ -26,6 +26,7 @@ AS $$
             -- The IDs of earlier queues of this name: see vtq._release_name.
             ('_taken', 'msg_id', '%s WHERE queue = '''' AND unique_key = %L'),
             ('_result', 'msg_id', '%s WHERE queue = %L'),
+            ('_step', 'msg_id', '%s WHERE queue = %L'),
             -- These rows outlast a dropped queue, and the next queue of its name starts again at 1.
             ('_follow_up', 'msg_id', '(
                 SELECT f.msg_id FROM %s AS f JOIN vtq._batch AS b USING (batch_id) JOIN vtq._queue AS q USING (queue)
@@ -55,6 +56,7 @@ AS $$
         ('_batch_ids', '_batch', 'batch_id'),
         ('_batch_ids', '_batch_count', 'batch_id'),
         ('_batch_ids', '_follow_up', 'batch_id'),
+        ('_batch_ids', '_step', 'batch_id'),
         ('_audit_ids', '_audit', 'id'),
         ('_schedule_revision_seq', '_schedule', 'revision'),
         ('_worker_worker_no_seq', '_worker', 'worker_no')

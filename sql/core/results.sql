@@ -256,7 +256,7 @@ $$;
 
 -- vtq._store_result: adds the result of a message that this transaction has acknowledged, if one was requested.
 --   error    the reason why there is no valid result; otherwise null
---   writes   vtq._result
+--   writes   vtq._result, vtq._step
 CREATE OR REPLACE FUNCTION vtq._store_result(queue text, msg_id bigint, result jsonb, error text)
 RETURNS void
 LANGUAGE plpgsql
@@ -269,6 +269,9 @@ BEGIN
     UPDATE vtq._writable_result AS r
     SET result = result, error = 'the message is done, but ' || error, state = CASE WHEN error IS NULL THEN 'done' ELSE 'invalid_result' END
     WHERE r.queue = queue AND r.msg_id = msg_id AND (result IS NOT NULL OR error IS NOT NULL);
+    IF FOUND THEN
+        PERFORM vtq._store_child_result(queue, msg_id, result, error);
+    END IF;
 END;
 $$;
 

@@ -43,11 +43,16 @@ BEGIN
         EXECUTE format($sql$
             SELECT m.msg_id, m.read_ct, m.vt, m.ready_at, m.enqueued_at, m.unique_until, m.debounce_until, m.arrives_at,
                 vtq._is_in_flight(m, $2) AS is_in_flight, vtq._deadline(m) <= $2 AS is_expired,
-                vtq._was_delivered(m) AS was_delivered, vtq._is_head(m) OR m.arrives_at <= $2 AS has_turn
+                vtq._was_delivered(m) AS was_delivered, vtq._is_head(m) OR m.arrives_at <= $2 AS has_turn,
+                vtq._step_run(m) AS run
             FROM vtq.%1$I AS m
             WHERE m.unique_key = $1 AND vtq._holds_key(m)
         $sql$, queue) INTO holder USING unique_key, at;
         msg_id := holder.msg_id;
+        -- A job that has been suspended is half done, so it keeps its key and its payload as if it were in flight.
+        IF (on_conflict = 'replace' OR holder.unique_until = 'started') AND NOT holder.is_in_flight AND holder.is_expired IS NOT TRUE THEN
+            holder.is_in_flight := vtq._last_parked_ct(queue, msg_id, holder.run) IS NOT NULL;
+        END IF;
         must_yield := holder.was_delivered AND (holder.unique_until = 'started' OR on_conflict = 'replace');
         is_available := msg_id IS NULL OR (must_yield OR holder.is_expired) AND NOT holder.is_in_flight;
         IF is_available THEN

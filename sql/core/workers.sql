@@ -466,7 +466,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._notify(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF (

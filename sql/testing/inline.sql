@@ -5,7 +5,7 @@
 
 -- vtq.inline_read: leases the next job of an application for 12 hours.
 --   queues       the queues of a manifest: an array of objects with a name, which may be a pattern, and kinds
---   skip_delays  if no job is ready, makes the earliest delayed or retrying job due
+--   skip_delays  if no job is ready, makes the earliest delayed or retrying job due, unless it waits for a step
 --   returns  an array of frames, empty if nothing can run: an outcome frame for each message that was dead-lettered
 --            without running, and then at most one job frame. Both have the key payload, and a job also has timeout
 --   writes   as vtq.read, vtq.sweep, vtq.defer and vtq.run_now
@@ -61,9 +61,9 @@ COMMENT ON FUNCTION vtq.inline_read(jsonb, boolean)
 
 -- vtq.inline_settle: records the outcome of a job that vtq.inline_read has returned.
 --   job      its frame, or at least its keys queue, msg_id, read_ct, wants_result and timeout
---   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout
+--   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout. A sleep is skipped
 --   returns  {"outcome", "error"}, as in an outcome frame
---   writes   as vtq.ack, vtq.fail, vtq.defer and vtq.dead_letter
+--   writes   as vtq.ack, vtq.fail, vtq.defer, vtq.suspend and vtq.dead_letter
 --   raises   VT001, VT004, 22023
 CREATE OR REPLACE FUNCTION vtq.inline_settle(job jsonb, result jsonb)
 RETURNS jsonb
@@ -100,10 +100,19 @@ BEGIN
         WHEN 'defer' THEN
             outcome := (vtq.defer(queue, id, lease, coalesce(wait, interval '30 seconds'), result ->> 'reason')).outcome;
             error := CASE WHEN outcome = 'dead' THEN '{"class": "expired", "message": "the job was deferred past its deadline"}' END;
+        WHEN 'suspend' THEN
+            result := result || jsonb_build_object('verb', 'suspend', 'msg_id', id, 'read_ct', lease)
+                || CASE WHEN result ->> 'kind' = 'sleep' THEN '{"timeout": 0}' ELSE '{}' END::jsonb;
+            SELECT s.outcome INTO outcome FROM vtq._suspend_many(queue, jsonb_build_array(result), NULL) AS s;
+            IF outcome = 'dead' THEN
+                SELECT jsonb_build_object('class', coalesce(a.error_class, 'expired'), 'message', coalesce(a.error_message, 'the job has passed its deadline'))
+                INTO error FROM vtq.attempts(vtq._current_name(queue), id) AS a WHERE a.read_ct = lease;
+            END IF;
         WHEN 'permanent', 'undecodable' THEN
+            PERFORM vtq._reopen_step(vtq._current_name(queue), id, lease, NULL, result ->> 'step') WHERE result ? 'step';
             outcome := vtq.dead_letter(queue, id, lease, CASE requested WHEN 'permanent' THEN 'permanent_failure' ELSE requested END, error);
         ELSE
-            RAISE EXCEPTION 'outcome % is not known: it must be done, retry, defer, permanent or undecodable', coalesce(result -> 'outcome', 'null')
+            RAISE EXCEPTION 'outcome % is not known: it must be done, retry, defer, suspend, permanent or undecodable', coalesce(result -> 'outcome', 'null')
                 USING ERRCODE = '22023';
     END CASE;
     IF outcome = 'stale' THEN
@@ -121,6 +130,37 @@ $$;
 
 COMMENT ON FUNCTION vtq.inline_settle(jsonb, jsonb)
     IS 'Records the outcome of a job that vtq.inline_read has returned, from a result frame of the worker protocol.';
+
+-- vtq.inline_step: answers a request for the steps of a job that vtq.inline_read has returned.
+--   job      its frame, or at least its keys queue, msg_id and read_ct
+--   request  a load, save or start frame
+--   returns  a reply frame without the key request. An error does not abort the transaction
+--   writes   as vtq.step_load, vtq.step_save and vtq.step_start
+CREATE OR REPLACE FUNCTION vtq.inline_step(job jsonb, request jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    steps text;
+BEGIN
+    steps := (vtq._answer_steps(
+        job ->> 'queue', ARRAY[(job ->> 'msg_id')::bigint], ARRAY[(job ->> 'read_ct')::integer], NULL,
+        ARRAY[request ->> 'type'], ARRAY[request ->> 'name'], ARRAY[coalesce(request ->> 'value', request ->> 'children')]
+    ))[1];
+    RETURN CASE
+        WHEN steps IS NULL THEN '{"type": "reply", "error": {"class": "lease_lost", "message": "this attempt no longer has its lease"}}'
+        ELSE jsonb_build_object('type', 'reply', 'steps', steps::jsonb)
+    END;
+EXCEPTION WHEN OTHERS THEN
+    RETURN jsonb_build_object('type', 'reply', 'error', jsonb_build_object(
+        'class', CASE WHEN SQLSTATE ~ '^(22|54)' THEN 'rejected' ELSE 'failed' END, 'message', SQLERRM
+    ));
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.inline_step(jsonb, jsonb)
+    IS 'Answers a request for the steps of a job that vtq.inline_read has returned, with a reply frame of the worker protocol.';
 
 -- vtq._inline_queues: the queues that have job kinds in a manifest, in the order of the manifest.
 --   queues   as in vtq.inline_read
@@ -202,10 +242,10 @@ AS $$
 BEGIN
     EXECUTE format($sql$
         SELECT m.msg_id, vtq._due_at(m) FROM vtq.%I AS m
-        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL
+        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND NOT vtq._is_suspended(m, $3, $1)
         ORDER BY 2, 1
         LIMIT 1
-    $sql$, queue) INTO msg_id, due_at USING clock_timestamp(), kinds;
+    $sql$, queue) INTO msg_id, due_at USING clock_timestamp(), kinds, queue;
 END;
 $$;
 

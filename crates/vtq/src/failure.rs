@@ -59,6 +59,8 @@ pub(crate) struct Report {
     is_deferral: bool,
     /// Replaces the message in logs, if the message quotes sensitive data.
     redacted: Option<String>,
+    /// The step that is reopened if this failure dead-letters the message.
+    pub(crate) step: Option<String>,
 }
 
 /// What should happen to the message after a failure.
@@ -95,6 +97,7 @@ impl Failure {
             disposition: Disposition::Retry(None),
             is_deferral: false,
             redacted: None,
+            step: None,
         }))
     }
 
@@ -184,6 +187,13 @@ impl Failure {
     /// Returns the error code. For a converted tokio-postgres or vtq error, it is the SQLSTATE.
     pub fn error_code(&self) -> Option<&str> {
         self.0.error.code.as_deref()
+    }
+
+    /// Names the step that has timed out or failed, so that a retry of the dead letter waits for it again.
+    #[doc(hidden)]
+    pub fn reopening(mut self, step: &str) -> Self {
+        self.0.step = Some(clean(step));
+        self
     }
 
     /// Sets the text to log in place of a message that quotes sensitive data.

@@ -171,7 +171,7 @@ impl Transaction {
     }
 }
 
-fn with_kind<J: Job>(options: &SendOptions) -> Cow<'_, SendOptions> {
+pub(crate) fn with_kind<J: Job>(options: &SendOptions) -> Cow<'_, SendOptions> {
     J::KIND.map_or(Cow::Borrowed(options), |kind| Cow::Owned(options.clone().header(KIND_HEADER, kind)))
 }
 

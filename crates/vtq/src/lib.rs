@@ -10,6 +10,7 @@
 //! | Workers, closure handlers and batch handlers | [`worker`] |
 //! | Errors and retries | [`Failure`], [`Backoff`] |
 //! | Running a job when a set of jobs is done | [`batch`] |
+//! | Jobs that resume, sleep, and wait for signals or children | [`steps`] |
 //! | Waiting for a result; progress | [`results`] |
 //! | Recurring messages | [`schedule`] |
 //! | Publish and subscribe | [`topic`] |
@@ -38,6 +39,7 @@ mod shards;
 #[doc(hidden)]
 pub mod signals;
 mod sql;
+pub mod steps;
 pub mod testing;
 pub mod topic;
 mod trace;

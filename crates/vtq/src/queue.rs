@@ -7,6 +7,7 @@ pub(crate) mod read;
 pub(crate) mod result;
 pub(crate) mod send;
 pub(crate) mod settle;
+pub(crate) mod step;
 
 use std::slice::from_ref;
 use std::time::Duration;

@@ -184,6 +184,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: "true",
         oldest_revision: 1,
     },
+    Migration {
+        version: 12,
+        name: "add_steps",
+        files: files!("schema/vtq._step"),
+        is_there: "true",
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -300,6 +307,11 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "schedules/fire",
     "schedules/list",
     "schedules/plan",
+    "steps/children",
+    "steps/follow",
+    "steps/values",
+    "steps/waits",
+    "steps/worker",
     "testing/inline",
     "topics/publish",
     "topics/subscribe",
@@ -444,6 +456,8 @@ pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";
 pub(crate) const FAIL: &str = "SELECT outcome, vt FROM vtq.fail($1, $2, $3, $4, $5)";
 pub(crate) const FAIL_MANY: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_many($1, $2, false, $3) ORDER BY place";
+pub(crate) const SUSPEND_MANY: &str =
+    "SELECT outcome, vt, refusal_code, refusal FROM vtq._suspend_many($1, $2, $3) ORDER BY place";
 pub(crate) const FAIL_CULPRIT: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
 pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";

@@ -78,6 +78,7 @@ use crate::job::Job;
 use crate::message::Message;
 use crate::message::payload;
 use crate::name::QueueName;
+use crate::queue::step::Stored;
 use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::RawJson;
@@ -132,6 +133,16 @@ impl Delivery {
     /// Sets the headers.
     pub fn headers(mut self, headers: &Map<String, Value>) -> Self {
         self.message.headers = Some(to_raw_value(headers).expect("an object is JSON"));
+        self
+    }
+
+    /// Supplies a finished [step](crate::steps): a checkpoint, a signal, or the results of children.
+    ///
+    /// # Panics
+    /// If the value cannot be serialized to JSON.
+    pub fn step(self, name: &str, value: &(impl Serialize + ?Sized)) -> Self {
+        let value = serde_json::to_string(value).expect("the value can be written as JSON");
+        self.context().steps(|steps| steps.known.insert(name.to_owned(), Stored::done(None, value)));
         self
     }
 

@@ -226,6 +226,7 @@ async fn second_migration_changes_nothing() {
         "record_key_history",
         "record_stuck_handlers",
         "observe_jobs",
+        "add_steps",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 11] = [
+const ALL: [(i32, &str); 12] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -40,6 +40,7 @@ const ALL: [(i32, &str); 11] = [
     (9, "record_key_history"),
     (10, "record_stuck_handlers"),
     (11, "observe_jobs"),
+    (12, "add_steps"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -94,6 +95,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_result",
         "_schedule",
         "_sleeper",
+        "_step",
         "_subscription",
         "_taken",
         "_tick",

@@ -28,6 +28,7 @@ mod schedules;
 mod shutdown;
 mod signal;
 mod stats;
+mod steps;
 mod stuck;
 mod trace;
 mod transaction;

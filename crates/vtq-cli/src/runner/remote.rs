@@ -8,6 +8,7 @@
 //! | `outcome.rs` | tells the application what was recorded |
 //! | `process.rs` | tracks the calls of one process, and decides which are stuck |
 //! | `parent.rs`, `children.rs` | read from the processes, and handle their end |
+//! | `steps.rs` | answers the requests for steps |
 //! | `outbox.rs` | passes the log to the application |
 
 pub(crate) mod children;
@@ -21,6 +22,7 @@ mod pool;
 mod process;
 mod reports;
 mod socket;
+mod steps;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -240,6 +242,11 @@ impl Remote {
                     {
                         progress.report(context);
                     }
+                }
+                ("load" | "save" | "start", Some(id)) => {
+                    let request =
+                        frame.request.context("protocol error: a request for steps has no number")?;
+                    steps::answer(line, request, process.job(id).cloned(), process.writer.clone());
                 }
                 ("stop", _) => has_stop = true,
                 // A newer package may send optional frames.

@@ -29,6 +29,8 @@ pub enum Purpose {
     Batch,
     /// Verify named tokens and keep the audit log, as `vtq serve` does. It covers all queues, and no messages.
     Serve,
+    /// Send [signals](crate::steps) to the queue's messages. Workers and operators can already do so.
+    Signal,
 }
 
 impl Purpose {
@@ -43,6 +45,7 @@ impl Purpose {
             Self::Read => "read",
             Self::Batch => "batch",
             Self::Serve => "serve",
+            Self::Signal => "signal",
         }
     }
 }

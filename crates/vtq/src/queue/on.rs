@@ -33,6 +33,7 @@ use crate::queue::read::{self, ReadOptions};
 use crate::queue::result;
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
 use crate::queue::settle::{self, Fate, Settled};
+use crate::queue::step::{self, SignalOutcome};
 
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 pub use self::sqlx::{QueueOnSqlx, SqlxConnection};
@@ -167,6 +168,16 @@ impl<C: GenericClient> QueueOn<'_, C> {
     /// As [`Queue::run_now`].
     pub async fn run_now(&self, id: MessageId) -> Result<bool> {
         bulk::run_now(self.client, self.name, id).await
+    }
+
+    /// As [`Queue::signal`]. Until the transaction ends, no outcome can be recorded for the job.
+    pub async fn signal(
+        &self,
+        id: MessageId,
+        name: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<SignalOutcome> {
+        step::signal(self.client, self.name, id, name, value).await
     }
 
     /// As [`Queue::redrive`].

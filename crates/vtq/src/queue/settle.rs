@@ -11,6 +11,7 @@ use crate::failure::{Disposition, Failure, Reason, Record, clean};
 use crate::message::payload;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
+use crate::queue::step::Suspension;
 use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::{Param, Params};
@@ -222,8 +223,9 @@ pub(crate) async fn defer_batch<C: Caller>(
 #[serde(tag = "verb", rename_all = "snake_case")]
 pub(crate) enum Settlement<'a> {
     Fail { error: &'a Record, wait: Option<f64> },
-    DeadLetter { error: &'a Record, reason: &'static str },
+    DeadLetter { error: &'a Record, reason: &'static str, step: Option<&'a str> },
     Defer { wait: f64, reason: Option<String> },
+    Suspend(&'a Suspension),
 }
 
 impl<'a> Settlement<'a> {
@@ -231,8 +233,14 @@ impl<'a> Settlement<'a> {
         let error = &failure.0.error;
         match failure.0.disposition {
             Disposition::Retry(wait) => Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64) },
-            Disposition::DeadLetter(reason) => Self::DeadLetter { error, reason: reason.as_str() },
+            Disposition::DeadLetter(reason) => {
+                Self::DeadLetter { error, reason: reason.as_str(), step: failure.0.step.as_deref() }
+            }
         }
+    }
+
+    pub(crate) fn names_step(&self) -> bool {
+        matches!(self, Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. })
     }
 
     pub(crate) fn defer(delay: Duration, reason: Option<&str>) -> Self {
@@ -250,14 +258,23 @@ pub(crate) struct Answer {
 }
 
 /// Records a separate outcome for each delivery, and returns the results in order. Returns none if the batch must be
-/// split; see `vtq._fail_many`.
+/// split; see `vtq._fail_many`. Either all of them or none must name a step.
 pub(crate) async fn fail_many<'a, C: Caller>(
     client: &C,
     queue: &QueueName,
     deliveries: impl Iterator<Item = (Lease, &'a Settlement<'a>)>,
     holder: i32,
 ) -> Result<Vec<Answer>> {
-    fail_with(sql::FAIL_MANY, client, queue, deliveries, holder).await
+    let deliveries: Vec<_> = deliveries.collect();
+    let has_steps = deliveries.first().is_some_and(|(_, settlement)| settlement.names_step());
+    fail_with(
+        if has_steps { sql::SUSPEND_MANY } else { sql::FAIL_MANY },
+        client,
+        queue,
+        deliveries.into_iter(),
+        holder,
+    )
+    .await
 }
 
 /// Records the failure of a message that has ended its handler process; see `vtq._fail_culprit`.

@@ -44,6 +44,8 @@ pub use handler::middleware::Next;
 pub use handler::outcome::{IntoOutcome, Outcome};
 #[doc(hidden)]
 pub use handler::remote::Location;
+#[doc(hidden)]
+pub use handler::steps::{CHILD_FAILED, StepRefusal, TIMED_OUT};
 pub use handler::transaction::Transaction;
 pub(crate) use handler::typed;
 pub use handler::{Handler, handler_fn, json};

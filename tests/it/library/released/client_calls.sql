@@ -3,6 +3,7 @@
 SELECT * FROM vtq._ack_results(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer, NULL::text[], NULL::text[]);
 SELECT * FROM vtq._admit_arrivals(NULL::text);
 SELECT * FROM vtq._announce_sleep(NULL::text[], NULL::text, NULL::interval);
+SELECT * FROM vtq._answer_steps(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer, NULL::text[], NULL::text[], NULL::text[]);
 SELECT * FROM vtq._as_worker(NULL::integer, NULL::text);
 SELECT * FROM vtq._audit_actors(NULL::bigint[]);
 SELECT * FROM vtq._audit_complete(NULL::jsonb, NULL::jsonb);
@@ -14,6 +15,7 @@ SELECT * FROM vtq._check_backoff(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._check_joining(NULL::integer);
 SELECT * FROM vtq._copy_queues(NULL::jsonb);
 SELECT * FROM vtq._defaults();
+SELECT * FROM vtq._drop_steps(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._drop_unused_functions(NULL::text[], NULL::text[], NULL::boolean);
 SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
@@ -58,6 +60,7 @@ SELECT overdue_ct, after_ready_at FROM vtq._overdue(NULL::text, NULL::interval, 
 SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
+SELECT place, outcome, vt, refusal_code, refusal FROM vtq._suspend_many(NULL::text, NULL::jsonb, NULL::integer);
 SELECT queue, is_permitted FROM vtq._queues_for_worker(NULL::text[]);
 SELECT queue, relation, index, statement FROM vtq._table_changes();
 SELECT queue, visibility_timeout, priorities, worker_no, worker_ct, is_capped FROM vtq._worker_heartbeat(NULL::text, NULL::text, NULL::integer, NULL::text, NULL::text[], NULL::interval, NULL::integer, NULL::text);

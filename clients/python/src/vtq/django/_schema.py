@@ -15,7 +15,7 @@ _QUEUE_TABLES = ("{}", "{}_dlq", "{}_archive", "{}_attempts", "_{}_removed")
 # The rows of these tables belong to messages. Queues, schedules, subscriptions and tokens are configuration.
 _SHARED_TABLES = (
     *("_result", "_taken", "_rate", "_low_water", "_paced_redrive", "_dead_letter_count"),
-    *("_follow_up", "_batch_count", "_batch", "_idempotency_key"),
+    *("_follow_up", "_batch_count", "_batch", "_idempotency_key", "_step"),
 )
 
 

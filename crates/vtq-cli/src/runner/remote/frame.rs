@@ -75,6 +75,7 @@ pub(super) struct Inbound<'a> {
     #[serde(borrow)]
     pub(super) r#type: Cow<'a, str>,
     pub(super) id: Option<u64>,
+    pub(super) request: Option<u64>,
     #[serde(default, rename = "on")]
     pub(super) runs_on: RunsOn,
 }

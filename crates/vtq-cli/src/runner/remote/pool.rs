@@ -12,7 +12,7 @@ use vtq::{Context, Failure, Message};
 use super::frame::{Limit, Outbound};
 use super::outcome::{Attempt, Origin};
 use super::process::{Call, End, Link, Reply};
-use super::{Remote, Sent};
+use super::{Remote, Sent, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
 use crate::runner::reply;
@@ -177,9 +177,14 @@ impl Pool {
     ) -> RunResult {
         reply::set_result(line, context);
         let mut ended = reply::outcome(line, attempt.msg_id, self.defer).unwrap_or_else(|why| {
-            RunResult::failed("InvalidResult", Failure::new(why).class("InvalidResult"))
+            steps::suspension(line, context).unwrap_or_else(|| {
+                RunResult::failed("InvalidResult", Failure::new(why).class("InvalidResult"))
+            })
         });
-        if let Outcome::Failed(failure) = &ended.outcome {
+        if let Outcome::Failed(failure) = &mut ended.outcome {
+            if failure.is_permanent() {
+                *failure = steps::with_step(failure.clone(), line);
+            }
             if let Some(cause) = context.cancelled() {
                 ended = RunResult::cancelled(cause, &reply::error_text(line));
             } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id, context).await {

@@ -30,6 +30,17 @@ impl Described {
     }
 }
 
+/// Returns an array of descriptions that need no defaults.
+pub(crate) fn standalone(queue: &QueueName, messages: &[Outgoing], options: &SendOptions) -> Result<String> {
+    let (headers, defaults) = (Headers::of(options)?, payload::encode("options", &defaults(queue, options))?);
+    // Of two equal keys, the later one counts.
+    let describe = |message| {
+        let array = parts(std::slice::from_ref(message), &headers, usize::MAX).concat();
+        format!("{},{}", &defaults[..defaults.len() - 1], &array[2..array.len() - 1])
+    };
+    Ok(format!("[{}]", messages.iter().map(describe).collect::<Vec<_>>().join(",")))
+}
+
 fn parts(messages: &[Outgoing], headers: &Headers, max_bytes: usize) -> Vec<String> {
     let (mut parts, mut part) = (Vec::new(), String::from("["));
     for message in messages {

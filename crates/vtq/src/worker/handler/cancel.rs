@@ -1,12 +1,14 @@
 //! The signal that asks a handler to stop early.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, OnceCell, oneshot, watch};
 
 use crate::queue::result::{HandlerResult, ProgressReport};
+use crate::queue::step::{Stored, Suspension};
 use crate::worker::ending::Ending;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
@@ -61,8 +63,22 @@ pub(crate) struct Output {
     pub(crate) result: Option<Box<HandlerResult>>,
     pub(crate) progress: Option<Box<ProgressReport>>,
     pub(crate) blame: Option<Blame>,
+    /// `None` until the handler uses a step.
+    pub(crate) steps: Option<Box<StepState>>,
     /// Receives the outcome once the database has recorded it.
     pub(crate) on_recorded: Option<oneshot::Sender<(Ending, Outcome)>>,
+}
+
+/// What an attempt knows about its steps.
+#[derive(Debug, Default)]
+pub(crate) struct StepState {
+    pub(crate) known: HashMap<String, Stored>,
+    pub(crate) loaded: Arc<OnceCell<()>>,
+    /// The names that the handler has used, each with whether that was in a wait.
+    pub(crate) used: HashSet<(String, bool)>,
+    /// The number of steps that are not saved yet.
+    pub(crate) running: watch::Sender<usize>,
+    pub(crate) suspension: Option<Suspension>,
 }
 
 impl Cancel {

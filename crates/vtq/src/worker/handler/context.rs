@@ -9,6 +9,7 @@ use crate::message::{Lease, Message};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::worker::handler::cancel::{Cancel, CancelCause};
+use crate::worker::handler::step_requests::StepRequests;
 
 /// Information about an attempt, passed to the handler with its message.
 #[derive(Debug, Clone)]
@@ -32,6 +33,7 @@ pub(crate) struct Run {
     pub(crate) worker: i32,
     /// The number of the message's shard, or 0 without shards.
     pub(crate) shard: usize,
+    pub(crate) step_requests: StepRequests,
 }
 
 impl Context {

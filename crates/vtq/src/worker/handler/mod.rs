@@ -8,6 +8,8 @@ pub(crate) mod kind;
 pub(crate) mod middleware;
 pub(crate) mod outcome;
 pub(crate) mod remote;
+pub(crate) mod step_requests;
+pub(crate) mod steps;
 pub(crate) mod transaction;
 
 use std::fmt;

@@ -9,7 +9,7 @@ use crate::client::HandlerClient;
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::Lease;
 use crate::name::QueueName;
-use crate::queue::{result, settle};
+use crate::queue::{result, settle, step};
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
 
@@ -114,6 +114,16 @@ impl Transaction {
     /// committed in that case.
     pub async fn commit(mut self) -> Result<()> {
         self.end().await
+    }
+
+    /// Saves a checkpoint and commits. Returns its stored value, or `None` after rolling back for a stale lease.
+    pub(super) async fn commit_step(mut self, name: &str, value: &str) -> Result<Option<String>> {
+        let stored =
+            step::save(&self.client().caller(), &self.queue, self.lease, (name, value), self.worker).await?;
+        if stored.is_some() {
+            self.end().await?;
+        }
+        Ok(stored)
     }
 
     fn client(&self) -> &HandlerClient {

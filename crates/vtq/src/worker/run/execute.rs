@@ -61,6 +61,7 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
             vtq: shared.vtq.clone(),
             worker: shared.holder(),
             shard: shared.shard.as_ref().map_or(0, |shard| shard.position),
+            step_requests: shared.step_requests.clone(),
         }),
     };
     let handler = &shared.capsules[capsule].handler;
@@ -78,6 +79,13 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         }
         Err(panic) => Returned::Panic(panic),
     };
+    let steps = cancel.output().steps.as_ref().map(|steps| steps.suspension.clone());
+    let (has_steps, suspension) = (steps.is_some(), steps.flatten().map(Box::new));
+    // A suspension takes effect even if the handler has caught it.
+    let returned = match returned {
+        Returned::Outcome(_) if suspension.is_some() => Returned::Outcome(Outcome::defer(Duration::ZERO)),
+        other => other,
+    };
     let outcome = match returned {
         // Another job has kept it from finishing, so its timeout does not count.
         Returned::Outcome(released @ Outcome::Released { .. }) if !is_local && !cancel.is_stuck() => released,
@@ -89,7 +97,13 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     let result = wants_result.then(|| cancel.output().result.take().unwrap_or_default());
     let blame = if is_local { None } else { cancel.output().blame };
     let ran = cancel.started_at().map_or(Duration::ZERO, |at| at.elapsed());
-    shared.report_run(Ended { result, blame, ..Ended::new(queue, lease, attempt, ran, outcome) });
+    shared.report_run(Ended {
+        result,
+        blame,
+        has_steps,
+        suspension,
+        ..Ended::new(queue, lease, attempt, ran, outcome)
+    });
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {

@@ -8,6 +8,7 @@ use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ack_results};
 use crate::queue::settle::{self, Answer, Settlement};
+use crate::queue::step;
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Blame;
@@ -25,6 +26,9 @@ pub(super) const BATCH: usize = 1000;
 const FAILURES: usize = 250;
 /// The maximum number of results in one statement. Each can have 1 MiB.
 const RESULTS: usize = 64;
+/// The limit of `vtq._suspend_many`.
+const SUSPENSIONS: usize = 32;
+const WITHOUT_FLUSH: &str = "; SET LOCAL synchronous_commit = off";
 
 /// Records outcomes of one queue.
 pub(super) struct Recorder<'a> {
@@ -46,7 +50,7 @@ impl<'a> Recorder<'a> {
         let Sorted { settled, done, with_result, released, late, failed, culprits } =
             Sorted::new(outcomes, &self.shared.deliveries());
         let (client, name, holder) = (self.client, self.name, Some(self.shared.holder()));
-        finish(self.shared, &settled);
+        self.conclude(settled).await?;
         for batch in done.chunks(BATCH) {
             let held = settle::ack(client, name, &leases(batch), holder).await?;
             self.conclude(self.endings(batch, &held, Ending::Done)).await?;
@@ -70,8 +74,10 @@ impl<'a> Recorder<'a> {
             settle::late(client, name, &late).await?;
         }
         let mut refusals = Vec::new();
-        let mut batches: Vec<_> = failed.chunks(FAILURES).rev().collect();
         breaker::on_failures(self.shared, self.queue, failed.iter().map(|(ended, _)| *ended));
+        let (on_steps, failed): (Vec<_>, Vec<_>) =
+            failed.into_iter().partition(|(_, settlement)| settlement.names_step());
+        let mut batches: Vec<_> = failed.chunks(FAILURES).chain(on_steps.chunks(SUSPENSIONS)).rev().collect();
         while let Some(batch) = batches.pop() {
             let deliveries = batch.iter().map(|(ended, settlement)| (ended.lease, settlement));
             let answers = settle::fail_many(client, name, deliveries, self.shared.holder()).await?;
@@ -144,6 +150,12 @@ impl<'a> Recorder<'a> {
             }
         }
         finish(self.shared, &batch);
+        let with_steps = batch.iter().filter(|one| one.ending == Ending::Done && one.ended.has_steps);
+        let ids: Vec<MessageId> = with_steps.map(|one| one.ended.lease.id).collect();
+        if !ids.is_empty() {
+            // The outcomes are recorded, and maintenance deletes whatever this leaves.
+            let _ = step::drop_steps(&self.client.with(WITHOUT_FLUSH), self.name, &ids).await;
+        }
         Ok(())
     }
 }
@@ -185,7 +197,10 @@ impl<'a> Sorted<'a> {
                 }
                 Outcome::Failed(failure) => sorted.failed.push((ended, Settlement::of_failure(failure))),
                 Outcome::Deferred { delay, reason } => {
-                    sorted.failed.push((ended, Settlement::defer(*delay, reason.as_deref())))
+                    let deferral = || Settlement::defer(*delay, reason.as_deref());
+                    sorted
+                        .failed
+                        .push((ended, ended.suspension.as_deref().map_or_else(deferral, Settlement::Suspend)))
                 }
             }
         }

@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::message::Lease;
 use crate::queue::result::HandlerResult;
+use crate::queue::step::Suspension;
 use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::outcome::Outcome;
 
@@ -39,10 +40,24 @@ pub(crate) struct Ended {
     pub(crate) is_late: bool,
     /// Its part in the end of its handler process, if that has ended.
     pub(crate) blame: Option<Blame>,
+    pub(crate) has_steps: bool,
+    /// Replaces the delay of a deferral.
+    pub(crate) suspension: Option<Box<Suspension>>,
 }
 
 impl Ended {
     pub(crate) fn new(queue: usize, lease: Lease, attempt: i32, ran: Duration, outcome: Outcome) -> Self {
-        Self { queue, lease, attempt, ran, outcome, result: None, is_late: false, blame: None }
+        Self {
+            queue,
+            lease,
+            attempt,
+            ran,
+            outcome,
+            result: None,
+            is_late: false,
+            blame: None,
+            has_steps: false,
+            suspension: None,
+        }
     }
 }

@@ -12,6 +12,7 @@ use crate::client::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
+use crate::worker::handler::step_requests::StepRequests;
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
@@ -50,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) stuck_reason: Arc<OnceLock<String>>,
     /// The channel to the settler.
     pub(crate) reports: mpsc::UnboundedSender<Report>,
+    pub(crate) step_requests: StepRequests,
     /// Wakes the fetcher.
     pub(crate) wake: Wake,
     /// Wakes the scheduler: a schedule was added or resumed.
@@ -136,6 +138,7 @@ impl Shared {
             capsules: slots,
             handlers,
             reports,
+            step_requests: StepRequests::default(),
             wake: Wake::default(),
             schedules_changed: Notify::new(),
             stop,

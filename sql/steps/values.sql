@@ -1,0 +1,292 @@
+-- Reading and saving steps. A step is a named value that belongs to a message, and is written once.
+--
+--   kind        written by                       value
+--   checkpoint  the handler                      what it has saved
+--   sleep       the database clock               null
+--   signal      any transaction                  what it has sent
+--   children    the finisher of their batch      their results, in order
+--   any         the next load after one ends     the name of the first of several steps to end
+--
+-- Only the lease decides what runs. Sends, reads and acknowledgements never touch a step.
+
+-- vtq.steps: the steps of a queued message or a dead letter, oldest first.
+--   queue, msg_id   the message
+--   returns  kind: checkpoint, sleep, signal, children or any · state: open, done, timed_out or failed · error: why it has
+--            timed out or failed · due_at: its timeout, or the end of a sleep · is_waiting: whether the message is suspended
+--            until this step ends · batch_id: of its children
+--   index    primary keys
+--   raises   VT001
+CREATE OR REPLACE FUNCTION vtq.steps(queue text, msg_id bigint)
+RETURNS TABLE (
+    name text,
+    kind text,
+    state text,
+    value jsonb,
+    error text,
+    created_at timestamptz,
+    ended_at timestamptz,
+    due_at timestamptz,
+    is_waiting boolean,
+    batch_id bigint
+)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    PERFORM vtq._check_dlq(queue);
+    RETURN QUERY EXECUTE format($sql$
+        SELECT s.name, s.kind, s.state, CASE WHEN s.state = 'done' THEN s.value END, s.error, s.created_at, s.ended_at, s.due_at,
+            (s.state = 'open' AND s.parked_ct = m.suspended_ct) IS TRUE, s.batch_id
+        FROM (
+            SELECT vtq._step_run(q), CASE WHEN NOT vtq._is_leased(q) THEN q.read_ct END FROM vtq.%I AS q WHERE q.msg_id = $2
+            UNION ALL
+            SELECT vtq._step_run(d), NULL FROM vtq.%I AS d WHERE d.msg_id = $2
+            LIMIT 1
+        ) AS m (run, suspended_ct)
+        JOIN vtq._readable_step AS s ON s.queue = $1 AND s.msg_id = $2 AND s.run = m.run
+        ORDER BY s.created_at, s.name
+    $sql$, queue, queue || '_dlq') USING queue, msg_id;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.steps(text, bigint) IS 'Lists the steps of a queued message or a dead letter, oldest first.';
+
+-- vtq.step_load: ends the steps of a leased message that are due, and returns all its steps.
+--   queue, msg_id, read_ct   the lease
+--   holder   as in vtq.ack
+--   returns  an object with a key for each step, and its kind, state, value and error as in vtq.steps; null if the lease is stale
+--   writes   vtq._step
+--   index    primary keys
+--   raises   VT001, 22023
+CREATE OR REPLACE FUNCTION vtq.step_load(queue text, msg_id bigint, read_ct integer, holder integer DEFAULT NULL)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    run bigint;
+BEGIN
+    queue := vtq._current_name(queue);
+    run := vtq._lock_for_step(queue, msg_id, read_ct, holder);
+    RETURN CASE WHEN run IS NOT NULL THEN vtq._load_steps(queue, msg_id, run) END;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.step_load(text, bigint, integer, integer)
+    IS 'Returns the steps of a leased message as a JSON object, after ending those that are due. Returns null if the lease is stale.';
+
+-- vtq.step_save: saves a checkpoint of a leased message. The first write wins.
+--   queue, msg_id, read_ct   the lease
+--   name     1 to 200 characters
+--   value    any JSON. A message can have 1000 steps, with 8 MiB of values
+--   holder   as in vtq.ack
+--   returns  outcome: saved · duplicate, an earlier call has saved this step · stale, the lease is not valid. After duplicate
+--            and stale, roll back the writes that belong to the step · stored: the value of the step
+--   writes   vtq._step
+--   index    primary keys
+--   raises   VT001, 22023
+CREATE OR REPLACE FUNCTION vtq.step_save(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    name text,
+    value jsonb DEFAULT NULL,
+    holder integer DEFAULT NULL,
+    OUT outcome text,
+    OUT stored jsonb
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    run bigint;
+BEGIN
+    queue := vtq._current_name(queue);
+    run := vtq._lock_for_step(queue, msg_id, read_ct, holder);
+    IF run IS NULL THEN
+        outcome := 'stale';
+        RETURN;
+    END IF;
+    value := coalesce(value, 'null');
+    stored := vtq._save_step(queue, msg_id, run, name, value);
+    outcome := CASE WHEN stored IS NULL THEN 'saved' ELSE 'duplicate' END;
+    stored := coalesce(stored, value);
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.step_save(text, bigint, integer, text, jsonb, integer)
+    IS 'Saves a checkpoint of a leased message. The outcome is `saved`, `duplicate` or `stale`.';
+
+-- vtq._step_run: the value of vtq._step.run for a queued message or a dead letter m.
+-- An ID is issued again after a TRUNCATE or a restore, and a new message must not inherit steps. A retry from the start sets
+-- the header, so that undoing the retry restores the earlier steps.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._step_run(m anyelement)
+RETURNS bigint LANGUAGE sql STABLE PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN m.headers ->> 'vtq_restarted' ~ '^[1-9][0-9]{0,17}$' THEN (m.headers ->> 'vtq_restarted')::bigint
+        ELSE vtq._position_at(m.enqueued_at)
+    END
+$$;
+
+-- vtq._lock_for_step: checks a lease, and keeps the message from being moved until the transaction ends.
+--   returns  its vtq._step_run; null if the lease is stale
+--   raises   VT001, 22023
+-- This lock does not conflict with vtq.extend.
+CREATE OR REPLACE FUNCTION vtq._lock_for_step(queue text, msg_id bigint, read_ct integer, holder integer)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    run bigint;
+BEGIN
+    PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
+    EXECUTE format(
+        'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3) FOR KEY SHARE', queue
+    ) INTO run USING msg_id, read_ct, holder;
+    RETURN run;
+END;
+$$;
+
+-- vtq._load_steps: the work of vtq.step_load.
+-- A step that an open transaction is writing does not time out.
+CREATE OR REPLACE FUNCTION vtq._load_steps(queue text, msg_id bigint, run bigint)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    at timestamptz := clock_timestamp();
+    open record;
+    winner text;
+    steps jsonb;
+    has_open boolean;
+BEGIN
+    FOR pass IN 1..2 LOOP
+        SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)), '{}'),
+            bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind = 'any'))
+        INTO steps, has_open
+        FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
+        EXIT WHEN pass = 2 OR has_open IS NOT TRUE;
+        FOR open IN
+            SELECT s.name, s.kind, s.among, s.due_at FROM vtq._writable_step AS s
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open' AND (s.due_at <= at OR s.kind = 'any')
+            ORDER BY s.kind = 'any'
+            FOR UPDATE SKIP LOCKED
+        LOOP
+            SELECT s.name INTO winner FROM vtq._readable_step AS s
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (open.among) AND s.state <> 'open'
+            ORDER BY s.ended_at, s.name
+            LIMIT 1;
+            UPDATE vtq._writable_step AS s
+            SET ended_at = at, value = to_jsonb(winner),
+                state = CASE WHEN winner IS NOT NULL OR open.kind = 'sleep' THEN 'done' ELSE 'timed_out' END,
+                error = CASE WHEN winner IS NULL AND open.kind <> 'sleep' THEN 'it timed out' END
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = open.name AND (winner IS NOT NULL OR open.due_at <= at);
+        END LOOP;
+    END LOOP;
+    RETURN steps;
+END;
+$$;
+
+-- vtq._step_json: a step as vtq.step_load returns it.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._step_json(kind text, state text, value jsonb, error text)
+RETURNS jsonb LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT jsonb_build_object('kind', kind, 'state', state, 'value', CASE WHEN state = 'done' THEN value END, 'error', error) $$;
+
+-- vtq._save_step: the work of vtq.step_save.
+--   returns  null, or the value that an earlier call has saved
+--   raises   22023
+CREATE OR REPLACE FUNCTION vtq._save_step(queue text, msg_id bigint, run bigint, name text, value jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    size integer := octet_length(value::text);
+BEGIN
+    WHILE vtq._check_step(queue, msg_id, run, name, 'checkpoint', size) IS NULL LOOP
+        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+        VALUES (queue, msg_id, run, name, 'checkpoint', 'done', value, size, clock_timestamp())
+        ON CONFLICT DO NOTHING;
+        IF FOUND THEN
+            RETURN NULL;
+        END IF;
+    END LOOP;
+    RETURN (SELECT s.value FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name);
+END;
+$$;
+
+-- vtq._check_step: checks that a message can have a step, within its limits.
+--   bytes    the length of the value that is about to be written
+--   returns  the state of the step; null if it does not exist
+--   raises   22023
+CREATE OR REPLACE FUNCTION vtq._check_step(queue text, msg_id bigint, run bigint, name text, kind text, bytes bigint)
+RETURNS text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    known record;
+BEGIN
+    IF length(name) BETWEEN 1 AND 200 IS NOT TRUE THEN
+        RAISE EXCEPTION 'the name of a step %, but must have 1 to 200 characters', coalesce('has ' || length(name) || ' characters', 'is null')
+            USING ERRCODE = '22023';
+    END IF;
+    SELECT count(*) AS step_ct, coalesce(sum(s.bytes), 0) + bytes AS bytes,
+        min(s.kind) FILTER (WHERE s.name = name) AS kind, min(s.state) FILTER (WHERE s.name = name) AS state
+    INTO known
+    FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
+    IF known.kind <> kind THEN
+        RAISE EXCEPTION 'step "%" of message %/% has the kind %, so it cannot be used as the kind %', name, queue, msg_id, known.kind, kind
+            USING ERRCODE = '22023', HINT = 'Give each step of a job a different name.';
+    ELSIF known.state IS NULL AND known.step_ct >= 1000 THEN
+        RAISE EXCEPTION 'step "%" is not allowed: message %/% already has the maximum of 1000 steps', name, queue, msg_id
+            USING ERRCODE = '22023', HINT = 'Divide the work among child jobs.';
+    ELSIF coalesce(known.state, 'open') = 'open' AND known.bytes > vtq._max_step_bytes() THEN
+        RAISE EXCEPTION 'step "%" is not allowed: the steps of message %/% would have % bytes, but the limit is %',
+            name, queue, msg_id, known.bytes, vtq._max_step_bytes()
+            USING ERRCODE = '22023', HINT = 'Store the data elsewhere, and save a reference to it.';
+    END IF;
+    RETURN known.state;
+END;
+$$;
+
+-- vtq._may_have_steps: whether an operation on messages has to look for their steps.
+-- A role whose privileges were granted by hand may lack the views. It keeps working in a database that has never had a step.
+CREATE OR REPLACE FUNCTION vtq._may_have_steps()
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (pg_relation_size(to_regclass('vtq._step')) > 0) IS TRUE;
+END;
+$$;
+
+-- vtq._max_step_bytes: the limit for the values of one message's steps.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._max_step_bytes()
+RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT 8 * 1024 * 1024 $$;

@@ -1,0 +1,355 @@
+-- Suspending a message until one of its steps ends, and the signals that end a step.
+--
+-- A signal is never lost to a race. It locks the message FOR KEY SHARE, and a suspension or a move locks it FOR UPDATE, so
+-- the second sees what the first has done. A signal and a suspension also write the same step, so a transaction with an old
+-- snapshot fails with 40001.
+
+-- vtq.signal: sends a named value to a queued message or a dead letter, and resumes the message if it waits for that name.
+--   queue, msg_id   the message. A rename is followed, and so is a move if the message had a step before it
+--   name     1 to 200 characters
+--   value    any JSON; default null
+--   returns  stored · duplicate: the message already has this signal, which keeps its first value · too_late: the handler
+--            has seen the wait time out · unknown: there is no such message, or it is completed
+--   writes   vtq._step, vtq.<queue>; wakes sleeping workers
+--   index    primary keys, _step_moved
+--   raises   VT001, VT004, 22023
+-- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
+CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
+RETURNS text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    size integer := octet_length(coalesce(value, 'null')::text);
+    addresses text[] := ARRAY[queue || '/' || msg_id];
+    run bigint;
+    state text;
+    parked_ct integer;
+BEGIN
+    queue := vtq._lock_current_name(queue);
+    IF msg_id IS NULL THEN
+        RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
+    END IF;
+    addresses := addresses || (queue || '/' || msg_id);
+    run := vtq._lock_step_owner(queue, msg_id);
+    WHILE run IS NULL LOOP
+        SELECT s.queue, s.msg_id INTO queue, msg_id FROM vtq._readable_step AS s
+        WHERE s.moved_from = ANY (addresses) AND (s.queue, s.msg_id) <> (queue, msg_id)
+        LIMIT 1;
+        IF NOT FOUND THEN
+            PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
+            RETURN 'unknown';
+        END IF;
+        run := vtq._lock_step_owner(queue, msg_id);
+        -- A message that has moved again has taken these steps along.
+        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = ANY (addresses)) THEN
+            RETURN 'unknown';
+        END IF;
+    END LOOP;
+    LOOP
+        state := vtq._check_step(queue, msg_id, run, name, 'signal', size);
+        IF state <> 'open' THEN
+            RETURN CASE state WHEN 'done' THEN 'duplicate' ELSE 'too_late' END;
+        ELSIF state IS NULL THEN
+            INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+            VALUES (queue, msg_id, run, name, 'signal', 'done', coalesce(value, 'null'), size, clock_timestamp())
+            ON CONFLICT DO NOTHING;
+        ELSE
+            UPDATE vtq._writable_step AS s SET state = 'done', value = coalesce(value, 'null'), bytes = size, ended_at = clock_timestamp()
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.state = 'open'
+            RETURNING s.parked_ct INTO parked_ct;
+        END IF;
+        EXIT WHEN FOUND;
+    END LOOP;
+    PERFORM vtq._resume(queue, msg_id, parked_ct);
+    RETURN 'stored';
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
+    IS 'Sends a named value to a message, before or while it waits: vtq.signal(''orders'', 7, ''approved'', ''{"by": "ann"}''). Returns `stored`, `duplicate`, `too_late` or `unknown`.';
+
+-- vtq.suspend: defers a leased message until a step ends. The delivery does not count as an attempt.
+--   queue, msg_id, read_ct   the lease
+--   name     the step, 1 to 200 characters
+--   kind     sleep · signal · children, which vtq.step_start has sent · any, which ends with the first of several steps
+--   timeout  the length of the sleep, or the longest wait, 0 to 36500 days; default 7 days. The first call for a step sets it
+--   among    for the kind any: the names of the steps. Those that do not exist become signals
+--   holder   as in vtq.ack
+--   returns  as vtq.defer. If the step has already ended, the message is due now. It is due at its deadline at the latest
+--   writes   vtq._step, and as vtq.defer
+--   index    primary keys
+--   raises   VT001, VT004, 22023
+CREATE OR REPLACE FUNCTION vtq.suspend(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    name text,
+    kind text DEFAULT 'signal',
+    timeout interval DEFAULT NULL,
+    among text[] DEFAULT NULL,
+    holder integer DEFAULT NULL,
+    OUT outcome text,
+    OUT vt timestamptz
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    parked record;
+BEGIN
+    queue := vtq._current_name(queue);
+    parked := vtq._park(queue, msg_id, read_ct, holder, name, kind, timeout, among);
+    SELECT d.outcome, d.vt INTO outcome, vt FROM vtq.defer(queue, msg_id, read_ct, parked.wait, parked.reason, holder) AS d;
+    IF outcome = 'deferred' AND parked.due IS NOT NULL THEN
+        vt := vtq._defer_until(queue, msg_id, parked.due);
+    END IF;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.suspend(text, bigint, integer, text, text, interval, text[], integer)
+    IS 'Defers a leased message until a step ends, without using an attempt: SELECT * FROM vtq.suspend(''orders'', 7, 1, ''approved'', timeout => ''1 day'').';
+
+-- vtq.step_give_up: dead-letters a leased message because a step has timed out or failed, and reopens that step.
+--   queue, msg_id, read_ct   the lease
+--   name     the step. After a retry, the message waits for it again, with a new timeout
+--   error, holder, returns, raises   as in vtq.dead_letter
+--   writes   vtq._step, and as vtq.dead_letter
+CREATE OR REPLACE FUNCTION vtq.step_give_up(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    name text,
+    error jsonb DEFAULT NULL,
+    holder integer DEFAULT NULL
+)
+RETURNS text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    queue := vtq._current_name(queue);
+    PERFORM vtq._reopen_step(queue, msg_id, read_ct, holder, name);
+    RETURN vtq.dead_letter(queue, msg_id, read_ct, 'permanent_failure', error, holder);
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.step_give_up(text, bigint, integer, text, jsonb, integer)
+    IS 'Dead-letters a leased message because a step has timed out or failed. After a retry, the message waits for that step again.';
+
+-- vtq._park: locks a leased message, and records the steps that it is about to wait for.
+--   arguments, raises   as in vtq.suspend
+--   returns  wait, reason: the arguments of vtq.defer · due: if not null, the caller passes it to vtq._defer_until afterwards
+--   writes   vtq._step, vtq.<queue>
+CREATE OR REPLACE FUNCTION vtq._park(
+    queue text,
+    msg_id bigint,
+    read_ct integer,
+    holder integer,
+    name text,
+    kind text,
+    timeout interval,
+    among text[],
+    OUT wait interval,
+    OUT reason text,
+    OUT due timestamptz
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    m record;
+    member text;
+BEGIN
+    PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
+    IF kind IN ('sleep', 'signal', 'children', 'any') IS NOT TRUE THEN
+        RAISE EXCEPTION 'kind % is not known: it must be sleep, signal, children or any', coalesce('"' || left(kind, 80) || '"', 'null')
+            USING ERRCODE = '22023';
+    ELSIF (kind = 'any') <> (cardinality(among) > 0 IS TRUE) OR name = ANY (among) THEN
+        RAISE EXCEPTION 'among % is not allowed: the kind any needs the names of other steps, and the other kinds need none',
+            coalesce(left(among::text, 80), 'null') USING ERRCODE = '22023';
+    END IF;
+    timeout := coalesce(vtq._check_duration('timeout', timeout, interval '0', interval '36500 days'), interval '168 hours');
+    wait := '0';
+    reason := format('suspended on step "%s"', name);
+    EXECUTE format($sql$
+        SELECT vtq._step_run(m) AS run, m.is_key_free, least(m.expires_at, CASE WHEN vtq._attempt(m) > 1 THEN m.retry_until END) AS deadline
+        FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3)
+        FOR UPDATE
+    $sql$, queue) INTO m USING msg_id, read_ct, holder;
+    IF m.run IS NULL THEN
+        RETURN;
+    END IF;
+
+    IF vtq._check_step(queue, msg_id, m.run, name, kind, 0) IS NULL AND kind = 'children' THEN
+        RAISE EXCEPTION 'step "%" of message %/% has no children: start them first', name, queue, msg_id USING ERRCODE = '22023';
+    END IF;
+    INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
+    FOR member IN
+        SELECT unnest(among) EXCEPT SELECT s.name FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = m.run
+    LOOP
+        PERFORM vtq._check_step(queue, msg_id, m.run, member, 'signal', 0);
+        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, member, 'signal', 'open')
+        ON CONFLICT DO NOTHING;
+    END LOOP;
+    WITH parked AS (
+        UPDATE vtq._writable_step AS s
+        SET parked_ct = read_ct,
+            among = CASE WHEN s.name = name AND s.state = 'open' THEN among ELSE s.among END,
+            due_at = coalesce(s.due_at, CASE WHEN s.name = name AND s.state = 'open' THEN clock_timestamp() + timeout END)
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = m.run AND s.name = ANY (among || name)
+        RETURNING s.state, s.due_at
+    )
+    SELECT min(CASE WHEN p.state = 'open' THEN p.due_at ELSE clock_timestamp() END) INTO due FROM parked AS p;
+
+    -- The message has released its unique key. Taking it again would let a newer copy supersede a job that is half done.
+    IF m.is_key_free THEN
+        EXECUTE format(
+            'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false WHERE m.msg_id = $1', queue
+        ) USING msg_id;
+    END IF;
+    -- vtq.defer reads the clock again, and dead-letters a message that would be due after its deadline.
+    IF due + interval '1 minute' >= m.deadline THEN
+        due := least(due, m.deadline);
+        wait := greatest(due - clock_timestamp(), '0') / 2;
+    ELSE
+        wait := greatest(due - clock_timestamp(), '0');
+        due := NULL;
+    END IF;
+END;
+$$;
+
+-- vtq._defer_until: corrects the due time of a message that this transaction has deferred.
+--   returns  the new due time
+--   writes   vtq.<queue>
+CREATE OR REPLACE FUNCTION vtq._defer_until(queue text, msg_id bigint, due timestamptz)
+RETURNS timestamptz
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    due := greatest(due, clock_timestamp());
+    EXECUTE format($sql$
+        UPDATE vtq.%I AS m
+        SET ready_at = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
+            vt = CASE WHEN vtq._awaits_turn(m) THEN m.vt ELSE $2 END,
+            arrives_at = CASE WHEN vtq._is_arriving(m) THEN $2 END
+        WHERE m.msg_id = $1
+    $sql$, queue) USING msg_id, due;
+    RETURN due;
+END;
+$$;
+
+-- vtq._reopen_step: reopens a step of a leased message that has timed out or failed.
+--   writes   vtq._step
+-- Children that have succeeded in the meantime complete the step. Imported children are unknown, so their step stays failed.
+CREATE OR REPLACE FUNCTION vtq._reopen_step(queue text, msg_id bigint, read_ct integer, holder integer, name text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    run bigint;
+BEGIN
+    PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
+    EXECUTE format(
+        'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3) FOR UPDATE', queue
+    ) INTO run USING msg_id, read_ct, holder;
+    UPDATE vtq._writable_step AS s
+    SET state = CASE WHEN s.value IS NULL THEN 'open' ELSE 'done' END, ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END,
+        error = NULL, due_at = NULL
+    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.state IN ('timed_out', 'failed')
+        AND (s.kind <> 'children' OR s.batch_id IS NOT NULL);
+END;
+$$;
+
+-- vtq._lock_step_owner: keeps a queued message or a dead letter from being suspended or moved until the transaction ends.
+--   returns  its vtq._step_run; null if it does not exist
+--   raises   VT004
+CREATE OR REPLACE FUNCTION vtq._lock_step_owner(queue text, msg_id bigint)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    locking CONSTANT text := 'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 FOR KEY SHARE';
+    run bigint;
+    is_present boolean := true;
+BEGIN
+    -- The message can change tables between two statements.
+    WHILE is_present LOOP
+        EXECUTE format(locking, queue) INTO run USING msg_id;
+        EXIT WHEN run IS NOT NULL;
+        PERFORM vtq._check_dlq(queue);
+        EXECUTE format(locking, queue || '_dlq') INTO run USING msg_id;
+        EXIT WHEN run IS NOT NULL;
+        EXECUTE format(
+            'SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $1 UNION ALL SELECT FROM vtq.%I AS d WHERE d.msg_id = $1)', queue, queue || '_dlq'
+        ) INTO is_present USING msg_id;
+    END LOOP;
+    RETURN run;
+END;
+$$;
+
+-- vtq._resume: makes a message due now if it is suspended on a step that has just ended.
+--   parked_ct  of that step. The caller has called vtq._lock_step_owner
+--   writes   vtq.<queue>; wakes sleeping workers, which may have skipped the locked message
+CREATE OR REPLACE FUNCTION vtq._resume(queue text, msg_id bigint, parked_ct integer)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    ids bigint[];
+BEGIN
+    EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2)', queue) INTO ids USING msg_id, parked_ct;
+    IF ids = '{}' OR vtq._run_now(queue, ids) = 0 THEN
+        PERFORM vtq._notify(queue);
+    END IF;
+END;
+$$;
+
+-- vtq._is_suspended: whether a queued message m waits for a step. Its state is then delayed or retrying.
+--   at       the current time
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_suspended(m anyelement, queue text, at timestamptz)
+RETURNS boolean LANGUAGE sql STABLE
+AS $$
+    SELECT CASE WHEN m.read_ct > 0 AND vtq._due_at(m) > at THEN (vtq._last_parked_ct(queue, m.msg_id, vtq._step_run(m)) = m.read_ct) IS TRUE ELSE false END
+$$;
+
+-- vtq._last_parked_ct: the last delivery that has suspended a message, as in vtq._step.parked_ct; null if none has.
+--   index    _step_pk
+CREATE OR REPLACE FUNCTION vtq._last_parked_ct(queue text, msg_id bigint, run bigint)
+RETURNS integer
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT max(s.parked_ct) FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run);
+END;
+$$;

@@ -1,0 +1,112 @@
+-- What a worker calls for the steps of its handlers. It groups the requests of many handlers into one statement.
+
+-- vtq._answer_steps: loads or saves steps, or starts children, for several leased messages.
+--   queue, msg_ids, read_cts, holder   the leases
+--   verbs    for each lease: load, save or start
+--   names, contents   for each lease: the step, and the JSON text of its value or its children
+--   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale
+--   writes   as vtq.step_load, vtq.step_save and vtq.step_start
+--   raises   their errors; the worker then repeats each request alone
+-- Loads and saves do not lock their messages. A message can be moved only after its lease has expired, and its handler may
+-- then be repeated in any case.
+CREATE OR REPLACE FUNCTION vtq._answer_steps(
+    queue text,
+    msg_ids bigint[],
+    read_cts integer[],
+    holder integer,
+    verbs text[],
+    names text[],
+    contents text[]
+)
+RETURNS text[]
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    replies text[] := array_fill(NULL::text, ARRAY[cardinality(msg_ids)]);
+    lease record;
+    i integer;
+    value jsonb;
+    steps jsonb;
+BEGIN
+    queue := vtq._current_name(queue);
+    PERFORM vtq._setting(queue);
+    FOR lease IN EXECUTE format($sql$
+        SELECT l.place, m.run FROM unnest($1, $2) WITH ORDINALITY AS l (msg_id, read_ct, place)
+        CROSS JOIN LATERAL (
+            SELECT vtq._step_run(q) FROM vtq.%I AS q WHERE q.msg_id = l.msg_id AND q.read_ct = l.read_ct AND vtq._is_leased_to(q, $3) OFFSET 0
+        ) AS m (run)
+    $sql$, queue) USING msg_ids, read_cts, holder LOOP
+        i := lease.place;
+        IF verbs[i] = 'save' THEN
+            value := contents[i];
+            value := coalesce(vtq._save_step(queue, msg_ids[i], lease.run, names[i], value), value);
+            replies[i] := jsonb_build_object(names[i], vtq._step_json('checkpoint', 'done', to_jsonb(value::text), NULL));
+            CONTINUE;
+        ELSIF verbs[i] = 'start' THEN
+            CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
+            SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
+            WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i];
+        ELSE
+            steps := vtq._load_steps(queue, msg_ids[i], lease.run);
+        END IF;
+        -- As text, a value keeps its digits in every JSON parser.
+        replies[i] := CASE steps WHEN '{}' THEN steps ELSE (
+            SELECT jsonb_object_agg(s.key, s.value || jsonb_build_object('value', (s.value -> 'value')::text)) FROM jsonb_each(steps) AS s
+        ) END;
+    END LOOP;
+    RETURN replies;
+END;
+$$;
+
+-- vtq._suspend_many: vtq._fail_many for deliveries that end because of a step.
+--   deliveries   up to 32, as in vtq._fail_many, each with the key step. For the `verb` suspend, the keys kind, timeout (in
+--                seconds) and among are as in vtq.suspend. For dead_letter, the step is reopened as in vtq.step_give_up
+--   queue, holder, returns, raises   as in vtq._fail_many
+-- The handler has already returned and cannot receive an error, so an invalid suspension dead-letters its message.
+CREATE OR REPLACE FUNCTION vtq._suspend_many(queue text, deliveries jsonb, holder integer)
+RETURNS TABLE (place bigint, outcome text, vt timestamptz, refusal_code text, refusal text)
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    d record;
+    parked record;
+    change jsonb;
+    prepared jsonb[];
+    dues timestamptz[];
+BEGIN
+    queue := vtq._current_name(queue);
+    FOR d IN
+        SELECT e.delivery, e.n, r.* FROM jsonb_array_elements(deliveries) WITH ORDINALITY AS e (delivery, n)
+        CROSS JOIN LATERAL jsonb_to_record(e.delivery) AS r (msg_id bigint, read_ct integer, verb text, step text, kind text, timeout numeric, among text[])
+        ORDER BY r.msg_id
+    LOOP
+        change := '{}';
+        IF d.verb = 'suspend' THEN
+            BEGIN
+                parked := vtq._park(queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._interval(d.timeout), d.among);
+                change := jsonb_build_object('verb', 'defer', 'wait', extract(epoch FROM parked.wait), 'reason', parked.reason);
+                dues[d.n] := parked.due;
+            EXCEPTION WHEN data_exception THEN
+                change := jsonb_build_object(
+                    'verb', 'dead_letter', 'reason', 'permanent_failure', 'error', jsonb_build_object('class', 'InvalidStep', 'message', SQLERRM)
+                );
+            END;
+        ELSE
+            PERFORM vtq._reopen_step(queue, d.msg_id, d.read_ct, holder, d.step);
+        END IF;
+        prepared[d.n] := d.delivery || change;
+    END LOOP;
+    FOR place, outcome, vt, refusal_code, refusal IN SELECT * FROM vtq._fail_many(queue, to_jsonb(prepared), false, holder) LOOP
+        IF outcome = 'deferred' AND dues[place] IS NOT NULL THEN
+            vt := vtq._defer_until(queue, (prepared[place] ->> 'msg_id')::bigint, dues[place]);
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END;
+$$;

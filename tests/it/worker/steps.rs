@@ -1,0 +1,208 @@
+//! Handlers with steps. `sql/promises/steps.rs` has the races and the other features, and the conformance suite the rules that
+//! all languages share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use vtq::steps::SignalOutcome;
+use vtq::worker::json as typed;
+use vtq::{Context, Failure, Job, QueueOptions, SendOptions};
+
+use super::{Fixture, LONG_LEASE, until};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+async fn fixture() -> Fixture {
+    Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await
+}
+
+async fn value<T>(value: T) -> Result<T, Failure> {
+    Ok(value)
+}
+
+async fn until_waiting(f: &Fixture, id: i64, name: &str) {
+    let is_waiting =
+        async || f.queue.steps(id).await.unwrap().iter().any(|step| step.name == name && step.is_waiting);
+    until("the job is suspended", is_waiting).await;
+}
+
+async fn result_of(f: &Fixture, id: i64) -> Value {
+    f.queue.wait_for_result(id, Duration::from_secs(60)).await.unwrap().value().unwrap()
+}
+
+async fn send(f: &Fixture, body: &impl Serialize) -> i64 {
+    f.queue.send_with(&vtq::Outgoing::new(body).unwrap(), &SendOptions::new().keep_result(DAY)).await.unwrap()
+}
+
+#[tokio::test]
+async fn job_resumes_after_a_failure_a_sleep_and_a_signal_without_repeating_a_step() {
+    let f = fixture().await;
+    let charges = Arc::new(AtomicUsize::new(0));
+    let counter = charges.clone();
+    let handler = typed(move |(): (), context: Context| {
+        let counter = counter.clone();
+        async move {
+            let payment = context.step("charge", || value(counter.fetch_add(1, Ordering::SeqCst))).await?;
+            if context.lease().read_ct == 1 {
+                return Err(Failure::new("cannot ship").retry_after(Duration::ZERO));
+            }
+            context.sleep("cool off", Duration::from_millis(50)).await?;
+            let approver: String = context.wait("approved", DAY).await?;
+            context.set_result(&(payment, approver, context.message().unwrap().attempt));
+            Ok(())
+        }
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    let id = send(&f, &()).await;
+    until_waiting(&f, id, "approved").await;
+    assert_eq!(f.queue.signal(id, "approved", "ann").await.unwrap(), SignalOutcome::Stored);
+
+    assert_eq!(result_of(&f, id).await, json!([0, "ann", 2]));
+    assert_eq!(charges.load(Ordering::SeqCst), 1);
+    worker.stop().await;
+    assert_eq!(f.queue.signal(id, "approved", "bob").await.unwrap(), SignalOutcome::Unknown);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn steps_of_completed_jobs_are_deleted_without_maintenance_and_the_table_does_not_grow() {
+    let f = fixture().await;
+    let handler = typed(|_: i64, context: Context| async move {
+        for n in 0..5 {
+            context.step(&format!("step {n}"), || value(n)).await?;
+        }
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start_with(handler, 16, |builder| builder);
+    let mut sizes = Vec::new();
+
+    for _ in 0..4 {
+        f.send_all(0..300).await;
+        let rows = "SELECT (SELECT count(*) FROM vtq.q) + (SELECT count(*) FROM vtq._step)";
+        until("the jobs and their steps are gone", async || f.number(rows).await == 0).await;
+        sizes.push(f.number("SELECT pg_relation_size('vtq._step')").await);
+        let vacuumed =
+            "SELECT count(*) FROM pg_class WHERE oid = 'vtq._step'::regclass AND relallvisible = relpages";
+        until("vacuum has freed the rows", async || {
+            f.client.batch_execute("VACUUM vtq._step").await.unwrap();
+            f.number(vacuumed).await == 1
+        })
+        .await;
+    }
+
+    worker.stop().await;
+    assert_eq!(f.archived().await, 1200);
+    assert!(sizes[3] < 2 * 1500 * 150, "one round has 1500 rows of under 150 bytes: {sizes:?}");
+}
+
+#[derive(Serialize, Deserialize)]
+enum Node {
+    Parent(Vec<i64>),
+    Child(i64),
+}
+
+impl Job for Node {
+    const QUEUE: &'static str = "q";
+    /// The number of times that the child 13 still fails.
+    type State = AtomicUsize;
+
+    async fn run(self, failures: &AtomicUsize, context: Context) -> Result<(), Failure> {
+        match self {
+            Self::Parent(numbers) => {
+                let children: Vec<_> = numbers.into_iter().map(Self::Child).collect();
+                context.set_result(&context.call::<_, i64>("double", &children).await?);
+            }
+            Self::Child(13) if failures.swap(0, Ordering::SeqCst) > 0 => {
+                return Err(Failure::permanent("13"));
+            }
+            Self::Child(n) => context.set_result(&(2 * n)),
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn one_slot_runs_a_parent_and_its_children_and_one_retry_recovers_both() {
+    let f = fixture().await;
+    let worker = f.start_custom(|builder| {
+        builder.capsule(vtq::Capsule::job::<Node>(AtomicUsize::new(1)).concurrency(1))
+    });
+
+    let id = send(&f, &Node::Parent((1..=20).collect())).await;
+    until("the child and the parent are dead", async || f.dead().await == 2).await;
+    let class = "SELECT error_class FROM vtq.dlq_list('q') WHERE msg_id = 1";
+    assert_eq!(f.text(class).await, vtq::steps::CHILD_FAILED);
+    assert_eq!(f.number("SELECT vtq.redrive_all('q')").await, 2);
+
+    assert_eq!(result_of(&f, id).await, json!((1..=20).map(|n| 2 * n).collect::<Vec<_>>()));
+    assert_eq!(result_of(&f, send(&f, &Node::Parent(Vec::new())).await).await, json!([]));
+    worker.stop().await;
+    assert_eq!((f.archived().await, f.number("SELECT count(*) FROM vtq._step").await), (22, 0));
+}
+
+#[tokio::test]
+async fn writes_of_a_step_in_a_transaction_commit_with_it_and_roll_back_without_it() {
+    let f = fixture().await;
+    f.client.batch_execute("CREATE TABLE receipt (read_ct integer)").await.unwrap();
+    let handler = typed(|(): (), context: Context| async move {
+        let read_ct = context.lease().read_ct;
+        let retry = || Failure::new("again").retry_after(Duration::ZERO);
+        let write = async |tx: &vtq::Transaction| {
+            tx.execute("INSERT INTO receipt VALUES ($1)", &[&read_ct]).await?;
+            if read_ct == 1 { Err(retry()) } else { Ok(read_ct) }
+        };
+        context.set_result(&context.step_in_transaction("receipt", write).await?);
+        if read_ct == 2 { Err(retry()) } else { Ok(()) }
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &()).await).await, json!(2));
+
+    assert_eq!(f.text("SELECT string_agg(read_ct::text, ',') FROM receipt").await, "2");
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn suspension_waits_until_a_concurrent_step_is_saved() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let slow = context.step("slow", || async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            value(context.lease().read_ct).await
+        });
+        context.set_result(&tokio::try_join!(context.wait_any("first", &["a", "b"], DAY), slow)?);
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    let id = send(&f, &()).await;
+    until_waiting(&f, id, "first").await;
+    f.queue.signal(id, "b", &()).await.unwrap();
+
+    assert_eq!(result_of(&f, id).await, json!(["b", 1]));
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_step_fails_only_its_own_job() {
+    let f = fixture().await;
+    let handler = typed(|n: usize, context: Context| async move {
+        for step in 0..10 {
+            let size = if n == 0 { 900_000 } else { 10 };
+            context.step(&step.to_string(), || value("x".repeat(size))).await?;
+        }
+        Ok::<_, Failure>(())
+    });
+    f.send_all(0..200).await;
+    let worker = f.start_with(handler, 16, |builder| builder);
+
+    until("all jobs have ended", async || f.live().await == 0).await;
+
+    worker.stop().await;
+    assert_eq!((f.archived().await, f.dead().await), (199, 1));
+    let error = f.text("SELECT error_message FROM vtq.dlq_list('q')").await;
+    assert!(error.contains("step \"9\" is not allowed") && error.contains("the limit is 8388608"), "{error}");
+}
