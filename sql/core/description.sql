@@ -18,6 +18,7 @@ DECLARE
     description jsonb := CASE WHEN messages -> 1 IS NULL THEN coalesce(messages -> 0, messages) END;
     fields jsonb;
     headers jsonb;
+    send regproc;
     o record;
     sent record;
 BEGIN
@@ -36,6 +37,16 @@ BEGIN
     END IF;
     place := 1;
     outcome := 'sent';
+    -- The server prepares each expression again in every transaction, so a job without options passes very few.
+    IF fields - '{queue,kind}'::text[] = '{}' THEN
+        send := to_regproc(vtq._per_queue_function(fields ->> 'queue', 'send'));
+        IF send IS NOT NULL AND jsonb_typeof(fields -> 'queue') = 'string' AND vtq._is_kind(fields -> 'kind') THEN
+            EXECUTE 'SELECT ' || send || '($1, $2, NULL, NULL, NULL, NULL, NULL, NULL)' INTO msg_id
+            USING description -> 'payload', jsonb_build_object('vtq_kind', fields -> 'kind');
+            RETURN NEXT;
+            RETURN;
+        END IF;
+    END IF;
     headers := vtq._described_headers(fields, 'the message');
     IF fields - '{queue,kind,headers,unique_key}'::text[] = '{}' AND jsonb_typeof(fields -> 'queue') = 'string' THEN
         IF fields ? 'unique_key' AND fields -> 'unique_key' <> 'null' THEN
