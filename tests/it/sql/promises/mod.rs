@@ -63,6 +63,7 @@ mod results;
 mod schedule;
 mod search_pages;
 mod send;
+mod steps;
 mod sweep;
 mod time;
 mod topics;
