@@ -73,7 +73,7 @@ const RULES: [(&str, &str); 5] = [
 ];
 
 /// Runs statements on a new connection, and retries after a restart or a deadlock. They must be safe to repeat.
-async fn run(url: &str, sql: &str) {
+pub(crate) async fn run(url: &str, sql: &str) {
     let has_run = async || {
         let Ok((client, connection)) = tokio_postgres::connect(url, NoTls).await else { return false };
         tokio::spawn(connection);
@@ -128,7 +128,7 @@ fn operations(dice: &mut Dice) -> [String; 6] {
     ]
 }
 
-async fn count(client: &Client, rows: &str) -> i64 {
+pub(crate) async fn count(client: &Client, rows: &str) -> i64 {
     number(client, &format!("SELECT count(*) FROM {rows}")).await
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use vtq::{Context, Failure, IntoOutcome, Message, Outcome};
+use vtq::{Context, Failure, IntoOutcome, Job, Message, Outcome};
+
+use crate::order::Shop;
 
 /// The body of a message.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -29,6 +31,9 @@ pub(crate) enum Fate {
 
 /// Does it; a run that is told to end early does so at once.
 pub(crate) async fn perform(message: &Message, context: &Context) -> Outcome {
+    if let Ok(job) = message.decode::<Shop>() {
+        return job.run(message, context.clone()).await.into_outcome();
+    }
     let work: Work = message.decode().expect("the suite sends nothing else");
     tokio::select! {
         () = tokio::time::sleep(Duration::from_millis(work.takes_ms)) => {}
