@@ -61,7 +61,7 @@ export async function fanOut(connection: Connection, members: Iterable<Message>,
   executorOf(connection);
   const descriptions: string[] = [];
   for (const member of members) {
-    const send = await encode('a member', member);
+    const send = await encodeMessage('a member', member);
     if (send.options.batchId !== undefined) {
       throw new TypeError(`fanOut creates a new batch, so job ${inspect(member.kind)} cannot have the option batchId`);
     }
@@ -104,14 +104,14 @@ async function argumentsOf(options: BatchOptions): Promise<(string | null)[]> {
 
 async function followUp(name: string, message: Message | undefined): Promise<string | null> {
   if (message === undefined) return null;
-  const send = await encode(name, message);
+  const send = await encodeMessage(name, message);
   const options = Object.entries({ ...send.options, ...send.messages[0]?.keys });
   const other = options.find(([option, setting]) => setting !== false && !FOLLOW_UP_OPTIONS.includes(option));
   if (other) throw new TypeError(`job ${inspect(message.kind)} is a follow-up, which does not support the option ${other[0]}`);
   return describe(send);
 }
 
-function encode(what: string, message: Message): Promise<Encoded> {
+export function encodeMessage(what: string, message: Message): Promise<Encoded> {
   if (message instanceof Prepared) return message.encode();
   throw new TypeError(`${what} must be the result of job.prepare(payload)`);
 }

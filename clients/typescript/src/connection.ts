@@ -123,13 +123,20 @@ function onKysely(db: Kysely & { withoutPlugins?(): Kysely }): Executor {
   };
 }
 
+/** Returns the codes of a driver's error, one of which may be its SQLSTATE. */
+export function sqlStatesOf(error: unknown): string[] {
+  const { code, cause, original, message } = Object(error) as Record<'code' | 'cause' | 'original' | 'message', { code?: unknown } | undefined>;
+  // Drizzle and Sequelize wrap the driver's error, and Prisma quotes the SQLSTATE in its message.
+  const quoted = typeof message === 'string' ? /Code: `(\w{5})`/.exec(message)?.[1] : undefined;
+  return [code, cause?.code, original?.code, quoted].filter((each) => typeof each === 'string');
+}
+
 /** Adds the remedy to the driver's error if the schema `vtq`, or one of its functions, does not exist. */
 function explainMissingSchema(error: unknown): void {
   // In Jest, a driver's error can belong to another realm.
-  const { code, cause, original, message, stack } = Object(error) as Error & Record<'code' | 'cause' | 'original', { code?: unknown } | undefined>;
+  const { message, stack } = Object(error) as Error;
   if (typeof message !== 'string') return;
-  // Drizzle and Sequelize wrap the driver's error, and Prisma quotes the SQLSTATE in its message.
-  const codes = [code, cause?.code, original?.code, /Code: `(\w{5})`/.exec(message)?.[1]];
+  const codes = sqlStatesOf(error);
   const advice = Object.entries(ADVICE).find(([state]) => codes.includes(state))?.[1];
   if (!advice) return;
   const explained = `${message}\n${advice}`;

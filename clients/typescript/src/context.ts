@@ -3,7 +3,10 @@ import { LeaseLost } from './errors.js';
 import { parse } from './json.js';
 import { encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
-import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCause, TOPIC_HEADER } from './protocol.js';
+import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCause, type Suspension, TOPIC_HEADER } from './protocol.js';
+import type { Requests } from './requests.js';
+import type { StepMethods } from './step-methods.js';
+import { Steps } from './steps.js';
 
 /** The counts of a batch when its follow-up was enqueued. */
 export interface BatchSummary {
@@ -20,7 +23,7 @@ export interface BatchSummary {
 type SummaryHeader = Omit<BatchSummary, 'batchId' | 'isCancelled'> & { batch_id: number; is_cancelled: boolean };
 
 /** Describes one attempt of a job. */
-export interface Context {
+export interface Context extends StepMethods {
   readonly queue: string;
   readonly kind: string;
   readonly msgId: string;
@@ -41,6 +44,8 @@ export interface Context {
   readonly batchSummary: BatchSummary | undefined;
   /** Aborts when the attempt times out, the job is cancelled, the lease is lost or the drain timeout expires. */
   readonly signal: AbortSignal;
+  /** Whether a sleep or a wait has suspended the job. It will then run again, whatever the handler returns or throws. */
+  readonly isSuspended: boolean;
   /**
    * Acknowledges the job in your open transaction, so that both commit or neither does. Make it the last statement.
    * It throws `LeaseLost` if this attempt no longer has the lease, and you must then roll back.
@@ -54,6 +59,8 @@ export interface Context {
 const ACK = 'SELECT vtq.ack_one($1::text, $2::text::bigint, $3::text::integer, $4::text::integer)::text AS acked';
 const ACK_WITH_RESULT = `SELECT
 vtq.ack_with_result($1::text, $2::text::bigint, $3::text::integer, $5::text::jsonb, $4::text::integer)::text AS acked`;
+const SAVE_STEP = `SELECT s.outcome, s.stored::text AS stored
+FROM vtq.step_save($1::text, $2::text::bigint, $3::text::integer, $5::text, $6::text::jsonb, $4::text::integer) AS s`;
 
 /** Most handlers use few properties, so the expensive ones are created on first use. */
 export class Attempt implements Context {
@@ -66,11 +73,13 @@ export class Attempt implements Context {
   readonly shard: number;
   readonly #frame: AttemptFields;
   readonly #send: (line: string) => void;
+  readonly #requests: Requests;
+  #steps: Steps | undefined;
   #headers: Record<string, unknown> | undefined;
   #controller: AbortController | undefined;
   #isAcked = false;
 
-  constructor(frame: AttemptFields, send: (line: string) => void) {
+  constructor(frame: AttemptFields, send: (line: string) => void, requests: Requests) {
     this.queue = frame.queue;
     this.kind = frame.kind;
     this.msgId = frame.msg_id;
@@ -80,6 +89,7 @@ export class Attempt implements Context {
     this.shard = frame.shard;
     this.#frame = frame;
     this.#send = send;
+    this.#requests = requests;
   }
 
   get enqueuedAt(): Date {
@@ -109,13 +119,46 @@ export class Attempt implements Context {
     return (this.#controller ??= new AbortController()).signal;
   }
 
+  get step(): StepMethods['step'] {
+    return this.#stepMethods().step;
+  }
+
+  get sleep(): StepMethods['sleep'] {
+    return this.#stepMethods().sleep;
+  }
+
+  get wait(): StepMethods['wait'] {
+    return this.#stepMethods().wait;
+  }
+
+  get waitAny(): StepMethods['waitAny'] {
+    return this.#stepMethods().waitAny;
+  }
+
+  get start(): StepMethods['start'] {
+    return this.#stepMethods().start;
+  }
+
+  get call(): StepMethods['call'] {
+    return this.#stepMethods().call;
+  }
+
+  get suspension(): Suspension | undefined {
+    return this.#steps?.suspension;
+  }
+
+  get isSuspended(): boolean {
+    return this.suspension !== undefined;
+  }
+
   // Arrow functions, so that handlers can destructure them.
   readonly reportProgress = (percent: number | undefined, note?: string): void => {
     this.#send(progressFrame(this.#frame.id, percent, note));
   };
 
   readonly complete = async (transaction: Connection, result?: unknown): Promise<void> => {
-    const values = [this.queue, this.msgId, String(this.readCt), this.#frame.holder?.toString() ?? null];
+    this.#steps?.throwIfSuspended();
+    const values = this.#lease();
     const json = this.resultJson(result);
     if (json !== undefined) values.push(json);
     const [row] = await query<{ acked: string }>(transaction, json === undefined ? ACK : ACK_WITH_RESULT, values);
@@ -146,6 +189,22 @@ export class Attempt implements Context {
 
   abort(reason: Error): void {
     (this.#controller ??= new AbortController()).abort(reason);
+  }
+
+  #stepMethods(): StepMethods {
+    this.#steps ??= new Steps({
+      ask: (request) => this.#requests.ask(this.#frame.id, request),
+      saveIn: async (connection, name, value) => {
+        const [row] = (await query(connection, SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string }];
+        return row;
+      },
+      throwIfCancelled: () => this.#controller?.signal.throwIfAborted(),
+    });
+    return this.#steps.methods;
+  }
+
+  #lease(): (string | null)[] {
+    return [this.queue, this.msgId, String(this.readCt), this.#frame.holder?.toString() ?? null];
   }
 
   #leaseLost(): LeaseLost {

@@ -9,6 +9,7 @@ import type { Definition } from './job.js';
 import { outcomeOf, reportOf } from './outcome.js';
 import { matches } from './patterns.js';
 import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame } from './protocol.js';
+import { Requests } from './requests.js';
 import { inJobScope, loadSentry, type Sentry } from './sentry.js';
 import { Slots } from './slots.js';
 import { inSendersTrace, loadTracing, type Tracing } from './tracing.js';
@@ -45,6 +46,7 @@ export class Dispatcher {
   readonly #integrations: Integrations;
   readonly #channel: Link;
   readonly #announcer: Announcer;
+  readonly #requests: Requests;
   readonly #slots = new Slots(() => {
     this.#announcer.leaveStack();
   });
@@ -55,6 +57,7 @@ export class Dispatcher {
     this.#integrations = integrations;
     this.#channel = channel;
     this.#announcer = new Announcer(channel);
+    this.#requests = new Requests(channel.send);
     channel.listen((frames) => {
       for (const frame of frames) this.#handle(frame);
       if (frames.some(({ type }) => type === 'job' || type === 'outcome')) this.#announcer.leaveStack();
@@ -67,6 +70,7 @@ export class Dispatcher {
     this.#runs.clear();
     this.#slots.clear();
     this.#announcer.close();
+    this.#requests.close(reason);
     for (const { ctx } of runs) ctx.abort(reason);
     for (const { ctx, scope, failure } of runs) {
       if (failure) await scope.runInAsyncScope(() => this.reporter.failed({ ...failure, ctx, outcome: 'unknown' }));
@@ -77,7 +81,7 @@ export class Dispatcher {
     switch (frame.type) {
       case 'job': {
         // On Node.js 20, `AsyncLocalStorage.enterWith` would otherwise change the context of the socket.
-        const run = { ctx: new Attempt(frame, this.#channel.send), scope: new AsyncResource('vtq.job') };
+        const run = { ctx: new Attempt(frame, this.#channel.send, this.#requests), scope: new AsyncResource('vtq.job') };
         this.#runs.set(frame.id, run);
         this.#slots.add(frame, () => void run.scope.runInAsyncScope(() => this.#start(frame, run)));
         break;
@@ -90,6 +94,9 @@ export class Dispatcher {
         break;
       case 'outcome':
         void this.#report(frame);
+        break;
+      case 'reply':
+        this.#requests.answer(frame);
         break;
       case 'marker':
         this.#announcer.open(frame.path);
@@ -134,8 +141,9 @@ export class Dispatcher {
       // A schema that throws, for example in a database query, has not found the payload invalid.
       const isUndecodable = !isDecoded && error instanceof PayloadError;
       outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error);
-      if (outcome.outcome !== 'defer' && !ctx.isAbortion(error)) run.failure = { error };
+      if (outcome.outcome !== 'defer' && !ctx.isSuspended && !ctx.isAbortion(error)) run.failure = { error };
     }
+    outcome = ctx.suspension ?? outcome;
     if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
     this.#channel.send(
       outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`,
@@ -149,7 +157,7 @@ export class Dispatcher {
     this.#runs.delete(frame.job_id ?? 0);
     const failure = failureOf(frame, run);
     if (failure) {
-      const ctx = run?.ctx ?? new Attempt(frame, () => undefined);
+      const ctx = run?.ctx ?? new Attempt(frame, () => undefined, this.#requests);
       const callJobHook = (): unknown => this.#find(frame)?.deadLettered(frame.payload, failure.error, ctx);
       this.#announcer.start(frame.id);
       const report = (): Promise<void> => this.reporter.failed({ ...failure, ctx, outcome: frame.outcome, callJobHook });

@@ -61,6 +61,40 @@ export class Defer extends Error {
   }
 }
 
+/** Stops the handler at a sleep or a wait. The job is suspended even if the handler catches it. */
+export class Suspended extends Error {
+  override name = 'Suspended';
+
+  constructor(step: string) {
+    super(`the job is suspended until step ${JSON.stringify(step)} ends`);
+  }
+}
+
+/** If this error ends the handler, a retry of the dead letter waits for the step again. */
+export class WaitError extends PermanentError {
+  readonly step: string;
+
+  constructor(message: string, step: string) {
+    super(message);
+    this.step = step;
+  }
+}
+
+/** A wait has reached its timeout. Unless the handler catches this error, the job is dead-lettered. */
+export class StepTimeout extends WaitError {
+  override name = 'StepTimeout';
+}
+
+/** A child job has not succeeded. Unless the handler catches this error, the job is dead-lettered. */
+export class ChildFailed extends WaitError {
+  override name = 'ChildFailed';
+}
+
+/** A step is repeated, nested or too large, has changed its kind, or has a value that does not survive JSON or its schema. */
+export class InvalidStep extends PermanentError {
+  override name = 'InvalidStep';
+}
+
 /** An attempt has failed without an exception in this process. */
 export class AttemptError extends Error {
   override name = 'AttemptError';

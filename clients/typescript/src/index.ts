@@ -1,10 +1,11 @@
 export { App, type AppOptions } from './app.js';
 export type { BatchSummary, Context } from './context.js';
-export { AttemptError, Defer, EngineError, LeaseLost, PermanentError, RetryAfter } from './errors.js';
+export { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepTimeout, Suspended } from './errors.js';
 export type { Hooks, Logger } from './hooks.js';
 export type { Handler, JobOptions, Middleware } from './job.js';
 export type { QueueOptions } from './options.js';
 export type { RecordedOutcome } from './protocol.js';
 export * from './sender.js';
 export type { DatabaseSettings } from './settings.js';
+export type { StepOptions, StepWaitOptions } from './step-methods.js';
 export type { Summary, WorkerOptions } from './worker.js';

@@ -10,7 +10,7 @@ import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
 import { checkOptions } from './options.js';
 import { reportOf } from './outcome.js';
 import { matches } from './patterns.js';
-import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
+import type { Frame, JobFrame, OutcomeFrame, ReplyFrame, StepRequest } from './protocol.js';
 import { isInTransaction, USE_SAVEPOINTS } from './rollback.js';
 import { APPLICATION, checkHasJobs, type Summary } from './worker.js';
 
@@ -36,11 +36,13 @@ const COUNTS: Partial<Record<Settled['outcome'], keyof Summary>> = { done: 'done
 
 const READ = 'SELECT vtq.inline_read($1::text::jsonb, $2::text::boolean) AS frames';
 const SETTLE = 'SELECT vtq.inline_settle($1::text::jsonb, $2::text::jsonb) AS settled';
+const STEP = 'SELECT vtq.inline_step($1::text::jsonb, $2::text::jsonb) AS reply';
 
 /**
  * Runs the queued jobs one at a time on `connection`, so it sees the jobs of an open transaction. Retries, batches,
  * results, middleware and error hooks work as in a worker. `onStartup` and `onShutdown` do not run.
- * If a handler's statement aborts the transaction, the attempt fails and its writes are rolled back.
+ * If a handler's statement aborts the transaction, the attempt fails and its writes since the last saved step are rolled back.
+ * Sleeps are skipped. A job that waits for a signal stays queued, so send the signal and call `runJobs` again.
  */
 export async function runJobs(connection: Connection, app: App, options: RunJobsOptions = {}): Promise<Summary> {
   executorOf(connection);
@@ -83,6 +85,12 @@ class Runner implements Link {
   #deliver: ((frames: Frame[]) => void) | undefined;
   #resolve: ((line: string) => void) | undefined;
   #id = 0;
+  /** The job whose handler is running. */
+  #job: Leased | undefined;
+  /** Resolves when all requests for steps are answered. */
+  #answered = Promise.resolve();
+  /** The requests of this attempt that have added a step. */
+  readonly #saved: string[] = [];
 
   constructor(connection: Connection, usesSavepoints: boolean) {
     this.#connection = connection;
@@ -95,15 +103,24 @@ class Runner implements Link {
 
   readonly send = (line: string): void => {
     if (line.startsWith(`{"type":"result","id":${this.#id},`)) this.#resolve?.(line);
+    else if (/^\{"type":"(load|save|start)"/.test(line)) this.#answer(line);
   };
 
   readonly sendNow = this.send;
 
   async attempt(job: Leased): Promise<void> {
     const id = ++this.#id;
-    const { line, isAborted } = await this.#guard(() => this.#call({ ...job, id }, job.timeout));
+    const { line, isAborted } = await this.#guard(async () => {
+      this.#job = job;
+      const result = await this.#call({ ...job, id }, job.timeout);
+      this.#job = undefined;
+      await this.#answered;
+      return result;
+    });
+    // A worker saves steps on another connection, so the handler's rollback must not remove them. A repetition changes nothing.
+    for (const request of this.#saved.splice(0)) await query(this.#connection, STEP, [leaseOf(job), request]);
     const { outcome, timed_out: hasTimedOut } = JSON.parse(line) as { outcome: string; timed_out?: true };
-    const hasHiddenError = isAborted && !hasTimedOut && (outcome === 'done' || outcome === 'defer');
+    const hasHiddenError = isAborted && !hasTimedOut && ['done', 'defer', 'suspend'].includes(outcome);
     const settled = await this.#settle(job, hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line);
     // A plain success has no hooks.
     if (outcome === 'done' && settled.outcome === 'done') this.summary.done++;
@@ -129,9 +146,28 @@ class Runner implements Link {
   async #settle(job: Leased, result: string): Promise<Settled> {
     // PostgreSQL rejects these characters in JSON, and an error's text can contain them.
     const storable = result.replace(/\\\\|\\u(?:0000|d[89a-f]\w\w)/g, (escape) => (escape === '\\\\' ? escape : '\uFFFD'));
-    const values = [JSON.stringify({ ...job, payload: undefined, headers: undefined }), storable];
-    const [{ settled }] = (await query(this.#connection, SETTLE, values)) as [{ settled: Settled }];
+    const [{ settled }] = (await query(this.#connection, SETTLE, [leaseOf(job), storable])) as [{ settled: Settled }];
     return settled;
+  }
+
+  /** Answers requests for steps in order. */
+  #answer(line: string): void {
+    const { type, id, request } = JSON.parse(line) as StepRequest & { id: number; request: number };
+    const job = id === this.#id ? this.#job : undefined;
+    const ask = async (): Promise<Pick<ReplyFrame, 'steps' | 'error'>> => {
+      if (!job) return { error: { class: 'lease_lost', message: 'this attempt has ended' } };
+      const [{ reply }] = (await query(this.#connection, STEP, [leaseOf(job), line])) as [{ reply: ReplyFrame }];
+      if (this.#usesSavepoints && type !== 'load' && reply.steps) {
+        this.#saved.push(line);
+        // The step's function will not run again, so its writes must stay too.
+        await executorOf(this.#connection)('SAVEPOINT vtq_step', []);
+      }
+      return reply;
+    };
+    this.#answered = this.#answered
+      .then(ask)
+      .catch((error: unknown) => ({ error: { class: 'failed' as const, message: reportOf(error).message } }))
+      .then((reply) => this.#deliver?.([{ ...reply, type: 'reply', request }]));
   }
 
   /** Delivers a frame, and returns the line of its result. */
@@ -158,18 +194,23 @@ class Runner implements Link {
     if (!this.#usesSavepoints) return { line: await call(), isAborted: false };
     const execute = executorOf(this.#connection);
     await execute('SAVEPOINT vtq_attempt', []);
+    await execute('SAVEPOINT vtq_step', []);
     const line = await call();
     try {
       await execute('RELEASE SAVEPOINT vtq_attempt', []);
       return { line, isAborted: false };
     } catch {
-      await execute('ROLLBACK TO SAVEPOINT vtq_attempt', []).then(undefined, (cause: unknown) => {
+      await execute('ROLLBACK TO SAVEPOINT vtq_step', []).then(undefined, (cause: unknown) => {
         throw new Error(`a handler or a hook has ended the transaction of runJobs: ${USE_SAVEPOINTS}`, { cause });
       });
       await execute('RELEASE SAVEPOINT vtq_attempt', []);
       return { line, isAborted: true };
     }
   }
+}
+
+function leaseOf(job: Leased): string {
+  return JSON.stringify({ ...job, payload: undefined, headers: undefined });
 }
 
 function failureLine(id: number, message: string): string {

@@ -5,6 +5,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { type Connection, executorOf } from './connection.js';
 import type { Context } from './context.js';
 import { type Duration, seconds } from './duration.js';
+import { Suspended } from './errors.js';
 import { checkId } from './id.js';
 import { stringify } from './json.js';
 import {
@@ -19,7 +20,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type Scope } from './operations.js';
+import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -30,7 +31,7 @@ import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
 
-/** Wraps each attempt. `next` runs the remaining middleware and the handler. */
+/** Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true. */
 export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
 /** The send options are defaults for each of the job's messages. */
@@ -68,12 +69,14 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
-/** A job with its payload and options, for a batch. `job.prepare` creates it. */
-export interface Message {
+/** A job with its payload and options, for a batch or a parent job. `job.prepare` creates it. */
+export interface Message<Received = unknown> {
   readonly kind: string;
   readonly queue: string;
   /** Distinguishes a message from a job. */
   readonly payload: unknown;
+  /** Only carries the type of the job's result. */
+  readonly '~result'?: Received;
 }
 
 /** A kind of job, as defined by `App.job` or `declareJob`. */
@@ -84,8 +87,8 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   enqueue(connection: Connection, payload: Payload, options?: SendOptions<Payload>): Promise<Sent>;
   /** Enqueues jobs atomically in one statement, and returns their IDs in input order. */
   enqueueBatch(connection: Connection, payloads: Iterable<Payload>, options?: SendOptions<Payload>): Promise<Sent[]>;
-  /** Returns a member or a follow-up for a batch. It is validated when the batch is created. */
-  prepare(payload: Payload, options?: SendOptions<Payload>): Message;
+  /** Returns a child job, or a member or a follow-up for a batch. It is validated when it is sent. */
+  prepare(payload: Payload, options?: SendOptions<Payload>): Message<Received>;
   /**
    * Waits for a job that was enqueued with `keepResult`, and returns the handler's return value. Rejects with
    * `ResultError` if the job has ended without a result, and with an error named `TimeoutError` if it has not ended in time.
@@ -99,6 +102,8 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
   /** Removes a queued or running job of this kind. Returns whether there was one. */
   cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean>;
+  /** Sends a named value to a job, before or while it waits for that name. It commits with the open transaction of `connection`. */
+  signal(connection: Connection, msgId: string, name: string, value?: unknown): Promise<SignalOutcome>;
   /** Returns a page of this kind's dead letters, newest first. */
   deadLetters(connection: Connection, options?: DeadLetterOptions): Promise<JobInfo[]>;
   /** Retries the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
@@ -124,12 +129,14 @@ export class Prepared implements Message {
   readonly kind: string;
   readonly queue: string;
   readonly payload: unknown;
+  readonly resultSchema: StandardSchemaV1 | undefined;
   readonly encode: () => Promise<Encoded>;
 
-  constructor(job: Definition, payload: unknown, options: SendOptions | undefined) {
+  constructor(job: Definition, payload: unknown, options: SendOptions | undefined, resultSchema: StandardSchemaV1 | undefined) {
     this.kind = job.kind;
     this.queue = job.queueName();
     this.payload = payload;
+    this.resultSchema = resultSchema;
     // The caller may change the payload after this call. An error is reported when the batch is created.
     const encoding = job.snapshot([payload], options);
     this.encode = () => job.encode(encoding);
@@ -176,7 +183,7 @@ export class Definition implements Job {
 
     this.kind = kind;
     this.queue = queue;
-    this.codec = new Codec(kind, schema);
+    this.codec = new Codec(`the payload of job ${JSON.stringify(kind)}`, schema);
     this.defaults = defaults;
     this.schedule =
       typeof schedule === 'string'
@@ -205,7 +212,7 @@ export class Definition implements Job {
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
-    return new Prepared(this, payload, options);
+    return new Prepared(this, payload, options, this.#options.resultSchema);
   }
 
   async result(connection: Connection, msgId: string, options?: WaitOptions): Promise<unknown> {
@@ -215,7 +222,8 @@ export class Definition implements Job {
     const id = checkId('msgId', msgId);
     const text = await waitForResult(connection, this.queueName(), id, seconds('timeout', timeout), signal);
     const { resultSchema } = this.#options;
-    return resultSchema ? new Codec(this.kind, resultSchema, 'result').decode(text ?? MISSING) : decodeResult(this.kind, text);
+    if (!resultSchema) return decodeResult(this.kind, text);
+    return new Codec(`the result of job ${JSON.stringify(this.kind)}`, resultSchema).decode(text ?? MISSING);
   }
 
   async lookup(connection: Connection, msgId: string): Promise<JobInfo | null> {
@@ -224,6 +232,10 @@ export class Definition implements Job {
 
   async cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean> {
     return cancel(connection, this.#scope(), target);
+  }
+
+  async signal(connection: Connection, msgId: string, name: string, value?: unknown): Promise<SignalOutcome> {
+    return signal(connection, this.queueName(), msgId, name, value);
   }
 
   async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {
@@ -298,7 +310,16 @@ export class Definition implements Job {
     const middleware = this.#middleware[index];
     if (middleware) {
       saveContext?.();
-      return middleware(ctx, async () => await this.run(payload, ctx, saveContext, index + 1), payload);
+      const next = async (): Promise<unknown> => {
+        try {
+          return await this.run(payload, ctx, saveContext, index + 1);
+        } catch (error) {
+          // Middleware would log or trace it as a failure.
+          if (error instanceof Suspended) return undefined;
+          throw error;
+        }
+      };
+      return middleware(ctx, next, payload);
     }
     try {
       return this.#handler.call(undefined, payload, ctx);

@@ -4,7 +4,7 @@ import { PayloadError } from './errors.js';
 
 // PostgreSQL rejects NUL in JSON, so no accepted string can be mistaken for a marked bigint.
 const MARKED_BIGINT = /"\\u0000(-?\d+)"/g;
-const UNSTORABLE = /\0|\p{Surrogate}/u;
+export const UNSTORABLE = /\0|\p{Surrogate}/u;
 // A double preserves any 15 digits. V8 searches eight times as fast for the repeated class as for a quantifier.
 const MAYBE_INEXACT = new RegExp('[\\d.]'.repeat(16));
 

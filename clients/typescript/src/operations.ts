@@ -1,10 +1,10 @@
-// Looks up and cancels jobs, and handles their dead letters. Each operation is one statement.
+// Looks up, cancels and signals jobs, and handles their dead letters. Each operation is one statement.
 
 import { inspect } from 'node:util';
 
 import { type Connection, query } from './connection.js';
 import { checkId } from './id.js';
-import { parse } from './json.js';
+import { parse, stringify } from './json.js';
 import { checkOptions } from './options.js';
 import { KIND_HEADER } from './protocol.js';
 
@@ -32,6 +32,9 @@ export interface DeadLetterOptions {
   /** The last entry of the previous page. */
   before?: JobInfo | undefined;
 }
+
+/** After `duplicate`, the job keeps the first value. `too_late` follows a timeout, and `unknown` means that it is completed or missing. */
+export type SignalOutcome = 'stored' | 'duplicate' | 'too_late' | 'unknown';
 
 /** The queue and the kind to which an operation applies. */
 export interface Scope {
@@ -64,6 +67,8 @@ const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
 const CANCEL = 'SELECT vtq.cancel($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f';
 
+const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
+
 /** Repeats a call, which handles at most 10,000 dead letters, until none remains. */
 const repeatSql = (call: string): string => `WITH RECURSIVE repeated (n) AS (SELECT ${call} UNION ALL SELECT ${call} FROM repeated WHERE n > 0)
 SELECT sum(n) AS total FROM repeated`;
@@ -81,6 +86,13 @@ export async function lookup(connection: Connection, scope: Scope, msgId: string
 export async function cancel(connection: Connection, scope: Scope, target: unknown): Promise<boolean> {
   const rows = await query<{ cancelled: boolean }>(connection, CANCEL, valuesOf(scope, conditionOf(target)));
   return rows.some(({ cancelled }) => cancelled);
+}
+
+export async function signal(connection: Connection, queue: string, msgId: string, name: unknown, value: unknown): Promise<SignalOutcome> {
+  if (typeof name !== 'string') throw new TypeError(`name is ${inspect(name, { depth: 0 })}: it must be a string`);
+  const values = [queue, checkId('msgId', msgId), name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false)];
+  const [{ outcome }] = (await query(connection, SIGNAL, values)) as [{ outcome: SignalOutcome }];
+  return outcome;
 }
 
 export async function deadLetters(connection: Connection, scope: Scope, options: DeadLetterOptions): Promise<JobInfo[]> {

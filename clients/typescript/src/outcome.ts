@@ -2,7 +2,7 @@
 
 import { inspect, types } from 'node:util';
 
-import { requestOf } from './errors.js';
+import { requestOf, WaitError } from './errors.js';
 import type { ErrorReport, Outcome } from './protocol.js';
 
 const MAX_STACKS = 10;
@@ -11,7 +11,7 @@ export function outcomeOf(thrown: unknown): Outcome {
   const { outcome = 'retry', seconds } = requestOf(thrown) ?? {};
   const error = reportOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };
-  return { outcome, retry_after: seconds, error };
+  return { outcome, retry_after: seconds, error, step: thrown instanceof WaitError ? thrown.step : undefined };
 }
 
 export function reportOf(thrown: unknown): ErrorReport {

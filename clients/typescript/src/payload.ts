@@ -63,13 +63,15 @@ export function decodeResult(kind: string, text: string | null): unknown {
 /** The stored form of a missing payload. A schema that rejects it is asked about `undefined`. */
 export const MISSING = '{}';
 
-/** Converts the payloads of one job to and from JSON text. */
+/** Converts the payloads or results of a job, or the value of a step, to and from JSON text. */
 export class Codec {
   readonly #what: string;
   readonly #schema: StandardSchemaV1 | undefined;
+  readonly #missing: string;
 
-  constructor(kind: string, schema: StandardSchemaV1 | undefined, part: 'payload' | 'result' = 'payload') {
-    this.#what = `the ${part} of job ${JSON.stringify(kind)}`;
+  constructor(what: string, schema: StandardSchemaV1 | undefined, missing = MISSING) {
+    this.#what = what;
+    this.#missing = missing;
     this.#schema = schema;
   }
 
@@ -89,7 +91,7 @@ export class Codec {
     if (!this.#schema) return parse(text, this.#rejectInexact);
     const standard = this.#schema['~standard'];
     return andThen(standard.validate(parse(text)), (result) => {
-      if (!result.issues || text !== MISSING) return this.#valueOf(result);
+      if (!result.issues || text !== this.#missing) return this.#valueOf(result);
       return andThen(standard.validate(undefined), (second) => this.#valueOf(second.issues ? result : second));
     });
   }
@@ -97,7 +99,7 @@ export class Codec {
   readonly #rejectInexact = (digits: string): never => {
     throw new PayloadError(
       `${this.#what} contains ${digits}, which a JavaScript number cannot represent exactly: ` +
-        'send it as a string, or give the job a schema, which receives it as a string',
+        'send it as a string, or use a schema, which receives it as a string',
     );
   };
 

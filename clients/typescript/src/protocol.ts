@@ -66,10 +66,37 @@ export interface StoppedFrame {
   interrupted: number;
 }
 
+export type StepKind = 'checkpoint' | 'sleep' | 'signal' | 'children' | 'any';
+
+export interface StoredStep {
+  kind: StepKind;
+  state: 'open' | 'done' | 'timed_out' | 'failed';
+  /** JSON text. */
+  value: string;
+  error: string | null;
+}
+
+export type StepRequest = { type: 'load' } | { type: 'save'; name: string; value: string } | { type: 'start'; name: string; children: string };
+
+export interface ReplyFrame {
+  type: 'reply';
+  request: number;
+  steps?: Record<string, StoredStep>;
+  error?: { class: 'lease_lost' | 'rejected' | 'failed'; message: string };
+}
+
+export interface Suspension {
+  outcome: 'suspend';
+  step: string;
+  kind: Exclude<StepKind, 'checkpoint'>;
+  timeout?: number;
+  among?: string[];
+}
+
 /** The frames that report the engine's state. */
 export type StateFrame = StoppedFrame | { type: 'ready' } | { type: 'error'; message: string };
 
-export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | StateFrame | { type: 'ping' } | { type: 'marker'; path: string };
+export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | ReplyFrame | StateFrame | { type: 'ping' } | { type: 'marker'; path: string };
 
 export interface ErrorReport {
   class: string;
@@ -79,5 +106,6 @@ export interface ErrorReport {
 }
 
 export type Outcome =
-  | { outcome: 'retry' | 'permanent' | 'undecodable'; error: ErrorReport; retry_after?: number }
+  | { outcome: 'retry' | 'permanent' | 'undecodable'; error: ErrorReport; retry_after?: number; step?: string }
+  | Suspension
   | { outcome: 'defer'; delay: number; reason?: string };

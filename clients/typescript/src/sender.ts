@@ -6,7 +6,7 @@ export { type DeclarationOptions, type DeclaredJob, declareJob } from './declara
 export type { Duration } from './duration.js';
 export { PayloadError, ResultError } from './errors.js';
 export type { Job, Message, WaitOptions } from './job.js';
-export type { DeadLetterOptions, JobInfo } from './operations.js';
+export type { DeadLetterOptions, JobInfo, SignalOutcome } from './operations.js';
 export type { Backoff, Schedule, SendOptions } from './options.js';
 export type { Json } from './payload.js';
 export type { Progress } from './progress.js';

@@ -6,11 +6,14 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import type { App } from './app.js';
 import { type Connection, query } from './connection.js';
 import type { Context } from './context.js';
+import { seconds } from './duration.js';
 import { Definition, type Job } from './job.js';
 import { parse, stringify } from './json.js';
 import { decodeResult, encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
+import type { StepMethods } from './step-methods.js';
+import { Steps } from './steps.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
 export { runJobs, type RunJobsOptions } from './inline.js';
@@ -24,6 +27,7 @@ FROM vtq.find($1::text, $2::text::jsonb, ${PAGE}, $3::text::bigint) AS f ORDER B
  * Runs a handler without a database, and returns its result or throws its error. The payload passes through JSON and
  * the schema, and the middleware runs. `overrides` replaces properties of the context, whose `complete` has no effect.
  * If the job has `keepResult`, the result also passes through JSON.
+ * Steps run without being saved, and sleeps are skipped. The methods for waits and children throw, unless you replace them.
  */
 export async function run<Payload>(
   job: Job<Payload>,
@@ -49,9 +53,23 @@ export async function run<Payload>(
     complete: () => Promise.resolve(),
     // Rejects the arguments that a worker would reject.
     reportProgress: (percent, note) => void progressFrame(1, percent, note),
+    isSuspended: false,
+    ...stepsWithoutDatabase(),
     ...overrides,
   });
   return result !== undefined && defaults.keepResult ? decodeResult(kind, encodeResult(kind, result)) : result;
+}
+
+function stepsWithoutDatabase(): StepMethods {
+  const { step } = new Steps({
+    ask: () => Promise.resolve({}),
+    saveIn: (_connection, _name, stored) => Promise.resolve({ outcome: 'saved', stored }),
+    throwIfCancelled: () => undefined,
+  }).methods;
+  const sleep: StepMethods['sleep'] = (_name, duration) => Promise.resolve().then(() => void seconds('duration', duration));
+  const reject = (name: string): Promise<never> =>
+    Promise.reject(new Error(`step ${JSON.stringify(name)} needs a database: use runJobs, or pass a replacement for its method to run`));
+  return { step, sleep, wait: reject, waitAny: reject, start: reject, call: reject };
 }
 
 /** Returns the JSON payloads of the job's queued messages, oldest first. It sees uncommitted sends on `connection`. */

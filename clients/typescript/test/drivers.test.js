@@ -21,6 +21,7 @@ import { database } from './support.js';
 const main = await database();
 const unmigrated = await database();
 const { databaseUrl, rows } = main;
+await new App({ databaseUrl, queues: { steps: {} } }).migrate();
 
 async function pgTransaction(pool, work) {
   const client = await pool.connect();
@@ -115,6 +116,32 @@ for (const [queue, open] of Object.entries(libraries)) {
       (await rows(`SELECT message FROM vtq."${table}" ORDER BY msg_id`)).map((row) => row.message);
     assert.deepEqual(await messages(`${queue}_archive`), [0, ...payloads.slice(0, 3)]);
     assert.deepEqual(await messages(`${queue}_dlq`), [null]);
+  });
+
+  test(`${queue} saves steps and sends signals in its transactions`, async (t) => {
+    const { db, transaction, close } = await open(main);
+    t.after(() => close?.());
+    const app = new App({ databaseUrl });
+    const value = { snake_case: 'é😀 \' " \\ $1 ?' };
+    const seen = [];
+    let runs = 0;
+    const job = app.job('job', { queue: 'steps', maxAttempts: 1 }, async (_, ctx) => {
+      const save = (connection) => ctx.step('a', () => (runs++, value), { connection });
+      const note = (error) => seen.push(error.name);
+      await transaction((tx) => save(tx).then(() => Promise.reject(new RangeError()))).catch(note);
+      await transaction(async (tx) => seen.push(await save(tx)));
+      await transaction((tx) => save(tx)).catch(note);
+      seen.push(await ctx.wait('go'));
+      // The database rejects a checkpoint that has the name of a signal.
+      await transaction((tx) => ctx.step('b', () => job.signal(tx, ctx.msgId, 'b'), { connection: tx })).catch(note);
+    });
+    const { msgId } = await job.enqueue(db);
+
+    await transaction((tx) => job.signal(tx, msgId, 'go', value));
+    await drain(app);
+
+    assert.deepEqual(seen, ['RangeError', value, 'InvalidStep', value, 'InvalidStep']);
+    assert.equal(runs, 3);
   });
 
   test(`${queue} supports batches, results and topics`, async (t) => {

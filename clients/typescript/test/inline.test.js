@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 
 import { App, Defer, fanOut } from 'vtq-postgres';
-import { runJobs, withRollback } from 'vtq-postgres/testing';
+import { run, runJobs, withRollback } from 'vtq-postgres/testing';
 
 import { command, database } from './support.js';
 
@@ -83,6 +83,50 @@ test('a job that always defers reaches the limit, and stays queued', () =>
     assert.notEqual((await job.lookup(tx, msgId)).state, 'in_flight');
     await assert.rejects(runJobs(tx, app, { queues: ['other'] }), /no job in the queue 'other'/);
   }));
+
+test('runJobs skips sleeps, runs children, and leaves a waiting job for a signal', () => {
+  let self;
+  const handler = async (number, ctx) => {
+    if (number > 0) return 2 * number;
+    await ctx.sleep('nap', '1d');
+    return [await ctx.call('children', [self.prepare(1), self.prepare(2)]), await ctx.wait('approved')];
+  };
+  return withJob({ keepResult: true }, handler, async ({ app, job, errors, tx }) => {
+    const { msgId } = await (self = job).enqueue(tx, 0);
+
+    assert.deepEqual(await runJobs(tx, app, { skipDelays: true }), { done: 2, retried: 0, dead: 0, released: 3 });
+    await job.signal(tx, msgId, 'approved', 'ann');
+    await runJobs(tx, app);
+
+    assert.deepEqual([await job.result(tx, msgId, { timeout: 0 }), errors], [[[2, 4], 'ann'], []]);
+  });
+});
+
+test('steps survive an aborted transaction with their writes, and the rollback of a savepoint', () => {
+  const runs = [];
+  const handler = async (_, ctx, tx) => {
+    await ctx.step('write', () => tx.query('INSERT INTO effect VALUES (1)').then(() => runs.push('write')));
+    await withRollback(tx, () => ctx.step('nested', () => runs.push('nested')));
+    if (ctx.attempt === 1) await tx.query('INSERT INTO effect VALUES (2)').then(() => tx.query('SELECT 1 / 0'));
+  };
+  return withJob({}, handler, async ({ app, job, tx }) => {
+    await tx.query('CREATE TABLE effect (id integer)');
+    await job.enqueue(tx);
+
+    assert.deepEqual(await runJobs(tx, app, { skipDelays: true }), { done: 1, retried: 1, dead: 0, released: 0 });
+    assert.deepEqual([runs, (await tx.query('TABLE effect')).rows], [['write', 'nested'], [{ id: 1 }]]);
+  });
+});
+
+test('run calls steps and skips sleeps, and needs a replacement for a wait', async () => {
+  const job = new App().job('job', async (_, ctx) => {
+    await ctx.sleep('nap', '1d');
+    return [await ctx.step('date', () => new Date(0), { connection: { query: assert.fail } }), await ctx.wait('approved')];
+  });
+
+  await assert.rejects(run(job), /step "approved" needs a database: use runJobs/);
+  assert.deepEqual(await run(job, undefined, { wait: async () => 'ann' }), ['1970-01-01T00:00:00.000Z', 'ann']);
+});
 
 test('withRollback rejects if the test commits, but not if it provokes an error', async () => {
   await assert.rejects(withRollback(pool, (tx) => tx.query('BEGIN; COMMIT')), /the test has ended the transaction .* savepoint/);

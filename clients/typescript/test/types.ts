@@ -145,3 +145,27 @@ app.job('zone', { schedule: { cron: '@daily', payload: 1, zone: 'UTC' } }, (id: 
 type Value = string | number | boolean | null | Value[] | { [key: string]: Value };
 (await app.job('recursive', (value: Value) => value).result(pool, '1', wait)) satisfies Value;
 app.job('prisma', (value: Prisma.InputJsonValue) => value);
+
+const parent = app.job('parent', async (_: unknown, ctx) => {
+  (await ctx.step('plain', async () => ({ at: new Date() }), { connection: pool })) satisfies { at: string };
+  (await ctx.step('typed', () => ({ at: '2030-01-01T00:00:00Z' }), { schema })) satisfies { at: Date };
+  (await ctx.step('nothing', () => undefined)) satisfies null;
+  (await ctx.wait<{ at: Date }>('plain', { timeout: '1d' })) satisfies { at: string };
+  (await ctx.wait('typed', { schema })) satisfies { at: Date };
+  (await ctx.waitAny('first', ['yes', 'no'])) satisfies 'yes' | 'no';
+  (await ctx.call('array', [1, 2].map((id) => charge.prepare({ id })))) satisfies number[];
+  (await ctx.call('tuple', [stamp.prepare(), dated.prepare({ at: '' })])) satisfies [{ at: string }, { at: Date }];
+  (await ctx.call('void', [app.job('void', async () => {}).prepare()])) satisfies [null];
+  await ctx.start('children', [charge.prepare({ id: 1 }), report.prepare()]);
+  // @ts-expect-error: The date arrives as a string.
+  (await ctx.step('date', () => new Date())) satisfies Date;
+  // @ts-expect-error: The function must return the schema's input.
+  await ctx.step('input', () => ({ at: new Date() }), { schema });
+  // @ts-expect-error: A signal without a type is unknown.
+  (await ctx.wait('untyped')) satisfies string;
+  // @ts-expect-error: The results have the children's types.
+  (await ctx.call('results', [charge.prepare({ id: 1 })])) satisfies string[];
+  // @ts-expect-error: A child is a prepared message, not a job.
+  await ctx.call('jobs', [report]);
+});
+(await parent.signal(pool, '1', 'approved')) satisfies 'stored' | 'duplicate' | 'too_late' | 'unknown';

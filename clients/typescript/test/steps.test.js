@@ -1,0 +1,307 @@
+// Steps in a worker. `inline.test.js` has those of the test helpers, and `drivers.test.js` those in a transaction.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { App, ChildFailed, declareJob, LeaseLost, StepTimeout, Suspended } from 'vtq-postgres';
+import { drain, withRollback } from 'vtq-postgres/testing';
+import { z } from 'zod';
+
+import { Dispatcher } from '../dist/dispatcher.js';
+import { APPLICATION } from '../dist/worker.js';
+import { command, database, until } from './support.js';
+
+const { databaseUrl, pool, rows } = await database();
+await new App({ databaseUrl, queues: { default: {} } }).migrate();
+
+/** Enqueues a job with this handler. `finish` runs a worker until the queue is empty. */
+async function setUp(queue, handler, { define, hooks, payloads = [0] } = {}) {
+  const errors = [];
+  const app = new App({ databaseUrl, onError: (error) => errors.push(error), ...hooks });
+  const children = define?.(app);
+  const options = { queue, keepResult: true, maxAttempts: 2, backoff: { base: '1ms' } };
+  const job = app.job('job', options, (payload, ctx) => handler(ctx, payload, children));
+  await rows(`SELECT vtq.create_queue('${queue}')`);
+  const [{ msgId }] = await job.enqueueBatch(pool, payloads);
+  const finish = (concurrency = 1) => whileWorking(app, concurrency, () => until(() => isEmpty(queue)));
+  return { app, job, msgId, errors, finish, result: () => job.result(pool, msgId, { timeout: 0 }) };
+}
+
+const isEmpty = async (queue) => (await rows(`SELECT FROM vtq.${queue} LIMIT 1`)).length === 0;
+const stepsOf = async (queue, msgId) => (await rows(`SELECT * FROM vtq.steps('${queue}', ${msgId}) ORDER BY name`)).map((step) => `${step.name} ${step.state}`);
+
+async function whileWorking(app, concurrency, work) {
+  const stop = new AbortController();
+  const worker = app.run({ concurrency, flags: ['--quiet'], signal: stop.signal });
+  await Promise.race([work(), worker]).finally(() => stop.abort());
+  return worker;
+}
+
+test('a retry skips saved steps by name, and values have the same types on every run', async () => {
+  const [runs, seen] = [[], []];
+  const schema = z.object({ at: z.coerce.date(), id: z.coerce.bigint() });
+  const { finish } = await setUp('resumes', async ({ step, attempt }) => {
+    if (attempt === 2) await step('new', () => runs.push('new'));
+    seen.push([
+      await step('__proto__', () => (runs.push('plain'), { at: new Date(0) })),
+      await step('typed', () => (runs.push('typed'), { at: new Date(0), id: 9007199254740993n }), { schema }),
+      await step('written', () => runs.push('written'), { connection: pool }),
+      await step('nothing', () => {}),
+      await step('void', () => {}, { schema: z.void() }),
+    ]);
+    if (attempt === 1) throw new Error('not yet');
+  });
+
+  await finish();
+
+  assert.deepEqual(runs, ['plain', 'typed', 'written', 'new']);
+  assert.deepEqual(seen, Array(2).fill([{ at: '1970-01-01T00:00:00.000Z' }, { at: new Date(0), id: 9007199254740993n }, 3, null, undefined]));
+});
+
+test('a signal can arrive before, during or after the delivery that waits for it', async () => {
+  const { app, job, msgId, result } = await setUp('signals', async (ctx) => {
+    const early = await ctx.wait('early');
+    await ctx.step('send', () => job.signal(pool, ctx.msgId, 'during'));
+    return [early, await ctx.wait('during'), (await ctx.wait('late', { schema: z.coerce.date() })).getTime(), ctx.attempt];
+  });
+
+  assert.equal(await withRollback(pool, (tx) => job.signal(tx, msgId, 'early', 'rolled back')), 'stored');
+  assert.equal(await job.signal(pool, msgId, 'early', { by: 'ann' }), 'stored');
+  assert.equal(await job.signal(pool, msgId, 'early', { by: 'bob' }), 'duplicate');
+  await assert.rejects(job.signal(pool, msgId, 'late', new Map()), /^PayloadError: the value of signal "late"/);
+  await drain(app);
+  assert.deepEqual(await stepsOf('signals', msgId), ['during done', 'early done', 'late open', 'send done']);
+  await job.signal(pool, msgId, 'late', new Date(5));
+  await drain(app);
+
+  assert.deepEqual(await result(), [{ by: 'ann' }, null, 5, 1]);
+  assert.equal(await job.signal(pool, msgId, 'other'), 'unknown');
+});
+
+test('a caught timeout stays a timeout, and waitAny keeps its winner', async () => {
+  const { app, job, msgId, finish, result } = await setUp('timeouts', async (ctx) => {
+    const error = await ctx.wait('slow', { timeout: 0 }).catch((error) => (error instanceof StepTimeout ? error : Promise.reject(error)));
+    const winner = await ctx.waitAny('first', ['yes', 'no'], { timeout: '1h' });
+    await ctx.sleep('pause', '10ms');
+    return [error.step, winner, await ctx.wait(winner)];
+  });
+
+  await whileWorking(app, 1, () => until(async () => (await stepsOf('timeouts', msgId)).includes('first open')));
+  assert.equal(await job.signal(pool, msgId, 'slow'), 'too_late');
+  await job.signal(pool, msgId, 'no', 1);
+  await job.signal(pool, msgId, 'yes', 2);
+  await finish();
+
+  assert.deepEqual(await result(), ['slow', 'no', 1]);
+});
+
+test('an uncaught timeout dead-letters the job, and a retry waits again', async () => {
+  const { job, msgId, errors, finish, result } = await setUp('reopens', (ctx) => ctx.wait('approved', { timeout: 0 }));
+
+  await finish();
+  const { reason, error } = await job.lookup(pool, msgId);
+  assert.deepEqual([reason, error.class, errors.map(({ step }) => step)], ['permanent_failure', 'StepTimeout', ['approved']]);
+  assert.equal(await job.signal(pool, msgId, 'approved', 'yes'), 'stored');
+  await job.retryDeadLetters(pool);
+  await finish();
+
+  assert.equal(await result(), 'yes');
+});
+
+test('children share one slot with their parent, and their results pass through their schemas', async () => {
+  const runs = [];
+  const define = (app) => ({
+    double: app.job('double', { queue: 'parents' }, (number) => (runs.push(number), number ? 2 * number : undefined)),
+    dated: app.handle(declareJob('dated', { queue: 'parents', schema: z.number(), resultSchema: z.coerce.date() }), (time) => new Date(time)),
+  });
+  const handler = async (ctx, _, { double, dated }) => {
+    await ctx.start('later', [double.prepare(3)]);
+    const [numbers, [date, number]] = await Promise.all([
+      ctx.call('numbers', [double.prepare(1), double.prepare(0)]),
+      ctx.call('mixed', [dated.prepare(7), double.prepare(2)]),
+    ]);
+    return [numbers, date.getTime(), number, await ctx.wait('later'), await ctx.call('none', [])];
+  };
+  const { finish, result } = await setUp('parents', handler, { define });
+
+  await finish();
+
+  assert.deepEqual(await result(), [[2, null], 7, 4, [6], []]);
+  assert.deepEqual(runs.sort(), [0, 1, 2, 3]);
+});
+
+test('a failed child fails its parent, and retrying both recovers them', async () => {
+  let [isBroken, child] = [true, undefined];
+  const define = (app) => (child = app.job('child', { queue: 'families', maxAttempts: 1 }, () => (isBroken ? assert.fail() : 'mended')));
+  const { job, msgId, errors, finish, result } = await setUp('families', (ctx) => ctx.call('children', [child.prepare()]), { define });
+
+  await finish();
+  assert.equal((await job.lookup(pool, msgId)).error.class, 'ChildFailed');
+  assert.equal(errors.find((error) => error instanceof ChildFailed).step, 'children');
+  isBroken = false;
+  await child.retryDeadLetters(pool);
+  await job.retryDeadLetters(pool);
+  await finish();
+
+  assert.deepEqual(await result(), ['mended']);
+});
+
+test('invalid steps dead-letter the job on its first attempt', async () => {
+  const one = () => 1;
+  const cases = [
+    [/"a" is used twice/, (ctx) => Promise.all([ctx.step('a', one), ctx.step('a', one)])],
+    [/"b" is inside step "a"/, (ctx) => ctx.step('a', () => sleep(1).then(() => ctx.sleep('b', 1)))],
+    [/"a" has the kind checkpoint/, (ctx) => ctx.step('a', one).then(() => ctx.wait('a'))],
+    [/1 to 200 characters/, (ctx) => ctx.step('a'.repeat(201), one)],
+    [/1 to 200 characters/, (ctx) => ctx.waitAny('a', ['\ud800'])],
+    [/needs the names of other steps/, (ctx) => ctx.waitAny('a', [])],
+    [/step "a" is an instance of Map/, (ctx) => ctx.step('a', () => new Map())],
+    [/step "a" does not match its schema/, (ctx) => ctx.step('a', one, { schema: z.string() })],
+    [/the limit is 8388608/, (ctx) => ctx.step('a', () => 'x'.repeat(2 ** 23))],
+    [/cannot have a unique_key/, (ctx) => ctx.call('a', [job.prepare(0, { uniqueKey: 'key' })])],
+    [/the payload of job "job" is NaN/, (ctx) => ctx.start('a', [job.prepare(NaN)])],
+    [/contains 9007199254740993/, (ctx) => rows(`SELECT vtq.signal('invalid', ${ctx.msgId}, 'a', '9007199254740993')`).then(() => ctx.wait('a'))],
+  ];
+  const { job, errors, finish } = await setUp('invalid', (ctx, place) => cases[place][1](ctx), { payloads: cases.keys() });
+
+  await finish();
+
+  const dead = await job.deadLetters(pool);
+  assert.deepEqual([dead.length, errors.length], [cases.length, cases.length]);
+  for (const { payload, attempts, error } of dead) {
+    assert.match(error.message, cases[payload][0]);
+    assert.deepEqual([attempts, error.class], [1, 'InvalidStep']);
+  }
+});
+
+test('a name can be used again after its function has thrown', async () => {
+  const { app, result } = await setUp('again', (ctx) => ctx.step('a', assert.fail).catch(() => ctx.step('a', () => ctx.attempt)));
+
+  await drain(app);
+
+  assert.equal(await result(), 1);
+});
+
+test('a suspension takes effect even if it is caught, and is no failure', async () => {
+  const [events, failures] = [[], []];
+  const note = (error) => events.push(error instanceof Suspended);
+  const endings = [
+    () => 'done',
+    () => Promise.reject(new Error('wrapped')),
+    (ctx) => ctx.step('after', () => failures.push('step')),
+    (ctx) => ctx.complete(pool),
+  ];
+  const logger = { debug() {}, info() {}, warn: (_, text) => failures.push(text), error: (_, text) => failures.push(text) };
+  const define = (app) => app.middleware((ctx, next) => next().then(() => events.push(ctx.isSuspended), (error) => (events.push(error.message), Promise.reject(error))));
+  const handler = (ctx, place) => ctx.sleep('nap', '1h').catch(note).then(() => endings[place](ctx));
+  const { app, errors } = await setUp('caught', handler, { define, hooks: { logger }, payloads: endings.keys() });
+
+  const summary = await drain(app, { concurrency: 1 });
+
+  assert.deepEqual(summary, { done: 0, retried: 0, dead: 0, released: 4 });
+  assert.deepEqual(events, [true, true, true, 'wrapped', true, true, true, true]);
+  assert.deepEqual([errors, failures], [[], []]);
+  for (const msgId of [1, 2, 3, 4]) assert.deepEqual(await stepsOf('caught', msgId), ['nap open']);
+});
+
+test('a suspension lets concurrent steps finish, and leaves no unhandled rejection', async () => {
+  const handlers = [
+    (ctx) => Promise.all([ctx.wait('a'), ctx.wait('b'), ctx.step('slow', () => sleep(100))]),
+    (ctx) => Promise.race([ctx.wait('a'), ctx.sleep('b', '1h'), ctx.step('slow', () => sleep(100)).then(() => ctx.wait('c'))]),
+    async (ctx) => {
+      for (const step of [ctx.wait('a'), ctx.wait('b'), ctx.step('slow', () => sleep(100))]) await step;
+    },
+  ];
+  const { app, errors } = await setUp('concurrent', (ctx, place) => handlers[place](ctx), { payloads: handlers.keys() });
+
+  await drain(app);
+
+  for (const msgId of [1, 2, 3]) assert.deepEqual(await stepsOf('concurrent', msgId), ['a open', 'slow done']);
+  assert.deepEqual(errors, []);
+});
+
+test('a concurrent wait does not hide the error of a step', async () => {
+  const { errors, finish } = await setUp('hidden', (ctx) => Promise.all([ctx.wait('a'), ctx.step('b', () => sleep(20).then(() => assert.fail('declined')))]));
+
+  await finish();
+
+  assert.deepEqual(errors.map(({ message }) => message), ['declined', 'declined']);
+});
+
+test('a cancelled job saves no step, and begins no other', async () => {
+  const caught = [];
+  const { app, job } = await setUp('cancelled', async (ctx, isInTransaction) => {
+    const cancel = () => job.cancel(pool, ctx.msgId);
+    await ctx.step('a', cancel, { connection: isInTransaction ? pool : undefined }).catch((error) => caught.push(error instanceof LeaseLost));
+  }, { payloads: [false, true] });
+  const late = app.job('late', { queue: 'cancelled', timeout: 1, maxAttempts: 1 }, async (_, ctx) => {
+    await once(ctx.signal, 'abort');
+    await ctx.step('a', assert.fail).catch((error) => caught.push(error.name));
+  });
+  await late.enqueue(pool);
+
+  await drain(app, { concurrency: 1 });
+
+  assert.deepEqual(caught, [true, true, 'TimeoutError']);
+});
+
+test('spare jobs run each of their steps once', async () => {
+  const runs = [];
+  const handler = async (ctx, number) => {
+    // Jobs without steps keep the handlers fast enough for spares.
+    if (number % 10 > 0) return;
+    assert.equal(await ctx.step('before', () => (runs.push(number), number)), number);
+    await ctx.sleep('nap', 0);
+    await ctx.step('after', () => runs.push(number));
+  };
+  const { errors, finish } = await setUp('spares', handler, { payloads: Array(1000).keys() });
+
+  const { done } = await finish(3);
+
+  assert.deepEqual([done, runs.length, new Set(runs).size, errors], [1000, 200, 100, []]);
+});
+
+test('a handler process that crashes in a step repeats only that step', async (t) => {
+  const cwd = await mkdtemp(join(import.meta.dirname, '../steps-'));
+  t.after(() => rm(cwd, { recursive: true }));
+  const source = `
+    import { appendFileSync } from 'node:fs';
+    import { App } from 'vtq-postgres';
+
+    export const app = new App();
+    app.job('job', { queue: 'crashes' }, async (_, ctx) => {
+      await ctx.step('charge', () => appendFileSync('runs', 'charge '));
+      await ctx.step('ship', () => (ctx.attempt === 1 ? process.kill(process.pid, 'SIGKILL') : appendFileSync('runs', 'ship')));
+    });`;
+  await writeFile(join(cwd, 'jobs.mjs'), source);
+  await setUp('crashes', assert.fail);
+
+  await until(async () => {
+    const args = [join(import.meta.dirname, '../dist/command.js'), 'start', 'jobs.mjs', '--once'];
+    await command(process.execPath, args, { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
+    return isEmpty('crashes');
+  });
+
+  assert.equal(await readFile(join(cwd, 'runs'), 'utf8'), 'charge ship');
+});
+
+test('requests are rejected when the socket closes', async () => {
+  const [app, reason, lines, caught] = [new App(), new Error('closed'), [], []];
+  app.job('job', async (_, ctx) => {
+    for (const name of ['pending', 'later']) await ctx.step(name, assert.fail).catch((error) => caught.push(error));
+  });
+  let deliver;
+  const send = (line) => lines.push(JSON.parse(line).type);
+  const dispatcher = new Dispatcher((await app[APPLICATION]()).jobs, {}, {}, { listen: (listener) => (deliver = listener), send, sendNow: send });
+  deliver([{ type: 'job', id: 1, queue: 'default', kind: 'job', payload: '{}' }]);
+  await until(() => lines.includes('load'));
+
+  await dispatcher.close(reason);
+
+  await until(() => lines.includes('result'));
+  assert.deepEqual(caught, [reason, reason]);
+});
