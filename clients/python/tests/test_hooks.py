@@ -172,6 +172,10 @@ def stuck():
     time.sleep(600)
 
 @app.job
+def suspended(ctx: vtq.Context):
+    ctx.wait("approved")
+
+@app.job
 def crash():
     os._exit(1)
 """
@@ -179,7 +183,7 @@ def crash():
 
 def test_sentry_gets_one_event_per_failure_with_the_scope_of_its_job(url, db, python, tmp_path):
     (tmp_path / "jobs.py").write_text(WITH_SENTRY)
-    for kind in ("crash", "succeed", "anonymous", "in_thread", "timed_out", "stuck"):
+    for kind in ("crash", "succeed", "suspended", "anonymous", "in_thread", "timed_out", "stuck"):
         send(db, kind, max_attempts=1, timeout=0.5 if kind in ("timed_out", "stuck") else None)
 
     flags = ("--once", "--concurrency", "1", "--grace", "1s")

@@ -312,3 +312,91 @@ def test_an_interrupt_ends_the_run(app, db):
     interrupted.enqueue(db)
     with pytest.raises(KeyboardInterrupt):
         testing.run_jobs(db, app)
+
+
+@pytest.mark.parametrize("begin", [*SYNCHRONOUS, joined_session])
+def test_a_step_and_its_writes_survive_a_sql_error(app, url, db, begin):
+    calls = []
+
+    @app.job
+    def double(n: int) -> int:
+        return 2 * n
+
+    @app.job(keep_result=True)
+    def flow(ctx: vtq.Context) -> list[int]:
+        ctx.step("write", lambda: calls.append(_drivers.write(conn, INSERT, str(ctx.attempt))))
+        if ctx.attempt == 1:
+            _drivers.write(conn, INSERT, "not a number")
+        ctx.sleep("cool off", 3600)
+        return ctx.call("double", map(double.prepare, ctx.wait("numbers")))
+
+    with suppress(Rollback), begin(url) as conn:
+        msg_id = flow.enqueue(conn)
+        assert testing.run_jobs(conn, app, skip_delays=True) == vtq.Summary(retried=1, released=2)
+        assert flow.signal(conn, msg_id, "numbers", [1, 2]) == "stored"
+        assert testing.run_jobs(conn, app) == vtq.Summary(done=3, released=1)
+        assert flow.result(conn, msg_id, timeout=0) == [2, 4]
+        assert len(calls) == 1 and _drivers.fetch(conn, EFFECTS, " ") == "1"
+        raise Rollback
+    assert flow.lookup(db, msg_id) is None
+
+
+@pytest.mark.parametrize("begin", [*ASYNCHRONOUS, joined_async_session])
+def test_steps_run_on_an_asynchronous_connection(app, url, begin, adapter):
+    connections = []
+
+    @app.job
+    def child(ctx: vtq.Context) -> int:
+        return ctx.step("in a thread", lambda: 7)
+
+    @app.job
+    async def flow(ctx: vtq.Context):
+        await ctx.astep("write", lambda: _drivers.awrite(connections[0], INSERT, str(ctx.attempt)))
+        if ctx.attempt == 1:
+            await _drivers.awrite(connections[0], INSERT, "not a number")
+        assert await asyncio.gather(ctx.acall("a", [child.prepare()]), ctx.astep("b", int)) == [[7], 0]
+        await ctx.await_for("go")
+
+    async def main():
+        async with begin(url) as conn:
+            connections.append(conn)
+            msg_id = await flow.aenqueue(conn)
+            assert await testing.arun_jobs(conn, app, skip_delays=True) == vtq.Summary(done=1, retried=1, released=2)
+            await flow.asignal(conn, msg_id, "go")
+            assert await testing.arun_jobs(conn, app) == vtq.Summary(done=1)
+            assert await _drivers.afetch(conn, EFFECTS, " ") == "1"
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("variant", ["sync", "async", "sync in async middleware"])
+@pytest.mark.parametrize("begin", [psycopg.connect, joined_session])
+def test_a_handlers_rollback_undoes_only_the_steps_on_its_connection(app, url, adapter, variant, begin):
+    calls = []
+
+    def savepoint():
+        return conn.begin_nested() if begin is joined_session else conn.transaction()
+
+    def sync(ctx: vtq.Context):
+        with savepoint():
+            ctx.step("kept", lambda: calls.append("kept"))
+            ctx.step("undone", lambda: calls.append("undone"), conn=conn)
+            assert ctx.attempt == 2
+
+    async def on_loop(ctx: vtq.Context):
+        with savepoint():
+            await ctx.astep("kept", lambda: calls.append("kept"))
+            calls.append("undone")
+            assert ctx.attempt == 2
+
+    job = app.job(on_loop if variant == "async" else sync)
+    if variant == "sync in async middleware":
+
+        @app.middleware
+        async def nothing(ctx):
+            yield
+
+    with begin(url) as conn:
+        job.enqueue(conn)
+        assert testing.run_jobs(conn, app, skip_delays=True) == vtq.Summary(done=1, retried=1)
+    assert calls == ["kept", "undone", "undone"]

@@ -1,6 +1,7 @@
 """Checked by mypy and pyright, and never run. Both report each `type: ignore` below if its error disappears."""
 
-from typing import Any, assert_type
+from functools import partial
+from typing import Any, Literal, assert_type
 
 import vtq
 
@@ -90,3 +91,29 @@ async def use(conn: object, ctx: vtq.Context) -> None:
     plain.enqueue(conn, "7")  # type: ignore[arg-type]
     with_context.enqueue(conn)  # type: ignore[call-arg]
     plain.using(dealy=1)  # type: ignore[call-arg]
+
+
+async def fetch() -> bytes:
+    return b""
+
+
+async def use_steps(conn: object, ctx: vtq.Context) -> None:
+    assert_type(ctx.step("a", lambda: plain(7)), str)
+    assert_type(ctx.step("a", partial(plain, 7), conn=conn), str)
+    assert_type(ctx.step("a", lambda: "7", returns=int), int)
+    assert_type(ctx.step("a", lambda: ctx.topic, returns=str | None), str | None)
+    assert_type(await ctx.astep("a", fetch), bytes)
+    assert_type(await ctx.astep("a", lambda: plain(7)), str)
+    assert_type(await ctx.astep("a", fetch, returns=str), str)
+    assert_type(ctx.wait("a"), Any)
+    assert_type(await ctx.await_for("a", 60, returns=list[int]), list[int])
+    assert_type(await ctx.await_any("a", ["b", "c"]), str)
+    assert_type(ctx.call("a", [plain.prepare(7)]), list[str])
+    assert_type(await ctx.acall("a", [count.prepare()], timeout=60), list[int])
+    assert_type(await plain.asignal(conn, 1, "a"), Literal["stored", "duplicate", "too_late", "unknown"])
+    messages: list[vtq.Message] = [plain.prepare(7), count.prepare()]
+    ctx.start("a", messages)
+
+    ctx.step("a", plain)  # type: ignore[arg-type]
+    ctx.start("a", [plain])  # type: ignore[list-item]
+    ctx.sleep("a")  # type: ignore[call-arg]

@@ -16,7 +16,20 @@ from ._batches import (
     seal_batch,
 )
 from ._context import BatchSummary, Context
-from ._errors import AttemptError, Defer, EngineError, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter
+from ._errors import (
+    AttemptError,
+    ChildFailed,
+    Defer,
+    EngineError,
+    InvalidStep,
+    LeaseLost,
+    PayloadError,
+    PermanentError,
+    ResultError,
+    RetryAfter,
+    StepTimeout,
+    Suspended,
+)
 from ._hooks import Failure
 from ._job import DeclaredJob, Job, Schedule
 from ._operate import ErrorInfo, JobInfo
@@ -33,12 +46,14 @@ __all__ = [
     "BatchOptions",
     "BatchStatus",
     "BatchSummary",
+    "ChildFailed",
     "Context",
     "DeclaredJob",
     "Defer",
     "EngineError",
     "ErrorInfo",
     "Failure",
+    "InvalidStep",
     "Job",
     "JobInfo",
     "LeaseLost",
@@ -53,7 +68,9 @@ __all__ = [
     "RetryAfter",
     "Schedule",
     "SendOptions",
+    "StepTimeout",
     "Summary",
+    "Suspended",
     "WorkerOptions",
     "abatch_status",
     "acancel_batch",

@@ -21,7 +21,7 @@ def run(middleware: Middleware, job: AnyJob, ctx: Context) -> str:
         is_decoding = False
         return _done(ctx, middleware.call(job, ctx, payload))
     except BaseException as error:  # noqa: BLE001
-        return failed(ctx, error, is_decoding=is_decoding)
+        return _suspended(ctx) or failed(ctx, error, is_decoding=is_decoding)
 
 
 async def arun(
@@ -36,7 +36,7 @@ async def arun(
         is_decoding = False
         return _done(ctx, await middleware.acall(job, ctx, payload, run_in_thread))
     except BaseException as error:  # noqa: BLE001
-        return failed(ctx, error, is_decoding=is_decoding)
+        return _suspended(ctx) or failed(ctx, error, is_decoding=is_decoding)
 
 
 def failed(ctx: Context, error: BaseException, *, is_decoding: bool = False) -> str:
@@ -54,7 +54,15 @@ def reporter(hooks: Hooks, job: AnyJob | None, ctx: Context, outcome: Frame, wai
     return None
 
 
+def _suspended(ctx: Context) -> str | None:
+    if ctx._suspension is None:
+        return None
+    return json.dumps({"type": "result", "id": ctx._frame["id"], "outcome": "suspend", **ctx._suspension})
+
+
 def _done(ctx: Context, value: object) -> str:
+    # Middleware may have caught the suspension.
+    ctx._raise_if_suspended()
     try:
         result = ctx._result_json(value)
     except Exception as error:

@@ -4,16 +4,21 @@ import contextvars
 import json
 import math
 from asyncio import CancelledError
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass, fields
 from datetime import datetime
 from functools import cached_property
-from typing import Any
+from typing import Any, TypeVar, cast, overload
 
 from . import _drivers, _json
 from ._drivers import Connection
-from ._errors import LeaseLost
+from ._errors import LeaseLost, Suspended
 from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, TOPIC_HEADER
+from ._options import Duration
+from ._send import Message
+from ._steps import Link, Steps, run
+
+T = TypeVar("T")
 
 _LEASE = (
     "jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct integer, holder integer, result text)"
@@ -40,10 +45,20 @@ class BatchSummary:
 class Context:
     """Describes the current attempt. A handler receives it if its first parameter has this type."""
 
-    def __init__(self, frame: dict[str, Any], send: Callable[[str], None], encode_result: Callable[[Any], str]) -> None:
+    _suspension: dict[str, Any] | None = None
+    """The keys of the result frame, once a step has suspended the job."""
+
+    def __init__(
+        self,
+        frame: dict[str, Any],
+        send: Callable[[str], None],
+        encode_result: Callable[[Any], str],
+        link: Link | None = None,
+    ) -> None:
         self._frame = frame
         self._send = send
         self._encode_result = encode_result
+        self._link = link
         self._is_acknowledged = False
         self._cancel_cause: str | None = None
         self._error_code: str | None = None
@@ -125,6 +140,126 @@ class Context:
         """Like `complete`, for an asynchronous connection."""
         self._check_ack(await _drivers.awrite(conn, *self._ack(conn, result)))
 
+    @overload
+    def step(self, name: str, fn: Callable[[], object], *, returns: type[T], conn: Connection = None) -> T: ...
+
+    @overload
+    def step(self, name: str, fn: Callable[[], T], *, returns: object = None, conn: Connection = None) -> T: ...
+
+    def step(self, name: str, fn: Callable[[], Any], *, returns: object = None, conn: Connection = None) -> Any:
+        """Calls `fn` and saves its value, or returns the value that an earlier delivery has saved under this name.
+
+        The value is decoded from JSON on the first run too. Its type is `returns`, or else the return annotation of
+        `fn`, which may be a `functools.partial`. Without either, as for a lambda, it must be plain JSON.
+
+        After a crash, `fn` can run again. With `conn`, the value is saved in that connection's open transaction, so the
+        writes of `fn` commit exactly once. Let `LeaseLost` roll it back, and commit before the job sleeps or waits.
+        """
+        return run(self._steps.checkpoint(True, name, fn, returns, conn))
+
+    @overload
+    async def astep(self, name: str, fn: Callable[[], object], *, returns: type[T], conn: Connection = None) -> T: ...
+
+    @overload
+    async def astep(
+        self, name: str, fn: Callable[[], Awaitable[T]], *, returns: object = None, conn: Connection = None
+    ) -> T: ...
+
+    @overload
+    async def astep(self, name: str, fn: Callable[[], T], *, returns: object = None, conn: Connection = None) -> T: ...
+
+    async def astep(self, name: str, fn: Callable[[], Any], *, returns: object = None, conn: Connection = None) -> Any:
+        """Like `step`, in a coroutine. If `fn` returns an awaitable, it is awaited."""
+        return await self._steps.checkpoint(False, name, fn, returns, conn)
+
+    def sleep(self, name: str, duration: Duration) -> None:
+        """Suspends the job for a time, without a slot or an attempt. The handler then runs again from the top."""
+        run(self._steps.wait(True, name, "sleep", duration))
+
+    async def asleep(self, name: str, duration: Duration) -> None:
+        """Like `sleep`, in a coroutine."""
+        await self._steps.wait(False, name, "sleep", duration)
+
+    @overload
+    def wait(self, name: str, timeout: Duration | None = None, *, returns: type[T]) -> T: ...
+
+    @overload
+    def wait(self, name: str, timeout: Duration | None = None, *, returns: object = None) -> Any: ...
+
+    def wait(self, name: str, timeout: Duration | None = None, *, returns: object = None) -> Any:
+        """Returns the value of a signal, or the results of the children from `start`. Until then, the job is suspended.
+
+        Raises `StepTimeout` after `timeout`, which defaults to 7 days, and `ChildFailed` if a child has not succeeded.
+        """
+        return run(self._steps.wait(True, name, "signal", timeout, returns))
+
+    @overload
+    async def await_for(self, name: str, timeout: Duration | None = None, *, returns: type[T]) -> T: ...
+
+    @overload
+    async def await_for(self, name: str, timeout: Duration | None = None, *, returns: object = None) -> Any: ...
+
+    async def await_for(self, name: str, timeout: Duration | None = None, *, returns: object = None) -> Any:
+        """Like `wait`, in a coroutine."""
+        return await self._steps.wait(False, name, "signal", timeout, returns)
+
+    def wait_any(self, name: str, among: Iterable[str], timeout: Duration | None = None) -> str:
+        """Waits until one of several signals or sets of children has ended, and returns its name.
+
+        The choice is saved as the step `name`. `wait` then returns the chosen value immediately.
+        """
+        return cast(str, run(self._steps.wait(True, name, "any", timeout, among=among)))
+
+    async def await_any(self, name: str, among: Iterable[str], timeout: Duration | None = None) -> str:
+        """Like `wait_any`, in a coroutine."""
+        return cast(str, await self._steps.wait(False, name, "any", timeout, among=among))
+
+    def start(self, name: str, calls: Iterable[Message]) -> None:
+        """Enqueues results of `Job.prepare` as children, unless an earlier delivery has done so under this name."""
+        run(self._steps.start(True, name, calls))
+
+    async def astart(self, name: str, calls: Iterable[Message]) -> None:
+        """Like `start`, in a coroutine."""
+        await self._steps.start(False, name, calls)
+
+    @overload
+    def call(
+        self, name: str, calls: Iterable[Message[Coroutine[Any, Any, T]]], timeout: Duration | None = None
+    ) -> list[T]: ...
+
+    @overload
+    def call(self, name: str, calls: Iterable[Message[T]], timeout: Duration | None = None) -> list[T]: ...
+
+    def call(self, name: str, calls: Iterable[Message], timeout: Duration | None = None) -> Any:
+        """Runs jobs as children, and returns their results in order. This is `start` followed by `wait`."""
+        self.start(name, calls)
+        return self.wait(name, timeout)
+
+    @overload
+    async def acall(
+        self, name: str, calls: Iterable[Message[Coroutine[Any, Any, T]]], timeout: Duration | None = None
+    ) -> list[T]: ...
+
+    @overload
+    async def acall(self, name: str, calls: Iterable[Message[T]], timeout: Duration | None = None) -> list[T]: ...
+
+    async def acall(self, name: str, calls: Iterable[Message], timeout: Duration | None = None) -> Any:
+        """Like `call`, in a coroutine."""
+        await self.astart(name, calls)
+        return await self.await_for(name, timeout)
+
+    @cached_property
+    def _steps(self) -> Steps:
+        # Two threads can get here at the same time.
+        return cast(Steps, self.__dict__.setdefault("_steps", Steps(self)))
+
+    def _raise_if_suspended(self) -> None:
+        if self._suspension is not None:
+            raise Suspended(f'the job is suspended on step "{self._suspension["step"]}"')
+
+    def _lease(self) -> dict[str, Any]:
+        return {key: self._frame[key] for key in ("queue", "msg_id", "read_ct", "holder")}
+
     def _result_json(self, result: object) -> str | None:
         """Returns the text to store, if the sender has requested a result and there is one."""
         return self._encode_result(result) if result is not None and self._frame.get("wants_result") else None
@@ -132,9 +267,9 @@ class Context:
     def _ack(self, conn: Connection, result: object) -> tuple[str, str]:
         if _drivers.is_pool(conn):
             raise TypeError("complete needs the connection that has the transaction, not a pool or an engine")
-        lease = {key: self._frame[key] for key in ("queue", "msg_id", "read_ct", "holder")}
+        self._raise_if_suspended()
         text = self._result_json(result)
-        return _ACK if text is None else _ACK_WITH_RESULT, json.dumps({**lease, "result": text})
+        return _ACK if text is None else _ACK_WITH_RESULT, json.dumps({**self._lease(), "result": text})
 
     def _check_ack(self, acknowledged: str) -> None:
         if acknowledged != "true":

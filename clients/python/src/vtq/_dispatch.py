@@ -15,6 +15,7 @@ from ._channel import Channel, Frame
 from ._context import Context
 from ._hooks import Failure
 from ._job import AnyJob
+from ._requests import Requests
 from ._threads import Threads
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ class Dispatcher:
         self._middleware = app._middleware
         self._hooks = app._hooks
         self._channel = channel
+        self._requests = Requests(channel)
         self._loop = asyncio.get_running_loop()
         self._wait = _hooks.wait_on(self._loop)
         # Each job gets a copy, so that context variables do not leak between jobs.
@@ -49,6 +51,8 @@ class Dispatcher:
         try:
             for frames in self._channel.receive():
                 self._start([frame for frame in frames if frame["type"] == "job"])
+                if self._requests.waiters:
+                    self._requests.answer([frame for frame in frames if frame["type"] == "reply"])
                 for frame in frames:
                     match frame["type"]:
                         case "cancel":
@@ -101,7 +105,7 @@ class Dispatcher:
             if job is None or not job._handlers:
                 self._reject(frame)
                 continue
-            ctx = self._attempts[frame["id"]] = Context(frame, self._channel.send, job._encode_result)
+            ctx = self._attempts[frame["id"]] = Context(frame, self._channel.send, job._encode_result, self._requests)
             (for_loop if self._middleware.needs_loop(job) else for_threads).append((job, ctx))
         if for_threads:
             self._channel.send_now("\n".join([_started(ctx._frame, "thread") for _, ctx in for_threads]))
@@ -177,6 +181,7 @@ class Dispatcher:
                 _hooks.log(Failure(error, "unknown", ctx))
             else:
                 self._cancel(attempt_id, "shutdown")
+        self._requests.close()
         self._threads.close()
 
     def _create_tasks(self, attempts: list[tuple[AnyJob, Context]]) -> None:

@@ -57,6 +57,36 @@ class Defer(_Picklable):
         self.delay = seconds("delay", delay)
 
 
+class InvalidStep(PermanentError):
+    """A step breaks a rule, such as a repeated name, or its value cannot be encoded or decoded."""
+
+
+class _WaitError(PermanentError):
+    """If it ends the handler, a retry of the dead letter waits for `step` again."""
+
+    _vtq_reopens_step = True
+
+    def __init__(self, message: str, step: str) -> None:
+        super().__init__(message)
+        self.step = step
+
+
+class StepTimeout(_WaitError):
+    """The wait for `step` has timed out. Unless the handler catches this, the job is dead-lettered."""
+
+
+class ChildFailed(_WaitError):
+    """A child job of `step` has not succeeded. Unless the handler catches this, the job is dead-lettered."""
+
+
+class StepError(RuntimeError):
+    """The database could not load or save a step."""
+
+
+class Suspended(BaseException):
+    """Stops a handler that sleeps or waits. This is not a failure, and catching it does not prevent the suspension."""
+
+
 class AttemptError(_Picklable):
     """An attempt has failed without an exception in this process. `error_class` is a class such as `crashed`."""
 

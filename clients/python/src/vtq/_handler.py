@@ -7,8 +7,8 @@ from functools import cached_property
 from inspect import Parameter
 from typing import Any
 
+from ._annotations import parameters_of, result_type, types_of
 from ._context import Context
-from ._signature import parameters_of, result_type, types_of
 
 
 class Handler:

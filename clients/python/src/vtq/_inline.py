@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
-from . import _attempt, _drivers, _hooks, _options, _patterns, _savepoint
+from . import _attempt, _drivers, _hooks, _options, _patterns, _savepoint, _steps
 from ._app import App
 from ._channel import Frame
 from ._context import Context
@@ -25,6 +25,7 @@ SELECT vtq.inline_read(a.queues, a.skip_delays)::text
 FROM jsonb_to_record($1::text::jsonb) AS a (queues jsonb, skip_delays boolean)
 """
 _SETTLE = "SELECT vtq.inline_settle(a.job, a.result)::text FROM jsonb_to_record($1::text::jsonb) AS a (job jsonb, result jsonb)"
+_STEP = "SELECT vtq.inline_step(a.job, a.request)::text FROM jsonb_to_record($1::text::jsonb) AS a (job jsonb, request jsonb)"
 # A rollback to an earlier savepoint keeps the transaction's ID, but restores the setting.
 _MARK = "SELECT set_config('vtq.inline_mark', pg_current_xact_id() || ' ' || $1::text, true)"
 _IS_UNDONE = """
@@ -52,15 +53,21 @@ class Run:
         self._conn = _drivers.unscoped(conn)
         self._app = app = app._adapted()
         self._limit = limit
+        self._step_requests: list[str] = []
+        self._step_lock = asyncio.Lock()
         self._request = json.dumps({"queues": _select(app, queues), "skip_delays": bool(skip_delays)})
 
     async def all_jobs(self) -> Summary:
         counts: Counter[str] = Counter()
         attempts = itertools.count(1)
+        if self._is_async:
+            # Only Django's connection is in the handler's thread. The others belong to this event loop.
+            is_django = _drivers.async_driver(self._conn) == "django"
+            self._wait_for_step = self._waiter() if is_django else _hooks.wait_on(asyncio.get_running_loop())
         while frames := json.loads(await self._write(_READ, self._request)):
             for frame in frames:
                 job = self._app._find(frame["queue"], frame["kind"])
-                ctx = Context(frame, lambda _: None, job._encode_result if job else json.dumps)
+                ctx = Context(frame, lambda _: None, job._encode_result if job else json.dumps, self)
                 outcome = frame
                 if job and frame["type"] == "job":
                     frame["id"] = next(attempts)
@@ -68,6 +75,20 @@ class Run:
                 counts[outcome["outcome"]] += 1
                 await self._report(job, ctx, outcome)
         return Summary(counts["done"], counts["retry"], counts["dead"], counts["released"])
+
+    def ask(self, ctx: Context, request: str) -> Frame:
+        return cast(Frame, self._wait_for_step(self.aask(ctx, request)))
+
+    async def aask(self, ctx: Context, request: str) -> Frame:
+        async with self._step_lock:
+            return await self._answer(ctx, request)
+
+    async def _answer(self, ctx: Context, request: str) -> Frame:
+        parameter = f'{{"job":{_lease(ctx)},"request":{{{request}}}}}'
+        self._step_requests.append(parameter)
+        reply: Frame = json.loads(await self._write(_STEP, parameter))
+        await self._savepoint.advance()
+        return reply
 
     async def _attempt(self, job: AnyJob, ctx: Context) -> Frame:
         if ctx._frame["id"] > self._limit:
@@ -93,6 +114,9 @@ class Run:
                 f"job {job.kind!r} has rolled back the test's transaction, which has undone its own delivery: let it "
                 'roll back only a savepoint, such as a Session with join_transaction_mode="create_savepoint"'
             ) from ctx._error
+        # A worker records steps outside of the handler's transactions. Repeating a request restores what a rollback has undone.
+        while self._step_requests:
+            await self._write(_STEP, self._step_requests.pop(0))
         return await self._settle(ctx, f'{result[:-1]},"timed_out":true}}' if ctx.cancelled else result)
 
     async def _settle(self, ctx: Context, result: str) -> Frame:
@@ -154,13 +178,18 @@ class SyncRun(Run):
     def run(self) -> Summary:
         # With a factory, the runner leaves the thread's current event loop as it is.
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self._thread_lock = threading.Lock()
         try:
-            self.all_jobs().send(None)
-        except StopIteration as stop:
-            return cast(Summary, stop.value)
+            return _steps.run(self.all_jobs())
         finally:
             self._runner.close()
-        raise AssertionError("a synchronous run was suspended")
+
+    def ask(self, ctx: Context, request: str) -> Frame:
+        with self._thread_lock:
+            return _steps.run(self._answer(ctx, request))
+
+    async def aask(self, ctx: Context, request: str) -> Frame:
+        return cast(Frame, await self._leave_loop(partial(self.ask, ctx, request)))
 
     async def _write(self, sql: str, parameter: str) -> str:
         return _drivers.write(self._conn, sql, parameter)
@@ -174,7 +203,15 @@ class SyncRun(Run):
         return self._wait(function())
 
     async def _leave_loop(self, function: Callable[[], Any]) -> Any:
-        return await super()._leave_loop(function) if _asgiref() else function()
+        if _asgiref():
+            return await super()._leave_loop(function)
+        # As in a worker, the function sees no event loop, so it can call the blocking methods for steps.
+        loop = asyncio.get_running_loop()
+        asyncio._set_running_loop(None)
+        try:
+            return function()
+        finally:
+            asyncio._set_running_loop(loop)
 
     def _waiter(self) -> _hooks.Wait:
         return self._wait

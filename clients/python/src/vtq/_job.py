@@ -14,7 +14,7 @@ from ._errors import AppError
 from ._handler import Handler
 from ._headers import KIND_HEADER, UNSET_HEADER
 from ._hooks import FailureHook
-from ._operate import JobInfo
+from ._operate import JobInfo, SignalOutcome
 from ._options import Duration, SendOptions
 from ._progress import Progress
 from ._send import Message, MsgId
@@ -121,8 +121,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         _drivers.async_driver(conn)
         return _send.asend(conn, self.prepare(*args, **kwargs))
 
-    def prepare(self, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Message:
-        """Validates the arguments, and returns a message for a bulk send or a batch."""
+    def prepare(self, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Message[Result]:
+        """Validates the arguments, and returns a message for a bulk send, a batch or a step's children."""
         return self._message(self._queue_name(), args, kwargs)
 
     @overload
@@ -179,6 +179,19 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     async def acancel(self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None) -> bool:
         """Like `cancel`, for an asynchronous connection."""
         return await _drivers.awrite(conn, _operate.CANCEL, self._requests().cancel(msg_id, unique_key)) == "true"
+
+    def signal(self, conn: Connection, msg_id: int, name: str, value: object = None) -> SignalOutcome:
+        """Sends a named value to a job in the current transaction of `conn`, before or while the job waits for it.
+
+        A `duplicate` keeps the first value. It is `too_late` if the job has seen its wait time out, and `unknown` if the
+        job is completed or does not exist.
+        """
+        return cast(SignalOutcome, _drivers.write(conn, _operate.SIGNAL, self._requests().signal(msg_id, name, value)))
+
+    async def asignal(self, conn: Connection, msg_id: int, name: str, value: object = None) -> SignalOutcome:
+        """Like `signal`, for an asynchronous connection."""
+        request = self._requests().signal(msg_id, name, value)
+        return cast(SignalOutcome, await _drivers.awrite(conn, _operate.SIGNAL, request))
 
     def dead_letters(self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None) -> list[JobInfo]:
         """Returns a page of this kind's dead letters, newest first.
@@ -272,7 +285,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             # Reports an unsupported return type before the job can run.
             _ = self._signature().result
         payload = self._signature().encode(args, kwargs)
-        return Message(queue, self.kind, payload.text, payload.headers(headers), options)
+        return Message(queue, self.kind, payload.text, payload.headers(headers), options, self._signature)
 
     def _manifest_subscription(self, pattern: str) -> dict[str, Any]:
         situation = f"job {self.kind!r} has a subscription"

@@ -61,7 +61,7 @@ class Middleware:
             try:
                 return await job._call(ctx, payload)
             finally:
-                ctx._variables = contextvars.copy_context()
+                _leave_handler(ctx)
 
     def _call_sync(self, job: AnyJob, ctx: Context, payload: Any) -> Any:
         with ExitStack() as stack:
@@ -70,11 +70,17 @@ class Middleware:
             try:
                 result = job._call(ctx, payload)
             finally:
-                ctx._variables = contextvars.copy_context()
+                _leave_handler(ctx)
             if inspect.iscoroutine(result):
                 result.close()
                 raise TypeError(f"job {job.kind!r} returned a coroutine: define it and its decorators with async def")
             return result
+
+
+def _leave_handler(ctx: Context) -> None:
+    ctx._variables = contextvars.copy_context()
+    # Middleware sees a suspension, even if the handler has caught it or has raised something else.
+    ctx._raise_if_suspended()
 
 
 def _enter_integrations(stack: ExitStack | AsyncExitStack, ctx: Context) -> None:

@@ -4,9 +4,10 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 from . import _json, _options
+from ._codec import encode_by_value
 from ._headers import KIND_HEADER
 
 _ARGUMENTS = """jsonb_to_record($1::text::jsonb)
@@ -33,6 +34,12 @@ CANCEL = f"""
 SELECT coalesce(bool_or(vtq.cancel(a.queue, f.msg_id)), false)::text
 FROM {_ARGUMENTS}, vtq.find(a.queue, a.filter, 10000) AS f
 """
+
+SIGNAL = """
+SELECT vtq.signal(a.queue, a.msg_id, a.name, a.value::jsonb)
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, name text, value text)
+"""
+SignalOutcome = Literal["stored", "duplicate", "too_late", "unknown"]
 
 DEAD_LETTERS = f"""
 SELECT CASE WHEN a.before_id IS NOT NULL AND b.at IS NULL THEN 'null' ELSE (
@@ -106,6 +113,10 @@ class Requests:
         if msg_id is not None:
             return self.one(msg_id)
         return self._record({"unique_key": _options.typed("unique_key", unique_key, str)})
+
+    def signal(self, msg_id: int, name: str, value: object) -> str:
+        text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text
+        return json.dumps({"queue": self._queue, "msg_id": _id("msg_id", msg_id), "name": name, "value": text})
 
     def page(self, limit: int, before: JobInfo | int | None) -> str:
         _options.typed("limit", limit, int)

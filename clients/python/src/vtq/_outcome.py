@@ -17,6 +17,8 @@ def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[s
         outcome["outcome"] = "undecodable"
     elif _requested(cause) == "retry":
         outcome["retry_after"] = getattr(cause, "delay", None)
+    elif getattr(type(cause), "_vtq_reopens_step", False):
+        outcome["step"] = getattr(cause, "step", None)
     detail = _traceback.describe(error)
     code = {"code": text} if (text := ctx._error_code or _code(cause)) else {}
     return outcome | {"error": {"class": type(cause).__name__, "message": _message(cause), "detail": detail, **code}}

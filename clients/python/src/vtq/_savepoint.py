@@ -21,6 +21,9 @@ class Savepoint:
     async def begin(self) -> None:
         pass
 
+    async def advance(self) -> None:
+        """Keeps the writes so far if the transaction is aborted later, unless they are in the handler's own savepoint."""
+
     async def end(self) -> bool:
         """Returns whether the transaction was aborted. Only then are the writes since `begin` rolled back."""
         return False
@@ -55,6 +58,11 @@ class _SQLSavepoint(Savepoint):
 
     async def begin(self) -> None:
         self._is_open = not await self._try("SAVEPOINT vtq_attempt", _NO_TRANSACTION)
+
+    async def advance(self) -> None:
+        # This hides the earlier savepoint. Releasing that one would also release the handler's savepoints.
+        if self._is_open:
+            await self._try("SAVEPOINT vtq_attempt", _NO_TRANSACTION)
 
     async def end(self) -> bool:
         if not self._is_open:
@@ -116,6 +124,7 @@ class _SQLAlchemySavepoint(Savepoint):
         self._is_open = False
         self._is_plain = False
         self._nested: Any = None
+        self._innermost: Any = None
         self._connection: Any = None
         session: Any = getattr(conn, "sync_session", conn)
         outer: Any = getattr(session, "bind", None)
@@ -130,6 +139,15 @@ class _SQLAlchemySavepoint(Savepoint):
 
     async def begin(self) -> None:
         await self._call(self._begin)
+
+    async def advance(self) -> None:
+        if (
+            self._is_open
+            and self._connection.get_nested_transaction() is self._innermost
+            and not self._connection.closed
+        ):
+            await self.end()
+            await self.begin()
 
     async def end(self) -> bool:
         return self._is_open and bool(await self._call(self._end))
@@ -149,7 +167,7 @@ class _SQLAlchemySavepoint(Savepoint):
             conn.begin_nested()
             # A session creates its savepoint on first use.
             _sqlalchemy.connection(conn)
-        self._nested = conn.get_nested_transaction()
+        self._nested, self._innermost = conn.get_nested_transaction(), connection.get_nested_transaction()
 
     def _end(self, conn: Connection) -> bool:
         if self._connection.invalidated:

@@ -3,15 +3,22 @@
 import functools
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from json.encoder import encode_basestring_ascii
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Generic, Literal
+
+from typing_extensions import TypeVar
 
 from . import _drivers
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, KIND_HEADER
 from ._options import json_default
+
+if TYPE_CHECKING:
+    from ._signature import Signature
+
+Result = TypeVar("Result", covariant=True, default=Any)  # noqa: PLC0105
 
 _SEND = "SELECT r.msg_id || ' ' || r.outcome FROM vtq.enqueue($1::text::jsonb) AS r"
 # The two arguments are separate lines, because taking them out of one JSON object would copy every payload.
@@ -31,7 +38,7 @@ class MsgId(int):
 
 
 @dataclass(frozen=True)
-class Message:
+class Message(Generic[Result]):
     """A job with its arguments and options. `Job.prepare` creates it."""
 
     queue: str
@@ -39,6 +46,11 @@ class Message:
     _payload: str = field(repr=False)
     _headers: dict[str, Any] = field(repr=False)
     _options: dict[str, Any] = field(repr=False)
+    _signature: "Callable[[], Signature] | None" = field(default=None, repr=False, compare=False)
+    """Decodes the result of a child job. It cannot be pickled."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**self.__dict__, "_signature": None}
 
 
 def send(conn: Connection, message: Message) -> MsgId:

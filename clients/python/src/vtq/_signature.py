@@ -1,16 +1,15 @@
 """Converts between a handler's arguments and its JSON payload, and between its return value and its JSON result."""
 
 import inspect
-import sys
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from inspect import Parameter
-from types import SimpleNamespace
-from typing import Any, NotRequired, get_type_hints
+from typing import Any, NotRequired
 
 from pydantic import ConfigDict, PydanticUserError, with_config
 from typing_extensions import TypedDict
 
+from ._annotations import parameters_of, result_type, types_of
 from ._codec import Codec, Encoded
 from ._context import Context
 
@@ -94,36 +93,3 @@ class Signature:
         }
         config = ConfigDict(extra="allow" if self._rest else "ignore")
         return with_config(config)(TypedDict("Arguments", fields))  # type: ignore[operator]
-
-
-def parameters_of(function: Callable[..., Any]) -> list[Parameter]:
-    return list(_signature_of(function).parameters.values())
-
-
-def types_of(
-    kind: str, function: Callable[..., Any], parameters: list[Parameter], *, include_extras: bool = True
-) -> dict[str, Any]:
-    try:
-        return _resolve(function, {p.name: p.annotation for p in parameters}, include_extras)
-    except NameError as error:
-        raise TypeError(f"the annotations of job {kind!r} must be available at run time: {error}") from error
-
-
-def result_type(function: Callable[..., Any], *, include_extras: bool = True) -> Any:
-    """Raises `NameError` if the type is imported only for type checking."""
-    return _resolve(function, {"result": _signature_of(function).return_annotation}, include_extras)["result"]
-
-
-def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        # By default, one undefined name would make all annotations unavailable.
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    return inspect.signature(function)
-
-
-def _resolve(function: Callable[..., Any], annotations: dict[str, Any], include_extras: bool) -> dict[str, Any]:
-    annotations = {name: Any if value is Parameter.empty else value for name, value in annotations.items()}
-    namespace = getattr(inspect.unwrap(function), "__globals__", {})
-    return get_type_hints(SimpleNamespace(__annotations__=annotations), namespace, include_extras=include_extras)

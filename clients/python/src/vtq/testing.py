@@ -10,10 +10,13 @@ from typing import Any, Protocol, Unpack
 
 from . import _drivers, _inline
 from ._app import App
+from ._channel import Frame
+from ._codec import encode_by_value
 from ._context import BatchSummary, Context
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, KIND_HEADER, TOPIC_HEADER, UNSET_HEADER
 from ._job import AnyJob, Job
+from ._steps import Steps
 from ._worker import Summary, Worker, WorkerOptions
 
 __all__ = [
@@ -54,6 +57,29 @@ class _DjangoTask(Protocol):
     def queue_name(self) -> str: ...
 
 
+class _FakeSteps(Steps):
+    """Keeps checkpoints in memory, and skips sleeps."""
+
+    def __init__(self, ctx: Context, values: Mapping[str, object]) -> None:
+        super().__init__(ctx)
+        self._is_loaded = True
+        for name, value in values.items():
+            # Without a kind, it fits every method.
+            self._known[name] = {"state": "done", "value": encode_by_value(value, f"step {name!r}").text}
+
+    async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
+        self._known[name] = {"kind": "checkpoint", "state": "done", "value": text}
+
+    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
+        if suspension["kind"] != "sleep":
+            await super()._suspend(blocks, suspension)
+
+    async def _ask(self, blocks: bool, request: str) -> None:
+        raise RuntimeError(
+            "cannot start children without a database: pass their results in vtq.testing.context(steps=...), or use run_jobs"
+        )
+
+
 class FakeContext(Context):
     """A context that needs no database. `progress` has the percent and the note of each `report_progress` call."""
 
@@ -81,13 +107,19 @@ def context(
     topic: str | None = None,
     batch_id: int | None = None,
     batch_summary: BatchSummary | None = None,
+    steps: Mapping[str, object] | None = None,
 ) -> FakeContext:
-    """Returns a context that needs no database. Its `complete` method has no effect."""
+    """Returns a context that needs no database. Its `complete` method has no effect.
+
+    `steps` has the values of finished steps, such as signals and the lists of children's results. Sleeps are skipped,
+    and a wait for any other name raises `vtq.Suspended`.
+    """
     frame = {"queue": "default", "kind": "test", "msg_id": 1, "shard": 0, "enqueued_at": datetime.now(UTC).isoformat()}
     ctx = FakeContext(frame | {"id": 1, "attempt": attempt, "read_ct": attempt, "max_attempts": max_attempts})
     own = {TOPIC_HEADER: topic, BATCH_HEADER: batch_id, BATCH_SUMMARY_HEADER: batch_summary and asdict(batch_summary)}
     ctx.headers = {**(headers or {}), **{name: value for name, value in own.items() if value is not None}}
     ctx._cancel_cause = "timeout" if cancelled else None
+    ctx._steps = _FakeSteps(ctx, steps or {})
     return ctx
 
 
@@ -141,10 +173,12 @@ def run_jobs(
 
     Retries, batches, results, middleware and failure hooks work as in a worker. No engine starts, no schedule fires,
     and the startup and shutdown hooks do not run. With `skip_delays`, delayed jobs and retries run without waiting.
-    It raises `RuntimeError` if jobs are still ready after `limit` attempts.
+    It raises `RuntimeError` if jobs are still ready after `limit` attempts. Sleeps are always skipped. A job that waits
+    for a signal stays queued, and continues in the next call after `Job.signal`.
 
     Synchronous handlers run in this thread. After its timeout, a coroutine is cancelled, and a synchronous handler
     fails when it returns. The writes of a failed attempt are rolled back only if a SQL error has aborted the transaction.
+    Its finished steps are kept.
     """
     return _inline.SyncRun(conn, app, queues, skip_delays, limit).run()
 

@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.db import connection, connections
+from django.db import connection, connections, transaction
 from django.test import TestCase
 from django.utils import timezone
 from store import jobs, tasks
@@ -103,6 +103,34 @@ def test_a_failed_query_fails_only_its_attempt(db):
     second.refresh()
     assert (second.status, second.errors[0].exception_class.__name__) == ("READY", "IntegrityError")
     assert notes() == ["same"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_step_survives_a_failed_query_and_a_signal_resumes_its_job(db, is_async):
+    app = vtq.App()
+
+    @app.job
+    def child(ctx: vtq.Context) -> None:
+        with transaction.atomic():
+            ctx.step("write", lambda: Note.objects.create(text="child").pk, conn=connection)
+
+    @app.job
+    async def flow(ctx: vtq.Context):
+        async def write(text) -> None:
+            await Note.objects.acreate(text=text)
+
+        await ctx.astep("write", lambda: write(f"attempt {ctx.attempt}"))
+        if ctx.attempt == 1:
+            await write("attempt 1")
+        await ctx.acall("child", [child.prepare()])
+        await write(await ctx.await_for("text"))
+
+    run = async_to_sync(testing.arun_jobs) if is_async else testing.run_jobs
+    msg_id = flow.enqueue(connection)
+    assert run(connection, app, skip_delays=True) == vtq.Summary(done=1, retried=1, released=2)
+    assert (async_to_sync(flow.asignal) if is_async else flow.signal)(connection, msg_id, "text", "signal") == "stored"
+    assert run(connection, app) == vtq.Summary(done=1)
+    assert notes() == ["attempt 1", "child", "signal"]
 
 
 def test_a_new_result_equals_the_stored_one(db):

@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import Backoff, Schedule, SendOptions
+from .._annotations import parameters_of
 from .._options import Duration, reject_unknown, to_sql
-from .._signature import parameters_of
 from ._tasks import base
 
 Function = TypeVar("Function")

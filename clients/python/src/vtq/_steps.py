@@ -1,0 +1,223 @@
+"""The steps of one delivery. docs/internals/protocol.md has the rules.
+
+Each method serves both variants of a method of `Context`. With `blocks`, its coroutine never suspends, and `run` runs it.
+"""
+
+import asyncio
+import inspect
+import json
+import re
+import threading
+import time
+from collections.abc import Callable, Coroutine, Iterable
+from contextvars import ContextVar
+from json.encoder import encode_basestring_ascii as quote
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+
+from . import _drivers, _options, _send, _step_values
+from ._channel import Frame
+from ._codec import Codec
+from ._drivers import Connection
+from ._errors import ChildFailed, InvalidStep, LeaseLost, StepError, StepTimeout
+from ._options import Duration
+from ._send import Message
+
+if TYPE_CHECKING:
+    from ._context import Context
+
+T = TypeVar("T")
+
+_SAVE = """
+SELECT CASE s.outcome WHEN 'saved' THEN s.stored::text ELSE '' END
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct integer, holder integer, name text, value text),
+    vtq.step_save(a.queue, a.msg_id, a.read_ct, a.name, a.value::jsonb, a.holder) AS s
+"""
+_NAME = re.compile("[^\0\ud800-\udfff]{1,200}")
+_REFUSALS = {"rejected": InvalidStep, "lease_lost": LeaseLost}
+
+_enclosing: ContextVar[tuple["Steps", str] | None] = ContextVar("vtq_step", default=None)
+"""The checkpoint whose function is running."""
+
+
+class Link(Protocol):
+    """Answers a request with a reply frame. `request` is the JSON members of a frame, without `id` and `request`."""
+
+    def ask(self, ctx: "Context", request: str) -> Frame: ...
+
+    async def aask(self, ctx: "Context", request: str) -> Frame: ...
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Returns the value of a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return cast(T, stop.value)
+    raise AssertionError("a synchronous call was suspended")
+
+
+class Steps:
+    """A handler may use its steps from several tasks or threads."""
+
+    def __init__(self, ctx: "Context") -> None:
+        self._ctx = ctx
+        self._lock = threading.Lock()
+        self._known: dict[str, Frame] = {}
+        self._is_loaded = False
+        self._loading = threading.Lock()
+        self._used: set[tuple[str, bool]] = set()
+        self._running: set[str] = set()
+        self._result_codecs: dict[str, list[Codec]] = {}
+
+    async def checkpoint(self, blocks: bool, name: str, fn: Callable[[], Any], returns: Any, conn: Connection) -> Any:
+        if conn is not None:
+            _drivers.sync_driver(conn) if blocks else _drivers.async_driver(conn)
+            if _drivers.is_pool(conn):
+                raise TypeError("a step needs the connection that has the transaction, not a pool or an engine")
+        self._claim(blocks, name)
+        try:
+            codec = _step_values.of_function(name, fn) if returns is None else _step_values.of_type(name, returns)
+            if await self._stored(blocks, name, "checkpoint") is None:
+                text = _step_values.encode(name, codec, await self._call(blocks, name, fn))
+                await self._save(blocks, name, text, conn)
+        except BaseException:
+            # The handler may try the step again.
+            self._used.discard((name, False))
+            raise
+        finally:
+            self._running.discard(name)
+        return _step_values.decode(name, codec, self._known[name]["value"])
+
+    async def start(self, blocks: bool, name: str, calls: Iterable[Message]) -> None:
+        messages = list(calls)
+        self._claim(blocks, name)
+        try:
+            self._result_codecs[name] = _step_values.of_children(name, messages)
+            if await self._stored(blocks, name, "children") is None:
+                children = quote(f"[{','.join(map(_send.describe, messages))}]")
+                await self._ask(blocks, f'"type":"start","name":{quote(name)},"children":{children}')
+        finally:
+            self._running.discard(name)
+
+    async def wait(
+        self, blocks: bool, name: str, kind: str, timeout: Duration | None, returns: Any = None, among: Any = None
+    ) -> Any:
+        if kind == "any" and (isinstance(among, str) or not (among := list(map(_checked, among))) or name in among):
+            raise InvalidStep(f'step "{name}" needs a list with the names of other steps, not {among!r}')
+        self._claim(blocks, name, is_wait=kind == "signal", runs=False)
+        codec = None if returns is None else _step_values.of_type(name, returns)
+        await self._load(blocks)
+        if kind == "signal" and self._known.get(name, {}).get("kind") == "children":
+            kind = "children"
+        step = await self._stored(blocks, name, kind)
+        if step is None or step["state"] == "open":
+            # A duration until a fixed time is negative once the step has ended, so it is checked only here.
+            label = "duration" if kind == "sleep" else "timeout"
+            seconds = None if timeout is None and kind != "sleep" else _options.seconds(label, timeout)
+            return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
+        if step["state"] != "done":
+            error = StepTimeout if step["state"] == "timed_out" else ChildFailed
+            raise error(f'step "{name}" cannot continue: {step["error"] or step["state"]}', name)
+        if codec is None and name in self._result_codecs:
+            return _step_values.decode_results(name, self._result_codecs[name], step["value"])
+        return _step_values.decode(name, codec, step["value"])
+
+    def _claim(self, blocks: bool, name: str, *, is_wait: bool = False, runs: bool = True) -> None:
+        """Reserves a name for this delivery. A wait may share the name of the children that it waits for."""
+        key = (_checked(name), is_wait)
+        if blocks and asyncio._get_running_loop():
+            raise RuntimeError(
+                f'step "{name}" would block the event loop: in a coroutine, await astep, asleep, await_for, '
+                "await_any, astart or acall"
+            )
+        if (outer := _enclosing.get()) and outer[0] is self and outer[1] in self._running:
+            raise InvalidStep(f'step "{name}" is inside step "{outer[1]}", but steps cannot be nested')
+        self._ctx.raise_if_cancelled()
+        with self._lock:
+            self._ctx._raise_if_suspended()
+            if key in self._used:
+                raise InvalidStep(f'step "{name}" is used twice: in a loop, add an index to the name')
+            self._used.add(key)
+            if runs:
+                self._running.add(name)
+
+    async def _call(self, blocks: bool, name: str, fn: Callable[[], Any]) -> Any:
+        token = _enclosing.set((self, name))
+        try:
+            value = fn()
+            if blocks and inspect.iscoroutine(value):
+                value.close()
+                raise InvalidStep(f'the function of step "{name}" returned a coroutine: await astep instead')
+            return await value if not blocks and inspect.isawaitable(value) else value
+        finally:
+            _enclosing.reset(token)
+
+    async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
+        if conn is None:
+            return await self._ask(blocks, f'"type":"save","name":{quote(name)},"value":{quote(text)}')
+        arguments = json.dumps({**self._ctx._lease(), "name": name, "value": text})
+        try:
+            stored = _drivers.write(conn, _SAVE, arguments) if blocks else await _drivers.awrite(conn, _SAVE, arguments)
+        except Exception as error:
+            if (_drivers.sqlstate(error) or "").startswith(("22", "54")):
+                # SQLAlchemy's own message quotes the value.
+                raise InvalidStep(str(getattr(error, "orig", error)).partition("\n")[0]) from None
+            raise
+        if not stored:
+            raise LeaseLost(f'cannot save step "{name}": this attempt no longer has its lease, or another has saved it')
+        self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
+
+    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
+        if not blocks:
+            # Tasks that were created together with this one can begin their steps.
+            await asyncio.sleep(0)
+        await self._until(blocks, lambda: self._try_suspend(suspension))
+        self._ctx._raise_if_suspended()
+
+    def _try_suspend(self, suspension: Frame) -> bool:
+        with self._lock:
+            if not self._running and self._ctx._suspension is None:
+                self._ctx._suspension = suspension
+            return self._ctx._suspension is not None
+
+    async def _stored(self, blocks: bool, name: str, kind: str) -> Frame | None:
+        if not self._is_loaded:
+            await self._load(blocks)
+        if (step := self._known.get(name)) and step.get("kind", kind) != kind:
+            raise InvalidStep(f'step "{name}" has the kind {step["kind"]}, so it cannot be used as the kind {kind}')
+        return step
+
+    async def _load(self, blocks: bool) -> None:
+        await self._until(blocks, lambda: self._is_loaded or self._loading.acquire(blocking=False))
+        if not self._is_loaded:
+            try:
+                await self._ask(blocks, '"type":"load"')
+            except BaseException:
+                self._loading.release()
+                raise
+            self._is_loaded = True
+
+    async def _until(self, blocks: bool, condition: Callable[[], bool]) -> None:
+        """Waits for concurrent steps. It polls, because they can be in other threads and on other event loops."""
+        delay = 0.001
+        while not condition():
+            self._ctx.raise_if_cancelled()
+            time.sleep(delay) if blocks else await asyncio.sleep(delay)  # noqa: ASYNC251
+            delay = min(2 * delay, 0.05)
+
+    async def _ask(self, blocks: bool, request: str) -> None:
+        """Sends a request, and adds the steps of its reply to the known ones."""
+        ctx = self._ctx
+        if ctx._link is None:
+            raise LeaseLost("this attempt has ended")
+        reply = ctx._link.ask(ctx, request) if blocks else await ctx._link.aask(ctx, request)
+        if error := reply.get("error"):
+            ctx.raise_if_cancelled()
+            raise _REFUSALS.get(error["class"], StepError)(error["message"])
+        self._known.update(reply["steps"])
+
+
+def _checked(name: str) -> str:
+    if not isinstance(name, str) or not _NAME.fullmatch(name):
+        raise InvalidStep(f"the name of a step must have 1 to 200 Unicode characters, without NUL, not {name!r:.250}")
+    return name

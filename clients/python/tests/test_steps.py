@@ -1,0 +1,320 @@
+"""Steps in a worker. tests/conformance covers the scenarios that all languages share."""
+
+import asyncio
+import logging
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import partial
+
+import psycopg
+import pytest
+from conftest import rows, wait_until
+from opentelemetry.sdk.trace import TracerProvider
+from test_drivers import ASYNCHRONOUS, AWKWARD, SYNCHRONOUS, Rollback
+
+import vtq
+from vtq import _drivers, testing
+
+EXACT = Decimal("1.10000000000000000001")
+INSERT = "INSERT INTO effect VALUES ($1::text::integer) RETURNING ''"
+AT_ONCE = {"kind": "fixed", "base": 0.001}
+
+
+@dataclass
+class Payment:
+    total: Decimal
+    parcels: tuple[int, ...]
+
+
+def pay(calls) -> Payment:
+    calls.append("pay")
+    return Payment(EXACT, (1, 2))
+
+
+def steps(db, msg_id):
+    return dict(rows(db, "SELECT name, state FROM vtq.steps('default', %s)", msg_id))
+
+
+def errors(db, job):
+    return [(dead.error.error_class, dead.error.message) for dead in job.dead_letters(db)]
+
+
+@pytest.mark.parametrize("variant", ["sync", "async", "sync in async middleware"])
+def test_a_job_resumes_after_a_failure_a_sleep_a_signal_and_its_children(app, db, variant):
+    calls, seen = [], []
+
+    @app.job
+    async def label(n: int) -> Payment:
+        return Payment(EXACT, (n,))
+
+    @app.job
+    def total() -> Decimal:
+        return EXACT
+
+    def sync(ctx: vtq.Context):
+        payment = ctx.step(AWKWARD, partial(pay, calls))
+        ctx.step("flaky", lambda: 1 // (ctx.attempt - 1))
+        ctx.sleep("cool off", 0)
+        winner = ctx.wait_any("decision", ["approved", "declined"])
+        approval = ctx.wait(winner, returns=Payment)
+        results = ctx.call("labels", [*map(label.prepare, payment.parcels), total.prepare()])
+        seen.append((ctx.attempt, payment, winner, approval, results, ctx.call("none", [])))
+
+    async def on_loop(ctx: vtq.Context):
+        payment = await ctx.astep(AWKWARD, lambda: asyncio.to_thread(pay, calls), returns=Payment)
+        await ctx.astep("flaky", lambda: 1 // (ctx.attempt - 1))
+        await ctx.asleep("cool off", 0)
+        winner = await ctx.await_any("decision", ["approved", "declined"])
+        approval = await ctx.await_for(winner, returns=Payment)
+        results = await ctx.acall("labels", [*map(label.prepare, payment.parcels), total.prepare()])
+        seen.append((ctx.attempt, payment, winner, approval, results, await ctx.acall("none", [])))
+
+    job = app.job(backoff=AT_ONCE)(on_loop if variant == "async" else sync)
+    if variant == "sync in async middleware":
+
+        @app.middleware
+        async def nothing(ctx):
+            yield
+
+    msg_id = job.enqueue(db)
+    drain_until(app, lambda: "decision" in steps(db, msg_id))
+    assert job.signal(db, msg_id, "approved", Payment(EXACT, ())) == "stored"
+    assert job.signal(db, msg_id, "approved") == "duplicate"
+    drain_until(app, lambda: seen)
+
+    results = [Payment(EXACT, (1,)), Payment(EXACT, (2,)), EXACT]
+    assert seen == [(2, Payment(EXACT, (1, 2)), "approved", Payment(EXACT, ()), results, [])]
+    assert calls == ["pay"] and job.signal(db, msg_id, "approved") == "unknown"
+
+
+def drain_until(app, condition):
+    wait_until(lambda: testing.drain(app, concurrency=1) and condition())
+
+
+def test_a_suspension_survives_being_caught_and_is_no_failure(app, db, caplog):
+    seen, spans = [], []
+
+    @app.middleware
+    def observe(ctx):
+        with TracerProvider().get_tracer("test").start_as_current_span("job") as span:
+            spans.append(span)
+            try:
+                yield
+                seen.append("success")
+            except Exception:  # noqa: BLE001
+                seen.append("failure")
+            except vtq.Suspended:
+                seen.append("suspended")
+                if ctx.headers["then"] != "return":
+                    raise
+
+    @app.job
+    def stubborn(ctx: vtq.Context):
+        with suppress(BaseException):
+            ctx.sleep("nap", 3600)
+        match ctx.headers["then"]:
+            case "raise":
+                raise vtq.PermanentError
+            case "step":
+                ctx.step("later", lambda: seen.append("step"))
+            case "complete":
+                ctx.complete(db)
+
+    app.on_error(seen.append)
+    ids = [stubborn.using(headers={"then": then}).enqueue(db) for then in ("return", "raise", "step", "complete")]
+    assert testing.drain(app) == vtq.Summary(released=4)
+
+    assert seen == ["suspended"] * 4 and all(span.status.is_ok for span in spans)
+    assert [record for record in caplog.records if record.levelno >= logging.WARNING] == []
+    assert [(steps(db, one), stubborn.lookup(db, one).attempts) for one in ids] == [({"nap": "open"}, 0)] * 4
+
+
+@pytest.mark.parametrize("way", ["gather", "group", "threads"])
+def test_a_suspension_lets_concurrent_checkpoints_finish(app, db, way):
+    async def slow():
+        await asyncio.sleep(0.1)
+
+    async def on_loop(ctx: vtq.Context):
+        await ctx.astep("first", int)
+        work = [ctx.await_for("go"), ctx.astep("a", slow), ctx.astep("b", slow)]
+        if way == "gather":
+            await asyncio.gather(*work)
+        async with asyncio.TaskGroup() as group:
+            for coroutine in work:
+                group.create_task(coroutine)
+
+    def in_threads(ctx: vtq.Context):
+        ctx.step("first", int)
+        barrier, pool = threading.Barrier(3), ThreadPoolExecutor()
+        for name in "ab":
+            pool.submit(ctx.step, name, lambda: [barrier.wait(), asyncio.run(slow())])
+        pool.shutdown(wait=False)
+        barrier.wait()
+        ctx.wait("go")
+
+    msg_id = app.job(in_threads if way == "threads" else on_loop).enqueue(db)
+    assert testing.drain(app) == vtq.Summary(released=1)
+    assert steps(db, msg_id) == {"first": "done", "a": "done", "b": "done", "go": "open"}
+
+
+def test_an_uncaught_timeout_reopens_its_step_and_a_caught_one_stays(app, db):
+    caught = []
+
+    @app.job
+    async def approve(ctx: vtq.Context):
+        try:
+            await ctx.await_for("optional", 0)
+        except vtq.StepTimeout as error:
+            caught.append(error.step)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ctx.await_for("required", 0))
+
+    msg_id = approve.enqueue(db)
+    drain_until(app, lambda: approve.dead_letters(db))
+    assert errors(db, approve) == [("StepTimeout", 'step "required" cannot continue: it timed out')]
+    assert [approve.signal(db, msg_id, name) for name in ("optional", "required")] == ["too_late", "stored"]
+    approve.retry_dead_letters(db)
+    assert testing.drain(app).done == 1 and caught == ["optional"] * 3
+
+
+def test_a_failed_child_fails_its_parent_until_both_are_retried(app, db):
+    broken, seen = [True], []
+
+    @app.job(max_attempts=1)
+    def child() -> int:
+        assert not broken
+        return 7
+
+    @app.job
+    def parent(ctx: vtq.Context):
+        ctx.start("children", [child.prepare()])
+        seen.append(ctx.wait("children"))
+
+    parent.enqueue(db)
+    drain_until(app, lambda: parent.dead_letters(db))
+    assert errors(db, parent) == [("ChildFailed", 'step "children" cannot continue: of its 1 children, 1 failed')]
+    broken.clear()
+    assert (parent.retry_dead_letters(db), child.retry_dead_letters(db)) == (1, 1)
+    drain_until(app, lambda: seen)
+    assert seen == [[7]]
+
+
+def test_a_rejected_request_and_a_changed_kind_are_permanent(app, url, db):
+    def with_connection(ctx):
+        with psycopg.connect(url) as conn:
+            ctx.step("large", lambda: "x" * 9_000_000, conn=conn)
+
+    mistakes = [
+        ("cannot have a unique_key", lambda ctx: ctx.call("a", [job.using(unique_key="k").prepare(0)])),
+        ("has the kind signal", lambda ctx: ctx.step("early", int)),
+        ("cannot be decoded", lambda ctx: ctx.wait("early", returns=Payment)),
+        ("the limit is 8388608", with_connection),
+    ]
+
+    @app.job
+    def job(ctx: vtq.Context, n: int):
+        mistakes[n][1](ctx)
+
+    ids = [job.enqueue(db, n) for n in range(len(mistakes))]
+    assert {job.signal(db, msg_id, "early", "text") for msg_id in ids} == {"stored"}
+    assert testing.drain(app) == vtq.Summary(dead=len(mistakes))
+    for msg_id, (message, _) in zip(ids, mistakes):
+        error = job.lookup(db, msg_id).error
+        assert error.error_class == "InvalidStep" and message in error.message
+
+
+def test_each_driver_saves_a_step_and_signals_in_its_transaction(app, url, db):
+    seen = []
+
+    @app.job(backoff=AT_ONCE)
+    def sync(ctx: vtq.Context, n: int):
+        with SYNCHRONOUS[n](url) as conn:
+            text = ctx.step("write", lambda: _drivers.write(conn, INSERT, str(ctx.attempt)) + AWKWARD, conn=conn)
+            sync.signal(conn, ctx.msg_id, "own", [ctx.attempt, AWKWARD])
+            if ctx.attempt == 1:
+                raise Rollback
+        ctx.sleep("pause", 0)
+        seen.append((text, ctx.wait("own")))
+
+    @app.job(backoff=AT_ONCE)
+    async def on_loop(ctx: vtq.Context, n: int):
+        async def write() -> str:
+            return await _drivers.awrite(conn, INSERT, str(ctx.attempt)) + AWKWARD
+
+        async with ASYNCHRONOUS[n](url) as conn:
+            text = await ctx.astep("write", write, conn=conn)
+            await on_loop.asignal(conn, ctx.msg_id, "own", [ctx.attempt, AWKWARD])
+            if ctx.attempt == 1:
+                raise Rollback
+        await ctx.asleep("pause", 0)
+        seen.append((text, await ctx.await_for("own")))
+
+    jobs = [*map(sync.prepare, range(len(SYNCHRONOUS))), *map(on_loop.prepare, range(len(ASYNCHRONOUS)))]
+    vtq.enqueue_batch(db, jobs)
+    drain_until(app, lambda: len(seen) == len(jobs))
+    assert seen == [(AWKWARD, [2, AWKWARD])] * len(jobs) and rows(db, "SELECT n FROM effect") == [(2,)] * len(jobs)
+
+
+@pytest.mark.parametrize("cause", ["stale", "duplicate"])
+def test_a_step_that_cannot_be_saved_rolls_back_its_transaction(app, url, db, cause):
+    failures = []
+
+    @app.job(max_attempts=1)
+    def write(ctx: vtq.Context):
+        def interfere():
+            conn.execute("INSERT INTO effect VALUES (1)")
+            if cause == "stale":
+                write.cancel(db, ctx.msg_id)
+            else:
+                db.execute("SELECT vtq.step_save('default', %s, %s, 'write')", [ctx.msg_id, ctx.read_ct])
+
+        with pytest.raises(vtq.LeaseLost) as raised, psycopg.connect(url) as conn:
+            ctx.step("write", interfere, conn=conn)
+        failures.append(raised.value)
+
+    write.enqueue(db)
+    testing.drain(app)
+    assert len(failures) == 1 and rows(db, "SELECT n FROM effect") == []
+
+
+@pytest.mark.parametrize("end", ["timeout", "engine"])
+def test_a_request_without_a_reply_ends_with_its_attempt(app, url, db, end):
+    ended, blocker = [], psycopg.connect(url)
+
+    def block_the_save(ctx):
+        blocker.execute("SELECT vtq.step_save('default', %s, %s, 'blocked')", [ctx.msg_id, ctx.read_ct])
+
+    def watch(ctx):
+        # The job's cancellation does not reach this task.
+        async def save():
+            await ctx.astep("blocked", partial(block_the_save, ctx))
+
+        asyncio.run(save())
+
+    @app.job(timeout=1 if end == "timeout" else None, max_attempts=1)
+    def job(ctx: vtq.Context):
+        try:
+            ctx.step("blocked", partial(block_the_save, ctx)) if end == "timeout" else watch(ctx)
+        except BaseException as error:
+            ended.append(type(error))
+            raise
+
+    def interrupt():
+        with blocker, psycopg.connect(url, autocommit=True) as conn:
+            if end == "engine":
+                waiting = "SELECT FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"
+                wait_until(lambda: rows(conn, waiting, blocker.info.backend_pid))
+                worker._engine.channel.disconnect()
+            wait_until(lambda: ended)
+
+    job.enqueue(db)
+    worker = vtq._worker.Worker(app, {"once": True, "flags": ["--quiet"]})
+    with ThreadPoolExecutor() as pool:
+        interrupted = pool.submit(interrupt)
+        with suppress(vtq.EngineError):
+            asyncio.run(worker.arun(signals=False))
+        interrupted.result()
+    assert ended == [asyncio.CancelledError]
