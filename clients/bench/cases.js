@@ -27,10 +27,16 @@ const threads = inPython('vtq, Python, threads', 'thread');
 const graphile = { name: 'Graphile Worker', program: [node, 'graphile_worker.js'] };
 const pgBoss = { name: 'pg-boss', program: [node, 'pg_boss.js'] };
 const pgQueuer = { name: 'PgQueuer', program: [python, 'pgqueuer_python.py'] };
+const absurd = (name, HANDLER) => ({ name, program: [python, 'absurd_python.py'], env: { HANDLER } });
 const procrastinate = { name: 'Procrastinate', program: [python, 'procrastinate_python.py'] };
 
 /** A much slower worker gets a smaller backlog. */
 const withShare = (share, participant) => ({ ...participant, share });
+const withSteps = (participant) => ({
+  ...participant,
+  program: [python, 'vtq_python_steps.py'],
+  work: (slots) => ['-m', 'vtq', 'start', 'vtq_python_steps', ...flags(slots)],
+});
 const senders = [typescript, graphile, pgBoss, coroutines, pgQueuer];
 
 export const cases = [
@@ -65,6 +71,15 @@ export const cases = [
     jobs: 8000,
     env: { SLOTS: 200, EVENTS },
     participants: [typescript, deleting, graphile, coroutines, threads, pgQueuer],
+  },
+  {
+    name: '16 slots, 10 steps',
+    jobs: 4000,
+    env: { SLOTS: 16 },
+    participants: [
+      ...[inPython('vtq, Python', 'coroutine'), inPython('vtq, Python, threads', 'thread')].map(withSteps),
+      ...[absurd('Absurd', 'coroutine'), absurd('Absurd, threads', 'thread')].map((one) => withShare(0.5, one)),
+    ],
   },
   {
     name: 'CPU-bound',
