@@ -113,6 +113,43 @@ def atomic(ctx: vtq.Context):
     record("finished", ctx)
 
 
+@app.job(queue=QUEUE)
+def script(ctx: vtq.Context, actions: list) -> list:
+    values = []
+    for action in actions:
+        try:
+            values.append(act(ctx, action, action["name"], action["seconds"]))
+        except BaseException:
+            if not action.get("catch"):
+                raise
+            values.append("caught")
+    return values
+
+
+def act(ctx, action, name, seconds):
+    match action["do"]:
+        case "step":
+            return ctx.step(name, lambda: ctx.read_ct)
+        case "nested":
+            return ctx.step(name, lambda: ctx.step("inner", lambda: 0))
+        case "transaction":
+            with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
+                insert = "INSERT INTO effect (attempt) VALUES (%s) RETURNING attempt"
+                return ctx.step(name, lambda: conn.execute(insert, [ctx.read_ct]).fetchone()[0], conn=conn)
+        case "sleep":
+            return ctx.sleep(name, seconds)
+        case "wait":
+            return ctx.wait(name, seconds)
+        case "any":
+            return ctx.wait_any(name, action["among"], seconds)
+        case "call":
+            return ctx.call(name, [script.prepare(actions) for actions in action["children"]])
+        case "fail_first" if ctx.read_ct == 1:
+            raise Flaky("try again")
+        case "die_first" if ctx.read_ct == 1:
+            raise vtq.PermanentError("no such order")
+
+
 def take_key(ctx, key_file):
     if key_file:
         if key_file.exists() and Path("/proc", key_file.read_text() or "none").exists():

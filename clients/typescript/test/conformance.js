@@ -30,8 +30,9 @@ async function transaction(end, work) {
   await client.connect();
   try {
     await client.query('BEGIN');
-    await work(client);
+    const value = await work(client);
     await client.query(end);
+    return value;
   } finally {
     await client.end();
   }
@@ -84,6 +85,32 @@ define('atomic', { maxAttempts: 2, backoff: quickRetry }, (_, { attempt, complet
     if (attempt === 1) throw new Flaky('try again');
   }),
 );
+
+jobs.script = app.job('script', { queue: 'conformance' }, async ({ actions }, ctx) => {
+  const values = [];
+  for (const action of actions) {
+    const value = act(action, ctx);
+    values.push((await (action.catch ? value.catch(() => 'caught') : value)) ?? null);
+  }
+  return values;
+});
+
+async function act({ do: verb, name, seconds, among, children }, ctx) {
+  const delivery = () => ctx.readCt;
+  if (verb === 'step') return ctx.step(name, delivery);
+  if (verb === 'nested') return ctx.step(name, () => ctx.step('inner', delivery));
+  if (verb === 'sleep') return ctx.sleep(name, seconds);
+  if (verb === 'wait') return ctx.wait(name, { timeout: seconds });
+  if (verb === 'any') return ctx.waitAny(name, among, { timeout: seconds });
+  if (verb === 'call') return ctx.call(name, children.map((actions) => jobs.script.prepare({ actions })));
+  if (verb === 'fail_first' && ctx.readCt === 1) throw new Flaky('try again');
+  if (verb === 'die_first' && ctx.readCt === 1) throw new PermanentError('no such order');
+  if (verb !== 'transaction') return null;
+  return transaction('COMMIT', (connection) => {
+    const insert = () => connection.query('INSERT INTO effect (attempt) VALUES ($1)', [ctx.readCt]).then(delivery);
+    return ctx.step(name, insert, { connection });
+  });
+}
 
 function takeKey({ key_file: file }, ctx) {
   if (!file) return;

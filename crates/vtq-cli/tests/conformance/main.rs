@@ -8,6 +8,7 @@ mod program;
 mod runaways;
 mod rust;
 mod stage;
+mod steps;
 
 use std::process::ExitCode;
 
@@ -64,6 +65,12 @@ fn main() -> ExitCode {
         jobs::schedule_sends_its_job,
         jobs::unknown_kind_is_deferred_for_a_bounded_time,
         jobs::jobs_from_every_language_keep_their_payloads,
+        steps::steps_resume_after_a_failure_a_sleep_and_signals,
+        steps::steps_wait_without_a_slot_and_survive_a_deployment,
+        steps::steps_that_time_out_can_be_caught_or_retried,
+        steps::steps_with_a_failed_child_recover_with_one_retry,
+        steps::invalid_steps_are_dead_lettered_immediately,
+        steps::test_helper_runs_steps_skips_sleeps_and_leaves_waits,
     ];
     // A Rust worker has no separate engine process, and no in-transaction test helper.
     let of_packages = [
@@ -72,6 +79,7 @@ fn main() -> ExitCode {
         "rust::interrupted_handler_that_hangs_is_stopped_and_runs_again",
         "rust::reload_runs_new_code_and_uses_no_attempt",
         "rust::test_helper_gives_the_same_outcomes_as_a_worker",
+        "rust::test_helper_runs_steps_skips_sleeps_and_leaves_waits",
     ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));
     let mut arguments = Arguments::from_args();

@@ -65,6 +65,7 @@ jobs! {
     Wait = wait, SendOptions::new();
     Slow = slow, attempts(1).timeout(Duration::from_millis(500));
     Atomic = atomic, attempts(2);
+    Script = script, SendOptions::new();
     Good = good, SendOptions::new();
     SleepForever = sleep_forever, SendOptions::new();
     SpinForever = spin_forever, SendOptions::new();
@@ -196,6 +197,50 @@ async fn atomic(_: &Value, context: &Context) -> Result<(), Failure> {
         return Err(Failure::new("failed before the commit"));
     }
     Ok(tx.done().await?)
+}
+
+async fn script(payload: &Value, context: &Context) -> Result<(), Failure> {
+    let mut values = Vec::new();
+    for action in payload["actions"].as_array().unwrap() {
+        values.push(match act(action, context).await {
+            Err(_) if action["catch"] == true => json!("caught"),
+            value => value?,
+        });
+    }
+    context.set_result(&values);
+    Ok(())
+}
+
+async fn act(action: &Value, context: &Context) -> Result<Value, Failure> {
+    let (name, read_ct) = (action["name"].as_str().unwrap(), context.lease().read_ct);
+    let duration = Duration::from_secs_f64(action["seconds"].as_f64().unwrap());
+    let list = |key| action[key].as_array().unwrap().iter();
+    let delivery = || async move { Ok::<_, Failure>(json!(read_ct)) };
+    match action["do"].as_str().unwrap() {
+        "step" => context.step(name, delivery).await,
+        "nested" => context.step(name, || context.step("inner", delivery)).await,
+        "transaction" => {
+            let insert = async |tx: &vtq::Transaction| {
+                tx.execute("INSERT INTO effect (attempt) VALUES ($1)", &[&read_ct]).await?;
+                delivery().await
+            };
+            context.step_in_transaction(name, insert).await
+        }
+        "sleep" => context.sleep(name, duration).await.map(Value::from),
+        "wait" => context.wait(name, duration).await,
+        "any" => {
+            let among: Vec<_> = list("among").filter_map(Value::as_str).collect();
+            context.wait_any(name, &among, duration).await.map(Value::from)
+        }
+        "call" => {
+            let children: Vec<_> =
+                list("children").map(|actions| Script(json!({"actions": actions}))).collect();
+            context.call(name, &children).await.map(Value::Array)
+        }
+        "fail_first" if read_ct == 1 => Err(Failure::new("try again")),
+        "die_first" if read_ct == 1 => Err(Failure::permanent("no such order")),
+        _ => Ok(Value::Null),
+    }
 }
 
 /// Writes the process ID to the file of the job's exclusive key, and reports an earlier job that still has it.
