@@ -43,6 +43,22 @@ with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
     assert "all purchases are charged" in output and rows(db, "SELECT * FROM receipt") == [(4,)]
 
 
+def test_the_page_about_steps_runs(url, db, python):
+    uses = """
+import os, psycopg, vtq.testing
+charge = lambda order: {"parcels": [1, 2]}
+app.migrate()
+with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
+    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn, 3), graph.enqueue(conn)
+    vtq.testing.run_jobs(conn, app)
+"""
+
+    output = finish(python(url, "-c", code("docs/manual/steps.md") + uses))
+
+    assert "ann ['label 1', 'label 2']" in output and "chain: 12" in output
+    assert "graph: publish(resize(fetch()), scan(fetch()))" in output
+
+
 def test_the_readme_snippet_runs(url, db, python):
     db.execute("CREATE TABLE account (email text)")
 

@@ -36,6 +36,11 @@ async fn the_sql_in_results_returns_the_results_shown() {
 }
 
 #[tokio::test]
+async fn the_sql_in_steps_runs() {
+    check(&page!("manual/steps.md"), Session::plain).await;
+}
+
+#[tokio::test]
 async fn the_sql_in_message_states_returns_the_results_shown() {
     check(&page!("internals/message-states.md"), Session::plain).await;
 }

@@ -4,7 +4,7 @@ use super::psql::Session;
 use super::{clock, filters, options, send_options};
 
 /// The public functions, grouped by task. A function that is missing here fails the test.
-const GROUPS: [(&str, &[&str]); 12] = [
+const GROUPS: [(&str, &[&str]); 13] = [
     (
         "Queues",
         &[
@@ -36,6 +36,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
         "Results and progress",
         &["request_result", "ack_with_result", "results", "watch_results", "report_progress", "progress"],
     ),
+    ("Steps", &["signal", "steps", "step_load", "step_save", "step_start", "suspend", "step_give_up"]),
     (
         "Finding and managing messages",
         &[
@@ -75,6 +76,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
             "redrive_taken",
             "redrive_to",
             "redrive_with",
+            "redrive_from_start",
             "redrive_start",
             "redrive_step",
             "redrive_stop",
@@ -104,7 +106,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
             "schedule_remove",
         ],
     ),
-    ("Test helpers", &["inline_read", "inline_settle"]),
+    ("Test helpers", &["inline_read", "inline_step", "inline_settle"]),
     (
         "Monitoring and maintenance",
         &[
