@@ -250,8 +250,8 @@ $$;
 -- vtq._recent_failures: compares a queue's latest failed attempts with its successes in the same period.
 --   queue, setting   the queue name and its catalogue row
 --   from_at          the start of the period. If over 200 attempts have failed since then, it starts at the 200th latest
---   returns  failed_ct: failed attempts of messages that are still queued or dead-lettered · done_ct: successes · since:
---            when the failures began · last_error: the class and text of the latest one
+--   returns  failed_ct: failed attempts of messages that are dead-lettered, or still queued and not suspended · done_ct:
+--            successes · since: when the failures began · last_error: the class and text of the latest one
 --   index    _<queue>_attempts_age, primary keys
 -- SQL workers report no statistics, so successes come from the archive. Without a readable archive, they are estimated
 -- from the ids: a message that was sent along with the failed ones and no longer exists has succeeded.
@@ -285,13 +285,14 @@ BEGIN
             (array_agg(vtq._error_line(f.error_class, f.error_message, f.error_code, f.outcome) ORDER BY f.ended_at DESC))[1] AS error
         FROM (
             SELECT a.*, coalesce(
-                (SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id), (SELECT true FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
+                (SELECT NOT vtq._is_suspended(m, %1$L, $3) FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id),
+                (SELECT true FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
             ) AS is_unresolved
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $1 ORDER BY r.ended_at DESC LIMIT 5000) AS a
             WHERE vtq._is_failed_attempt(a.outcome)
             LIMIT $2
         ) AS f
-    $sql$, queue, queue || '_dlq', queue || '_attempts') INTO latest USING from_at, max_rows;
+    $sql$, queue, queue || '_dlq', queue || '_attempts') INTO latest USING from_at, max_rows, clock_timestamp();
     SELECT latest.unresolved_ct, 0, latest.first_at, latest.error INTO failed_ct, done_ct, since, last_error;
     IF failed_ct = 0 THEN
         RETURN;

@@ -71,7 +71,7 @@ $$;
 --   returns  since: the last sign of progress · queue, msg_id, state: the member that has run longest, or else the first
 --   index    _batch_states, _<queue>_members; up to 200 batches, and 1000 members of each in each queue
 -- A member that has ended leaves no time behind. So a batch with a ready member counts as progressing while a worker reads
--- that queue. A delayed member is waiting as intended.
+-- that queue. A delayed or suspended member is waiting as intended.
 CREATE OR REPLACE FUNCTION vtq._stalled_batches(queues text[], before timestamptz)
 RETURNS TABLE (batch_id bigint, since timestamptz, queue text, msg_id bigint, state text)
 LANGUAGE plpgsql
@@ -111,6 +111,7 @@ BEGIN
             EXECUTE format($sql$
                 SELECT max(CASE
                         WHEN m.state = 'delayed' OR m.state = 'waiting' AND m.due_at > $2 OR m.state = 'ready' AND $4 THEN $2
+                        WHEN m.is_suspended THEN $2
                         -- The messages ahead of it in its lane need not be members.
                         WHEN m.state = 'waiting' AND $4 AND m.has_no_head THEN $2
                         ELSE greatest(m.last_read_at, m.reported_at, CASE WHEN m.state = 'ready' THEN m.due_at END)
@@ -120,6 +121,7 @@ BEGIN
                 FROM (
                     SELECT r.msg_id, vtq._state(r, %1$L, $3, $2) AS state, vtq._due_at(r) AS due_at, r.last_read_at,
                         (r.progress ->> 'reported_at')::timestamptz AS reported_at,
+                        vtq._attempt(r) > 0 AND vtq._is_suspended(r, %1$L, $2) AS is_suspended,
                         r.lane IS NOT NULL AND NOT EXISTS (
                             SELECT FROM (
                                 SELECT h.batch_id FROM vtq.%1$I AS h WHERE h.lane = r.lane AND vtq._is_admitted(h)

@@ -162,6 +162,7 @@ $$;
 --   index    _<queue>_line, _<queue>_attempts_age, primary keys
 -- Neither outcome counts as an attempt, so max_attempts never stops such a message. To avoid a table scan, only two groups
 -- are checked: the front of the queue, where a released message stays, and the messages with recent deliveries.
+-- A suspension is recorded as a deferral, but is not counted here: every step has a timeout.
 CREATE OR REPLACE FUNCTION vtq._doctor_unfinished(queue text)
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
 LANGUAGE plpgsql
@@ -181,7 +182,7 @@ DECLARE
 BEGIN
     FOR worst IN EXECUTE format($sql$
         WITH suspected AS MATERIALIZED (
-            SELECT m.msg_id
+            SELECT m.msg_id, vtq._step_run(m) AS run, vtq._is_suspended(m, %1$L, $2) AS is_suspended
             FROM vtq.%1$I AS m
             WHERE m.refunded_ct >= $3 AND m.msg_id = ANY (ARRAY(
                 (SELECT a.msg_id FROM vtq.%2$I AS a ORDER BY a.ended_at DESC LIMIT 2000)
@@ -200,12 +201,15 @@ BEGIN
             SELECT s.msg_id, d.outcome, count(*) AS delivery_ct, min(d.ended_at) AS first_at
             FROM suspected AS s
             CROSS JOIN LATERAL (
+                SELECT array_agg(p.parked_ct) AS read_cts FROM vtq._readable_step AS p WHERE p.queue = %1$L AND p.msg_id = s.msg_id AND p.run = s.run
+            ) AS parked
+            CROSS JOIN LATERAL (
                 -- A delivery without vt dead-lettered the message. Earlier ones belong to the time before its redrive.
-                SELECT a.outcome, a.ended_at,
+                SELECT a.read_ct, a.outcome, a.ended_at,
                     bool_or(a.vt IS NULL AND a.outcome !~ '^late_') OVER (ORDER BY a.read_ct DESC) AS is_before_redrive
                 FROM (SELECT r.* FROM vtq.%2$I AS r WHERE r.msg_id = s.msg_id ORDER BY r.read_ct DESC LIMIT 1000) AS a
             ) AS d
-            WHERE NOT d.is_before_redrive
+            WHERE NOT d.is_before_redrive AND NOT s.is_suspended AND (d.read_ct = ANY (parked.read_cts)) IS NOT TRUE
             GROUP BY s.msg_id, d.outcome
             HAVING count(*) >= CASE d.outcome WHEN 'released' THEN $3 WHEN 'deferred' THEN $4 END
         )
