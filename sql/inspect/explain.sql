@@ -8,11 +8,13 @@
 --            up to 1000 · holder: the lease, its worker, and its state as in vtq.running ·
 --            attempt, max_attempts, read_ct · policy: each option with
 --            its source (message, queue or default) · circuit_breaker, while it is open · progress: as vtq.progress.
+--            For a queued message or a dead letter with steps, steps: as vtq.steps, without their values · waits_for: the
+--            step on which it is suspended.
 --            For all messages, kind: the job kind, if any · attempts: the unsuccessful deliveries · batch_id and batch: for a
 --            member, its batch and what that is waiting for. For a stored message: its keys, priority, deadlines and counts.
 --            For a completed one: started_at and worker. For one that is gone but can be restored, operation: act, `verb`,
 --            role, began_at, kept_until · is_alone: it has removed no other message · sent_to: the new queue and msg_id
---   index    primary keys, _<queue>_line
+--   index    primary keys, _<queue>_line, _step_pk
 --   raises   VT001
 CREATE OR REPLACE FUNCTION vtq.explain(queue text, msg_id bigint)
 RETURNS jsonb
@@ -37,6 +39,7 @@ BEGIN
         SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
             vtq._is_exhausted(r, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
             vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
+            vtq._explain_steps(%1$L, r.msg_id, vtq._step_run(r), CASE WHEN vtq._is_suspended(r, %1$L, $3) THEN r.read_ct END) AS steps,
             vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
         FROM vtq.%1$I AS r
         WHERE r.msg_id = $1
@@ -62,13 +65,14 @@ BEGIN
             vtq._span(setting.key_rate_interval)
         ) || vtq._iso(next_token) || ', in ' || vtq._span(next_token - at);
     END IF;
-    result := result || vtq._explain_membership(m.batch_id) || jsonb_build_object(
+    result := result || m.steps || vtq._explain_membership(m.batch_id) || jsonb_build_object(
         'where', 'live',
         'kind', m.headers ->> 'vtq_kind',
         'circuit_breaker', breaker.state,
         'state', m.state,
         'why', CASE
             WHEN limited_by IS NOT NULL THEN limited_by
+            WHEN m.steps ? 'waits_for' THEN vtq._explain_wait(m.steps -> 'waits_for', m.due_at, m.deadline, at)
             WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.due_at, at)
             WHEN m.state = 'superseded'
                 THEN format('superseded by message %s; the next sweep will archive it', vtq._superseder(queue, msg_id, m.unique_key))
@@ -161,6 +165,57 @@ AS $$
     END
 $$;
 
+-- vtq._explain_steps: the keys steps and waits_for of vtq.explain, as an object; empty if the message has no steps.
+--   run           its vtq._step_run
+--   suspended_ct  its read_ct if it is suspended, otherwise null
+--   index    _step_pk
+CREATE OR REPLACE FUNCTION vtq._explain_steps(queue text, msg_id bigint, run bigint, suspended_ct integer)
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT jsonb_strip_nulls(jsonb_build_object(
+        'steps', jsonb_agg(j.step ORDER BY s.created_at, s.name),
+        -- A step of the kind any stands for all the steps that it waits for.
+        'waits_for', (array_agg(j.step ORDER BY s.kind <> 'any') FILTER (WHERE w.is_waiting))[1]
+    ))
+    FROM vtq._readable_step AS s
+    CROSS JOIN LATERAL (SELECT (s.state = 'open' AND s.parked_ct = $4) IS TRUE) AS w (is_waiting)
+    CROSS JOIN LATERAL (
+        SELECT jsonb_build_object(
+            'name', s.name, 'kind', s.kind, 'state', s.state, 'error', s.error, 'created_at', vtq._iso(s.created_at),
+            'ended_at', vtq._iso(s.ended_at), 'due_at', vtq._iso(s.due_at), 'is_waiting', w.is_waiting, 'batch_id', s.batch_id
+        )
+    ) AS j (step)
+    WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3
+$$;
+
+-- vtq._explain_wait: a sentence that says what a suspended message waits for, and until when.
+--   step     the key waits_for of vtq.explain
+--   due_at, deadline   the message's values
+--   at       the current time
+CREATE OR REPLACE FUNCTION vtq._explain_wait(step jsonb, due_at timestamptz, deadline timestamptz, at timestamptz)
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT format(CASE step ->> 'kind'
+            WHEN 'sleep' THEN 'sleeping in step "%s"'
+            WHEN 'signal' THEN 'waiting for the signal "%s"'
+            WHEN 'children' THEN 'waiting for the child jobs of step "%s"'
+            ELSE 'waiting in step "%s" for the first of several steps to end'
+        END, step ->> 'name')
+        || format('; %s at %s, in %s', CASE
+            WHEN due_at >= deadline THEN 'the message expires'
+            WHEN step ->> 'kind' = 'sleep' THEN 'the sleep ends'
+            ELSE 'the wait times out'
+        END, vtq._iso(due_at), vtq._span(due_at - at))
+$$;
+
 -- vtq._waits_for: a sentence that explains why a message is waiting in its lane.
 --   queue        queue name
 --   setting      the queue's catalogue row
@@ -198,7 +253,8 @@ BEGIN
         SELECT count(*) AS ct, min(h.msg_id) AS first, min(h.state) AS state
         FROM (
             (
-                SELECT m.msg_id, vtq._state(m, %1$L, $2, $3) AS state FROM vtq.%1$I AS m
+                SELECT m.msg_id, CASE WHEN vtq._is_suspended(m, %1$L, $3) THEN 'suspended on a step' ELSE vtq._state(m, %1$L, $2, $3) END AS state
+                FROM vtq.%1$I AS m
                 WHERE m.lane = $1 AND vtq._is_head(m)
                 LIMIT $4
             )
@@ -421,9 +477,9 @@ BEGIN
                 'where', 'dead_letter',
                 'why', format('dead-lettered at %%s: %%s', vtq._iso(d.dead_lettered_at), d.headers #>> '{vtq_dead_letter,reason}'),
                 'dead_letter', d.headers -> 'vtq_dead_letter'
-            ) || vtq._explain_membership(d.batch_id)
+            ) || vtq._explain_membership(d.batch_id) || vtq._explain_steps($2, d.msg_id, vtq._step_run(d), NULL)
             FROM vtq.%1$I AS d WHERE d.msg_id = $1
-        $sql$, queue || '_dlq') INTO result USING msg_id;
+        $sql$, queue || '_dlq') INTO result USING msg_id, queue;
     END IF;
     IF result IS NULL AND to_regclass(format('vtq.%I', queue || '_archive')) IS NOT NULL THEN
         EXECUTE format($sql$

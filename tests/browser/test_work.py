@@ -189,3 +189,23 @@ def test_running_job_shows_its_progress_and_then_its_result(work, browse):
     page.click("text=Show the result")
 
     expect(page.locator("pre").first).to_contain_text("7.mp4")
+
+
+def test_waiting_job_shows_its_steps_and_is_retried_from_the_start(work, browse):
+    work.ask("SELECT vtq.create_queue('fulfil'), vtq.send('fulfil', '7')")
+    work.ask("""SELECT vtq.read('fulfil'); SELECT vtq.step_save('fulfil', 1, 1, 'charge', '{"id": "pay-7"}');
+        SELECT vtq.step_start('fulfil', 1, 1, 'labels', '[{"queue": "reports", "payload": 1}]');
+        SELECT vtq.step_save('fulfil', 1, 1, repeat('long', 50)); SELECT vtq.suspend('fulfil', 1, 1, 'approved', timeout => '2 days')""")
+    page = visit(work, browse, "/q/fulfil/1")
+    expect(page.locator("h1")).to_have_text("fulfil/1 is waiting for a signal.")
+    expect(page.locator("#steps a")).to_contain_text("batch")
+    review(page, "steps")
+
+    work.ask("""SELECT vtq.run_now('fulfil', 1); SELECT vtq.read('fulfil');
+        SELECT vtq.step_give_up('fulfil', 1, 2, 'approved', '{"class": "StepTimeout", "message": "it timed out"}')""")
+    expect(page.locator("h1")).to_contain_text("dead-lettered")
+    review(page, "steps-dead")
+    page.click("button >> text=Retry from the start")
+
+    expect(page.locator("h1")).to_have_text("fulfil/1 is ready.")
+    expect(page.locator("#steps")).to_have_count(0)

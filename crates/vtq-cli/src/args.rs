@@ -30,6 +30,7 @@ pub(crate) mod secret;
 pub(crate) mod send;
 pub(crate) mod serve;
 pub(crate) mod shards;
+pub(crate) mod signal;
 pub(crate) mod start;
 pub(crate) mod token;
 pub(crate) mod topic;
@@ -109,6 +110,7 @@ pub(crate) enum Command {
     Retry(message::RetryArgs),
     Move(message::MoveArgs),
     Resend(resend::ResendArgs),
+    Signal(signal::SignalArgs),
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
     Undo(undo::UndoArgs),

@@ -30,6 +30,7 @@ mod send;
 mod serve;
 mod settle;
 mod shards;
+mod signal;
 mod start;
 mod status;
 mod token;
@@ -159,6 +160,7 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Retry(args) => cancel::retry(global, output, &args, interrupt).await,
         Command::Move(args) => cancel::move_to(global, output, &args, interrupt).await,
         Command::Resend(args) => resend::run(global, output, &args).await,
+        Command::Signal(args) => signal::run(global, output, &args).await,
         Command::Dlq(command) => dlq::run(global, output, command, interrupt).await,
         Command::Undo(args) => undo::run(global, output, &args, interrupt).await,
         Command::Maintain(args) => maintain::run(global, output, &args).await,

@@ -14,4 +14,5 @@ pub(crate) mod payload;
 pub(crate) mod per_queue;
 pub(crate) mod result;
 pub(crate) mod severity;
+pub(crate) mod steps;
 pub(crate) mod web_server;

@@ -12,6 +12,7 @@ mod problem;
 mod queues;
 mod results;
 mod send;
+mod signals;
 mod webhooks;
 mod work;
 
@@ -68,6 +69,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         (Scope::Send, routes!(send::send_bulk)),
         (Scope::Send, routes!(send::send_raw)),
         (Scope::Send, routes!(webhooks::receive_webhook)),
+        (Scope::Send, routes!(signals::send_signal)),
         (Scope::Work, routes!(work::ack)),
         (Scope::Work, routes!(work::fail)),
         (Scope::Work, routes!(work::defer)),

@@ -291,7 +291,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     WITH part AS MATERIALIZED (
-        SELECT r.position, r.queue, r.role, may.sends, may.settles
+        SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates
         FROM (
             SELECT DISTINCT n.position, n.queue, pg_get_userbyid(a.grantee) AS role, c.oid AS live
             FROM unnest($1) WITH ORDINALITY AS n (queue, position)
@@ -327,7 +327,7 @@ AS $$
         SELECT 'role.missing_queue_grants', CASE lacks.purpose WHEN 'read' THEN 'note' ELSE 'warning' END, format('role %s', p.role),
             format('it may %s queue %s, but lacks related privileges, so some of its calls fail', CASE lacks.purpose
                 WHEN 'send' THEN 'send to' WHEN 'send_unique' THEN 'send to' WHEN 'read' THEN 'inspect'
-                WHEN 'work' THEN 'process' ELSE 'operate'
+                WHEN 'work' THEN 'process' WHEN 'signal' THEN 'signal the messages of' ELSE 'operate'
             END, p.queue),
             lacks.remedy
         FROM part AS p
@@ -337,6 +337,7 @@ AS $$
                 WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'::text[]
                 WHEN p.settles THEN '{work}'
                 WHEN p.sends THEN '{send}'
+                WHEN p.updates THEN '{signal,read}'
                 ELSE '{read}'
             END) WITH ORDINALITY AS u (purpose, position)
             CROSS JOIN LATERAL vtq._grants(p.queue, p.role, u.purpose) AS g

@@ -43,8 +43,9 @@ pub(crate) struct NoticeArgs {
 
 /// Export dead letters as JSON, one per line.
 ///
-/// The export lists the oldest first and includes IDs, headers, keys, timestamps and attempts. `vtq dlq import` restores it, for
-/// example after a purge or in another database. It includes payloads, which may contain secrets. Exits with 1 if there are none.
+/// The export lists the oldest first and includes IDs, headers, keys, timestamps, attempts and steps. `vtq dlq import` restores it,
+/// for example after a purge or in another database. It includes payloads and step values, which may contain secrets. Exits with 1
+/// if there are none.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -112,16 +113,16 @@ pub(crate) struct ListArgs {
     pub(crate) filter: DeadFilterArgs,
 }
 
-/// Show a dead letter with its error and attempts.
+/// Show a dead letter with its error, steps and attempts.
 ///
-/// The payload and headers may contain secrets, so they are shown only with --payload or --reveal. Exits with 1 if the dead
-/// letter does not exist.
+/// The payload, headers and step values may contain secrets, so they are shown only with --payload or --reveal. Exits with 1 if
+/// the dead letter does not exist.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowArgs {
     /// The dead letter, as QUEUE/ID or QUEUE ID
     #[arg(required = true, num_args = 1..=2, value_name = "QUEUE/ID")]
     pub(crate) words: Vec<String>,
-    /// Also show the payload and headers
+    /// Also show the payload, headers and step values
     #[arg(long)]
     pub(crate) payload: bool,
     #[command(flatten)]
@@ -152,6 +153,9 @@ pub(crate) struct RetryArgs {
     /// Send them to this queue instead, as new messages
     #[arg(long, value_name = "QUEUE")]
     pub(crate) to: Option<QueueName>,
+    /// Forget the jobs' steps and signals, so that their handlers repeat all work
+    #[arg(long)]
+    pub(crate) from_start: bool,
 }
 
 /// Changes to the payloads.
@@ -192,6 +196,11 @@ pub(crate) struct RetryAllArgs {
     pub(crate) to: Option<QueueName>,
     #[command(flatten)]
     pub(crate) patch: PatchArgs,
+    /// Forget the jobs' steps and signals, so that their handlers repeat all work
+    ///
+    /// It cannot be combined with --trial, --rate or --max-failures.
+    #[arg(long, conflicts_with_all = ["trial", "rate", "max_failures"])]
+    pub(crate) from_start: bool,
     #[command(flatten)]
     pub(crate) pace: PaceArgs,
     /// Keep no copy for `vtq undo`

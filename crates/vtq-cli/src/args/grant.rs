@@ -70,4 +70,6 @@ pub(crate) enum Purpose {
     Batch,
     /// Verify named tokens and keep the audit log, as `vtq serve` does
     Serve,
+    /// Send signals to jobs, which lets the role read and change messages
+    Signal,
 }

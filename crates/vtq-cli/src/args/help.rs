@@ -18,7 +18,7 @@ const OTHERS: [(&str, &[&str]); 5] = [
         &["pause", "resume", "retry", "cancel", "move", "resend", "undo", "batch", "schedule", "topic"],
     ),
     ("Administer", &["grant", "revoke", "import", "maintain", "shards", "bench"]),
-    ("Script", &["read", "peek", "ack", "fail", "extend", "defer", "release", "result"]),
+    ("Script", &["read", "peek", "ack", "fail", "extend", "defer", "release", "result", "signal"]),
     ("Integrate", &["token", "audit", "mcp", "completions"]),
 ];
 

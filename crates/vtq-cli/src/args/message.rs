@@ -271,8 +271,9 @@ pub(crate) struct KeysArgs {
 
 /// Show a message's state, history and why it is waiting.
 ///
-/// Shows where the message is, when its state changes next, which worker has leased it, and every unsuccessful delivery. Each
-/// setting is listed with its source: the message, the queue or the default. Exits with 1 if there is no record of the message.
+/// Shows where the message is, when its state changes next, which worker has leased it, its steps, and every unsuccessful
+/// delivery. Each setting is listed with its source: the message, the queue or the default. Exits with 1 if there is no record
+/// of the message.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArgs {
     /// The message, as QUEUE/ID or QUEUE ID

@@ -33,7 +33,7 @@ pub(crate) enum TokenCommand {
 ///
 /// read: view, and read payloads, results and error messages.
 ///
-/// send: send messages.
+/// send: send messages and signals.
 ///
 /// work: lease messages and record their outcomes.
 ///

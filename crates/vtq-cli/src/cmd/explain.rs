@@ -7,7 +7,7 @@ use crate::args::Global;
 use crate::args::message::ExplainArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean};
-use crate::support::{attempts, locate};
+use crate::support::{attempts, locate, steps};
 
 /// The top-level fields, in display order.
 const FACTS: [&str; 21] = [
@@ -52,6 +52,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> 
         output.remark(&format!("{name}/{id}: {}", facts.get("why").map(shown).unwrap_or_default()));
     } else {
         output.table(table(&format!("{name}/{id}"), &facts))?;
+        steps::print(output, facts.get("steps"))?;
         if !attempts.is_empty() {
             output.line("")?;
             output.table(attempts::table(&attempts))?;

@@ -68,5 +68,6 @@ fn purpose(purpose: Purpose) -> vtq::admin::Purpose {
         Purpose::Operate => vtq::admin::Purpose::Operate,
         Purpose::Read => vtq::admin::Purpose::Read,
         Purpose::Serve => vtq::admin::Purpose::Serve,
+        Purpose::Signal => vtq::admin::Purpose::Signal,
     }
 }

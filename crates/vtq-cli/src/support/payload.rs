@@ -3,14 +3,27 @@
 use std::io;
 
 use anyhow::{Context, bail};
+use serde_json::value::RawValue;
 use vtq::Outgoing;
 
 /// Parses an argument as a payload, or reads the payload from standard input if the argument is `-`.
 pub(crate) fn parse_or_read(text: &str) -> anyhow::Result<Outgoing> {
+    parse(&text_or_input(text)?)
+}
+
+/// Like [`parse_or_read`], for a value that is not a message.
+pub(crate) fn value_or_read(text: &str) -> anyhow::Result<Box<RawValue>> {
+    let text = text_or_input(text)?;
+    parse(&text)?;
+    Ok(RawValue::from_string(text)?)
+}
+
+fn text_or_input(text: &str) -> anyhow::Result<String> {
     if text != "-" {
-        return parse(text);
+        return Ok(text.to_owned());
     }
-    parse(io::read_to_string(io::stdin()).context("cannot read the message from standard input")?.trim())
+    let input = io::read_to_string(io::stdin()).context("cannot read the message from standard input")?;
+    Ok(input.trim().to_owned())
 }
 
 /// Adds a warning to the error if the message may have been stored.

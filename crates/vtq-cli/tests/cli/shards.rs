@@ -43,6 +43,16 @@ async fn database_that_has_not_joined_is_not_used() {
 }
 
 #[tokio::test]
+async fn signal_goes_to_the_shard_of_its_message() {
+    let two = Two::joined().await;
+    let id = two.0[1].sql("SELECT vtq.send('q', '1')").await;
+
+    two.run(&format!("signal q/{id} go 7")).done();
+
+    assert_eq!(two.0[1].sql(&format!("SELECT value FROM vtq.steps('q', {id})")).await, "7");
+}
+
+#[tokio::test]
 async fn kinds_are_summed_over_the_shards() {
     let two = Two::joined().await;
     let send =

@@ -14,5 +14,6 @@ mod scopes;
 mod serve;
 mod server;
 mod site;
+mod steps;
 mod web_ui;
 mod webhooks;

@@ -15,18 +15,20 @@ const FILL: &str = include_str!("markers.sql");
 const UI_ROUTES: &str = include_str!("../../../vtq-web/src/routes.rs");
 
 /// Each marker, and the audited actions of which one must accompany it. A lease includes the payload and the headers.
-const MARKERS: [(&str, &[&str]); 7] = [
+const MARKERS: [(&str, &[&str]); 9] = [
     ("MK_PAYLOAD", &["view_payload", "read"]),
     ("MK_HEADER", &["view_payload", "read"]),
     ("MK_RESULT", &["view_payload"]),
     ("MK_NOTE", &["view_payload"]),
     ("MK_KEY", &["view_error", "view_payload"]),
     ("MK_ERROR", &["view_error"]),
+    ("MK_STEP", &["view_error", "view_payload"]),
+    ("MK_VALUE", &["view_payload"]),
     ("MK_SECRET", &["view_secrets", "read"]),
 ];
 
 /// The IDs of messages in different states.
-const IDS: [i64; 12] = [1, 2, 3, 4, 5, 6, 7, 48, 49, 50, 51, 52];
+const IDS: [i64; 13] = [1, 2, 3, 4, 5, 6, 7, 10, 48, 49, 50, 51, 52];
 
 /// The callers, with the queue that each is limited to. Those who change nothing come first.
 const CALLERS: [(&[Scope], Option<&str>); 9] = [
@@ -54,6 +56,7 @@ fn variants(route: &str) -> &'static [&'static str] {
         "POST /search/bulk" | "POST /q/{queue}/bulk" => {
             &[" do=retry&state=dead&row=orders/1", " do=retry&state=dead&row=orders/8"]
         }
+        "POST /q/{queue}/{id}/redrive" => &["?from_start=true", ""],
         "POST /schedules" => &[" do=run&schedule=nightly"],
         "POST /q/{queue}/dead" => &[" act=stop&cause="],
         "POST /q/{queue}/purge" => &[" cause={cause}&number={dead}"],
@@ -123,6 +126,7 @@ async fn tool_calls(site: &Site) -> Vec<(String, String)> {
 fn expand(route: &str) -> Vec<String> {
     let line =
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
+    let line = line.replace("{name}", "go");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
     // Changes need only dead letters, and a completed, a retrying and a running message.
     let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };

@@ -16,14 +16,18 @@ DECLARE
     n integer := 0;
     m record;
 BEGIN
-    FOREACH fate IN ARRAY '{dead,dead,done,retrying,deferred,running,cancelled}'::text[] || array_fill('dead'::text, '{20}') LOOP
+    FOREACH fate IN ARRAY '{dead,dead,done,retrying,deferred,running,cancelled,dead,dead,suspended}'::text[] || array_fill('dead'::text, '{17}') LOOP
         n := n + 1;
         PERFORM vtq.enqueue(message || jsonb_build_object(
             'unique_key', 'MK_KEY' || n, CASE WHEN fate IN ('dead', 'retrying') AND n <> 2 THEN 'exclusive_key' ELSE 'group_key' END, 'MK_KEY' || n
         ));
         SELECT * INTO STRICT m FROM vtq.read('orders', '1 h');
         PERFORM vtq.report_progress('orders', m.msg_id, m.read_ct, 40, 'MK_NOTE');
+        PERFORM vtq.step_save('orders', m.msg_id, m.read_ct, s.name, s.value)
+        FROM (VALUES ('MK_STEP', '{"v": "MK_VALUE", "password": "MK_SECRET"}'::jsonb), ('token', '"MK_SECRET"')) AS s (name, value)
+        WHERE n IN (2, 6, 10);
         CASE fate
+            WHEN 'suspended' THEN PERFORM vtq.suspend('orders', m.msg_id, m.read_ct, 'MK_STEP 2');
             WHEN 'dead' THEN PERFORM vtq.dead_letter('orders', m.msg_id, m.read_ct, 'permanent_failure', error);
             WHEN 'done' THEN PERFORM vtq.ack_with_result('orders', m.msg_id, m.read_ct, '{"r": "MK_RESULT", "token": "MK_SECRET"}');
             WHEN 'retrying' THEN PERFORM vtq.fail('orders', m.msg_id, m.read_ct, error, interval '1 h');

@@ -20,6 +20,7 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
     ("POST /queues/{queue}/messages/raw", &[Send], "1"),
     ("POST /queues/{queue}/webhooks", &[Send], "a=1"),
     ("POST /queues/{queue}/messages/bulk", &[Send], r#"{"messages": [{"payload": 1}]}"#),
+    ("POST /queues/{queue}/messages/{msg_id}/signals/{name}", &[Send], "1"),
     ("GET /queues/{queue}/messages/{msg_id}", &[View, Read, Operate], ""),
     ("GET /queues/{queue}/messages/{msg_id}/result", &[Read], ""),
     ("GET /batches/{batch_id}", &[View, Read, Operate], ""),
@@ -37,7 +38,7 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
 async fn status(site: &Site, route: &str, body: &'static str, token: Option<&str>, lease: &str) -> u16 {
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{queue}", "orders").replace("{lease}", lease).replace("{batch_id}", "1");
-    let path = path.replace("{msg_id}", lease.split(':').next().unwrap());
+    let path = path.replace("{msg_id}", lease.split(':').next().unwrap()).replace("{name}", "go");
     site.call(api(method, &path, token), body).await.status
 }
 

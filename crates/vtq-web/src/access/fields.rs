@@ -3,12 +3,12 @@
 /// A kind of text that an application has stored. Seeing it needs the scope `read` for its queue, and is audited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
-    /// A payload, a part or a preview of it, or the name of one of its keys.
+    /// A payload, a part or a preview of it, or the name of one of its keys. Also the value of a step.
     Payload,
     Headers,
     Result,
     ProgressNote,
-    /// A unique, group or exclusive key.
+    /// A unique, group or exclusive key, or the name of a step.
     Key,
     /// An error's message, detail or stack trace, or the reason for a deferral.
     Error,
@@ -41,12 +41,12 @@ pub(super) enum Class {
 const PUBLIC: &[&str] = &[
     // Objects and lists.
     "attempts", "causes", "circuit_breaker", "dead_letter", "dead_letters", "findings", "health", "holder", "messages",
-    "outage", "progress", "queues", "schedules", "workers",
+    "outage", "progress", "queues", "schedules", "steps", "waits_for", "workers",
     // Names and identifiers.
     "batch_id", "cause", "example", "host", "kind", "last_msg_id", "msg_id", "pid", "queue", "schedule", "shard", "source",
     "source_queue", "superseded_by", "version", "worker", "worker_id",
     // States and outcomes.
-    "error_class", "error_code", "is_paused", "last_error_class", "outcome", "partially_paused", "state", "where",
+    "error_class", "error_code", "is_paused", "is_waiting", "last_error_class", "outcome", "partially_paused", "state", "where",
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
     "operation", "operation.act", "operation.began_at", "operation.is_alone", "operation.kept_until", "operation.role",
     "operation.sent_to", "operation.verb",
@@ -59,6 +59,7 @@ const PUBLIC: &[&str] = &[
     "archived_at", "at", "dead_lettered_at", "ended_at", "enqueued_at", "error_recorded_at", "expires_at", "first_dead_at",
     "first_enqueued_at", "heartbeat_at", "last_claim_at", "last_dead_at", "last_tick_at", "next_at", "opened_at",
     "outage.from", "outage.to", "ready_at", "reported_at", "retry_until", "since", "started_at", "until", "visible_at", "vt",
+    "created_at", "due_at",
     // What vtq or an operator has written.
     "batch", "cron", "findings.code", "findings.object", "findings.remedy", "findings.says", "findings.severity",
     "health.detail", "pause_reason", "queues.error", "schedules.error", "timezone",
@@ -72,6 +73,7 @@ pub(super) fn classify(parent: &str, key: &str) -> Class {
         "options" | "policy" | "shard_differences" => Class::Settings,
         "why" => Class::Explanation,
         "unique_key" | "group_key" | "exclusive_key" => Class::Stored(Field::Key),
+        "name" if matches!(parent, "steps" | "waits_for") => Class::Stored(Field::Key),
         "backtrace" | "error" | "error_detail" | "error_message" | "last_error" | "reason" => {
             Class::Stored(Field::Error)
         }

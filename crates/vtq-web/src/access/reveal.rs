@@ -90,7 +90,7 @@ fn quotable(facts: &Value) -> Option<Field> {
     if facts["where"].as_str().is_some_and(|place| place != "live") {
         return None;
     }
-    let has_lane = ["group_key", "exclusive_key"].iter().any(|key| !facts[key].is_null());
+    let sources = ["group_key", "exclusive_key", "circuit_breaker", "waits_for"];
     let is_explanation = !facts["where"].is_null();
-    (has_lane || !facts["circuit_breaker"].is_null() || !is_explanation).then_some(Field::Error)
+    (sources.iter().any(|key| !facts[key].is_null()) || !is_explanation).then_some(Field::Error)
 }

@@ -198,6 +198,8 @@ pub(super) struct RetryRequest {
     limit: Option<u16>,
     #[schema(minimum = 0)]
     delay_seconds: Option<f64>,
+    /// Forget the jobs' steps and signals, so that their handlers repeat all work. Default: false.
+    from_start: Option<bool>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -225,8 +227,14 @@ pub(super) async fn retry_dead_letters(
     let Selection { filter, limit, began_at, recorded } =
         select(&api, &target, "dlq_retry", (request.filter, request.msg_ids, request.limit)).await?;
     let options = set(RedriveOptions::new().together(began_at), delay, RedriveOptions::delay);
+    let is_from_start = request.from_start == Some(true);
+    let options = if is_from_start { options.from_start() } else { options };
     let retried = target.queue.redrive_with(limit, &filter, &options).await?;
-    recorded.complete(json!({ "changed": retried.ids.len() })).await;
+    let mut outcome = json!({ "changed": retried.ids.len() });
+    if is_from_start {
+        outcome["from_start"] = json!(true);
+    }
+    recorded.complete(outcome).await;
     api.watch.invalidate();
     api.long_polls.wake(target.name());
     Ok(Json(Retried { msg_ids: retried.ids, skipped: retried.taken }))

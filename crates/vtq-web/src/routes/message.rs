@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
-use vtq::admin::{MessageFilter, Resent, Undo};
+use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Resent, Undo};
 
 use super::{Rejection, done, render};
 use crate::access::Field;
@@ -21,7 +21,7 @@ use crate::watch::Watch;
 pub(super) struct Params {
     /// `show` shows the payload with its secrets masked, and `reveal` shows it exactly.
     message: Option<String>,
-    /// `all` shows large documents in full.
+    /// `all` shows large documents in full, and all steps.
     size: Option<String>,
 }
 
@@ -40,9 +40,10 @@ pub(super) async fn show(
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
     // If this query fails, the page is shown without the result.
     let result = queue.results(&[id]).await.unwrap_or_default().pop();
+    let is_whole = params.size.as_deref() == Some("all");
     let mut contents = None;
     if let Some(mode) = params.message.filter(|_| reveal.allows(Field::Payload)) {
-        let mode = Mode { is_revealed: mode == "reveal", is_whole: params.size.as_deref() == Some("all") };
+        let mode = Mode { is_revealed: mode == "reveal", is_whole };
         let contents = contents.insert(Contents::new(mode));
         contents.add(
             "Result",
@@ -54,6 +55,9 @@ pub(super) async fn show(
             contents.add("Payload", Field::Payload, Some(&payload), reveal);
             contents.add("Headers", Field::Headers, headers.as_deref(), reveal);
         }
+        if facts["steps"].is_array() {
+            contents.add("Step values", Field::Payload, queue.step_values(id).await?.as_deref(), reveal);
+        }
     }
     let data = PageData {
         queue: &name,
@@ -64,6 +68,7 @@ pub(super) async fn show(
         earlier,
         result: result.as_ref(),
         contents,
+        is_whole,
     };
     Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
 }
@@ -77,13 +82,33 @@ fn number(queue: &str, text: &str) -> Result<i64, Rejection> {
     })
 }
 
+#[derive(Deserialize)]
+pub(super) struct Retry {
+    #[serde(default)]
+    from_start: bool,
+}
+
 pub(super) async fn redrive(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path((name, id)): Path<(String, i64)>,
+    Query(Retry { from_start }): Query<Retry>,
 ) -> Result<Response, Rejection> {
-    visitor.access.act("dlq_retry", &name, &[id], json!({})).await?;
-    watch.vtq.queue(&name)?.redrive(id, None).await?;
+    if from_start {
+        let act = watch.vtq.now().await?;
+        let details = json!({ "from_start": true, "act": act.timestamp_micros() });
+        visitor.access.act("dlq_retry", &name, &[id], details).await?;
+        let (filter, options) =
+            (RedriveFilter::new().ids(&[id]), RedriveOptions::new().from_start().together(act));
+        if watch.vtq.queue(&name)?.redrive_with(1, &filter, &options).await?.taken > 0 {
+            let (title, why) =
+                (format!("{name}/{id} was not retried."), "Another message has its unique key or its ID.");
+            return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq keys {name}")));
+        }
+    } else {
+        visitor.access.act("dlq_retry", &name, &[id], json!({})).await?;
+        watch.vtq.queue(&name)?.redrive(id, None).await?;
+    }
     Ok(done(&watch, &format!("/q/{name}/{id}")))
 }
 

@@ -5,14 +5,14 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 use serde_json::Value;
-use vtq::admin::Attempt;
+use vtq::admin::{Attempt, step_advice};
 use vtq::results::{JobResult, ResultState};
 use vtq::{MessageId, Reason};
 
 use super::error_text::{self, class_prefix, with_class};
 use super::payload::{self, Contents};
 use super::workers::short_name;
-use super::{View, Visitor, act_button};
+use super::{View, Visitor, act_button, steps};
 use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Search};
 use crate::words::{capitalize, count, duration, number};
@@ -38,6 +38,8 @@ pub(crate) struct PageData<'a> {
     pub(crate) result: Option<&'a JobResult>,
     /// The result, the payload and the headers, if the visitor has requested them.
     pub(crate) contents: Option<Contents>,
+    /// Whether the visitor has requested all steps.
+    pub(crate) is_whole: bool,
 }
 
 impl PageData<'_> {
@@ -63,6 +65,7 @@ impl PageData<'_> {
         let is_stored = self.text("where") != "gone" || self.facts["operation"].is_object();
         match (is_stored, self.result.is_some_and(|result| result.result.is_some())) {
             (true, true) => Some("result and the payload"),
+            (true, false) if self.has_steps() => Some("payload and the step values"),
             (true, false) => Some("payload"),
             (false, true) => Some("result"),
             (false, false) => None,
@@ -79,6 +82,15 @@ impl PageData<'_> {
         self.facts["holder"]["state"].as_str()
     }
 
+    fn has_steps(&self) -> bool {
+        self.facts["steps"].is_array()
+    }
+
+    /// Returns the kind of the step on which the message is suspended.
+    fn waits_for(&self) -> Option<&str> {
+        self.facts["waits_for"]["kind"].as_str()
+    }
+
     fn is_dead(&self) -> bool {
         self.text("where") == "dead_letter"
     }
@@ -87,7 +99,7 @@ impl PageData<'_> {
 pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     let name = format!("{}/{}", data.queue, data.id);
     let title = title(data, &name, visitor);
-    let is_failed = data.is_dead() || data.text("state") == "retrying";
+    let is_failed = data.is_dead() || data.text("state") == "retrying" && data.waits_for().is_none();
     let class = data.attempts.last().filter(|_| is_failed).and_then(|last| last.error_class.as_deref());
     let body = html! {
         p.crumb {
@@ -97,6 +109,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         h1 { (class_prefix(class)) (title) }
         p.lead {
             (lead(data, visitor))
+            @if let Some(advice) = data.letter("error_class").and_then(Value::as_str).and_then(step_advice) { " " (advice) }
             @if !data.text("kind").is_empty() {
                 @let list = Search::new(Some(data.queue), data.is_dead().then_some(DEAD));
                 " Its kind is " (super::search::kind_link(&list, data.text("kind"))) "."
@@ -108,7 +121,8 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         }
         @if let Some(reported) = data.facts.get("progress").filter(|progress| progress.is_object()) { (progress(reported, visitor)) }
         (actions(data, &name, visitor))
-        @if data.attempts.len() > 1 { (timeline(data.attempts, data.is_dead(), visitor)) }
+        @if let Some(all) = data.facts["steps"].as_array() { (steps::section(&name, all, data.is_whole, visitor)) }
+        @else if data.attempts.len() > 1 { (timeline(data.attempts, data.is_dead(), visitor)) }
         section #history {
             h2 { "History" }
             (history(data, visitor))
@@ -131,6 +145,18 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
     let cancel = button("cancel", "Cancel message", false, "cancel");
     let operation = &data.facts["operation"];
     let (buttons, hint) = match (data.text("where"), data.text("state")) {
+        ("dead_letter", _) if data.has_steps() => {
+            let restart =
+                button("redrive?from_start=true", "Retry from the start", false, "dlq retry --from-start");
+            (
+                html! { (button("redrive", "Retry", !Reason::may_die_again(data.reason()), "dlq retry")) (restart) },
+                "A retry from the start repeats the finished steps, and forgets signals.",
+            )
+        }
+        // Running it now would only suspend it again.
+        ("live", _) if data.waits_for().is_some() => {
+            (cancel, "This also cancels its unfinished child jobs. You can undo a cancellation for 24 hours.")
+        }
         ("dead_letter", _) if Reason::may_die_again(data.reason()) => (
             button("redrive", "Retry", false, "dlq retry"),
             "Fix the cause first, or the message may be dead-lettered again.",
@@ -238,7 +264,11 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
             format!("{name} was cancelled.")
         }
         "gone" => format!("{name} was not found."),
-        _ => match data.text("state") {
+        _ => match data.waits_for().unwrap_or(data.text("state")) {
+            "sleep" => format!("{name} is sleeping."),
+            "signal" => format!("{name} is waiting for a signal."),
+            "children" => format!("{name} is waiting for its child jobs."),
+            "any" => format!("{name} is waiting for one of several steps."),
             "in_flight" => match (data.delivery_state(), instant(&data.facts["holder"]["since"])) {
                 (Some("stopping"), _) => format!("{name} was interrupted, and is stopping."),
                 (Some("running"), Some(since)) => {
@@ -285,7 +315,10 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             }
             ". The operation can be undone until " (clock.when(until)) "."
         }
-        @else if let Some(why) = facts["why"].as_str() { (capitalize(&clock.localized(why))) "." }
+        @else if let Some(why) = facts["why"].as_str() { (capitalize(&error_text::cut(&clock.localized(why), usize::MAX))) "." }
+        @else if let Some(at) = data.waits_for().and(data.timestamp("next_at")) {
+            "The wait ends by " (clock.when(at)) ". The names of steps require read access."
+        }
         @else { "The explanation may name a key or an error, so it requires read access." }
     }
 }

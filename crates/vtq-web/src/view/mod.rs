@@ -19,6 +19,7 @@ pub(crate) mod queue_list;
 mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
+mod steps;
 pub(crate) mod workers;
 
 use std::time::Duration;

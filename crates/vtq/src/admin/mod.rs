@@ -43,6 +43,7 @@ mod running;
 mod settings;
 mod simulate;
 pub(crate) mod stats;
+mod steps;
 mod tokens;
 mod undo;
 pub(crate) mod workers;
@@ -74,6 +75,8 @@ pub use self::running::RunningMessage;
 pub use self::settings::Setting;
 pub use self::simulate::{SimulatedFailure, Simulation, TimeToDeadLetter};
 pub use self::stats::{BacklogSample, Figures, Histogram, Percentiles, Throughput, Totals};
+#[doc(hidden)]
+pub use self::steps::step_advice;
 pub use self::tokens::{Scope, Token};
 pub use self::undo::{Act, KeptMessage, MovedReport, Undo};
 pub use self::workers::{StuckHandler, WorkerInfo, WorkerState};

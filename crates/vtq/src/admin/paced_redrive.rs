@@ -259,10 +259,16 @@ impl Queue {
     ///
     /// # Errors
     /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) while another redrive of the queue is in progress.
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) with [`RedriveOptions::from_start`].
     ///
     /// # SQL
     /// `vtq.redrive_start`
     pub async fn redrive_start(&self, filter: &RedriveFilter, plan: &RedrivePlan) -> Result<u64> {
+        if plan.options.is_from_start {
+            return Err(Error::invalid(
+                "from_start is not allowed in a trial or a paced redrive: use redrive_with",
+            ));
+        }
         let began_at = match plan.options.undo {
             Some(Undo::Together(began_at)) => began_at,
             _ => self.vtq.now().await?,

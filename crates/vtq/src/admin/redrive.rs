@@ -26,6 +26,7 @@ pub struct RedriveOptions {
     body: Option<Body>,
     pub(super) to: Option<QueueName>,
     pub(super) delay: Option<Duration>,
+    pub(super) is_from_start: bool,
     #[debug(skip)]
     pub(super) undo: Option<Undo>,
 }
@@ -64,6 +65,13 @@ impl RedriveOptions {
     /// Delays the messages. It cannot be combined with [`to`](Self::to).
     pub fn delay(mut self, delay: Duration) -> Self {
         self.delay = Some(delay);
+        self
+    }
+
+    /// Retries the messages without their [steps](crate::steps), so their handlers repeat all work. Earlier signals are
+    /// forgotten too, and earlier children are not cancelled. [`Queue::redrive_start`] rejects this option.
+    pub fn from_start(mut self) -> Self {
+        self.is_from_start = true;
         self
     }
 
@@ -158,14 +166,17 @@ impl Queue {
     /// the originals.
     ///
     /// # SQL
-    /// `vtq.redrive_with`
+    /// `vtq.redrive_with`, `vtq.redrive_from_start`
     pub async fn redrive_with(
         &self,
         qty: u16,
         filter: &RedriveFilter,
         options: &RedriveOptions,
     ) -> Result<Redriven> {
-        let statement = "SELECT msg_ids, taken FROM vtq.redrive_with($1, $2, $3, $4, $5, $6, $8, $7)";
+        let statement = match options.is_from_start {
+            true => "SELECT msg_ids, taken FROM vtq.redrive_from_start($1, $2, $3, $4, $5, $6, $8, $7)",
+            false => "SELECT msg_ids, taken FROM vtq.redrive_with($1, $2, $3, $4, $5, $6, $8, $7)",
+        };
         let (patch, message) = options.encode_body()?;
         let params: Params<'_> = &[
             &self.name.as_str(),

@@ -24,7 +24,7 @@ pub enum Scope {
     View,
     /// Also read payloads, headers, results and error messages.
     Read,
-    /// Send messages.
+    /// Send messages and signals.
     Send,
     /// Lease messages, which includes their payloads, and record their outcomes.
     Work,

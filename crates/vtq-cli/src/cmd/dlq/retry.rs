@@ -31,13 +31,13 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let names = name::messages(&args.names.words)?;
     let body = args.body.as_deref().map(file::value).transpose()?;
     let vtq = global.connect().await?;
-    let is_changed = args.patch.patch.is_some() || body.is_some();
+    let is_changed = args.patch.patch.is_some() || body.is_some() || args.from_start;
     if args.to.is_none() && !is_changed {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;
         return each_of(&vtq, output, names, words, plain).await;
     }
     let now = vtq.now().await?;
-    let mut options = changed(&args.patch, args.to.as_ref()).together(now);
+    let mut options = changed(&args.patch, args.to.as_ref(), args.from_start).together(now);
     if let Some(body) = body {
         options = options.message(body);
     }
@@ -59,8 +59,8 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     Ok(exit)
 }
 
-/// Builds the redrive options from `--patch` and `--to`.
-fn changed(patch: &PatchArgs, to: Option<&QueueName>) -> RedriveOptions {
+/// Builds the redrive options from `--patch`, `--to` and `--from-start`.
+fn changed(patch: &PatchArgs, to: Option<&QueueName>, is_from_start: bool) -> RedriveOptions {
     let mut options = RedriveOptions::new();
     if let Some(patch) = &patch.patch {
         options = options.patch(patch.clone());
@@ -68,7 +68,7 @@ fn changed(patch: &PatchArgs, to: Option<&QueueName>) -> RedriveOptions {
     if let Some(to) = to {
         options = options.to(to.clone());
     }
-    options
+    if is_from_start { options.from_start() } else { options }
 }
 
 pub(super) async fn all(
@@ -81,10 +81,11 @@ pub(super) async fn all(
     // A message that is dead-lettered again while this command runs must not be retried twice.
     let start = vtq.now().await?;
     let filter = args.filter.until(start)?;
-    let options = changed(&args.patch, args.to.as_ref());
+    let options = changed(&args.patch, args.to.as_ref(), args.from_start);
     let options = if args.no_undo { options.no_undo() } else { options.together(start) };
-    // Mention `vtq undo` only when bodies are changed, so that a plain redrive from cron stays silent.
-    let undo = if args.patch.patch.is_some() && !args.dry_run { Undo::Together(start) } else { Undo::Never };
+    // Mention `vtq undo` only when bodies or steps are changed, so that a plain redrive from cron stays silent.
+    let is_changed = args.patch.patch.is_some() || args.from_start && !args.no_undo;
+    let undo = if is_changed && !args.dry_run { Undo::Together(start) } else { Undo::Never };
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =
             trial::run(output, &vtq, &vtq.queue(name)?, &filter, qty, &options, interrupt).await?;

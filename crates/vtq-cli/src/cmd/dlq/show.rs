@@ -1,10 +1,10 @@
-//! `vtq dlq show`: one dead letter with its error and attempts.
+//! `vtq dlq show`: one dead letter with its error, steps and attempts.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
-use vtq::admin::{Attempt, DeadLetterDetail};
+use vtq::admin::{Attempt, DeadLetterDetail, step_advice};
 use vtq::{MessageId, QueueName};
 
 use crate::args::Global;
@@ -13,7 +13,7 @@ use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, timestamp, unquoted};
 use crate::support::locate::is_at;
-use crate::support::{attempts, locate};
+use crate::support::{attempts, locate, steps};
 
 /// The fields of the dead-letter block, in display order.
 const PARTS: [&str; 16] = [
@@ -51,6 +51,17 @@ struct Document<'a> {
     headers: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<&'a RawValue>,
+    #[serde(flatten)]
+    steps: &'a Steps,
+}
+
+/// The steps of a dead letter, as in `vtq.explain`, and their values if the payload is shown.
+#[derive(Serialize)]
+struct Steps {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    steps: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step_values: Option<Box<RawValue>>,
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> anyhow::Result<Exit> {
@@ -66,10 +77,13 @@ pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> any
     };
     let attempts = queue.attempts(id).await?;
     let is_whole = args.payload || args.secrets.reveal;
+    let mut facts: Map<String, Value> = serde_json::from_str(queue.explain(id).await?.get())?;
+    let step_values = if is_whole { queue.step_values(id).await? } else { None };
+    let steps = Steps { steps: facts.remove("steps"), step_values };
     if output.is_json() {
-        output.json(&document(&name, &letter, &attempts, is_whole))?;
+        output.json(&document(&name, &letter, &attempts, &steps, is_whole))?;
     } else {
-        text(output, &name, &letter, &attempts, is_whole, args.secrets)?;
+        text(output, &name, &letter, &attempts, &steps, is_whole, args.secrets)?;
     }
     Ok(Exit::Done)
 }
@@ -78,6 +92,7 @@ fn document<'a>(
     name: &'a QueueName,
     letter: &'a DeadLetterDetail,
     attempts: &'a [Attempt],
+    steps: &'a Steps,
     is_whole: bool,
 ) -> Document<'a> {
     Document {
@@ -91,6 +106,7 @@ fn document<'a>(
         attempts: attempts::documents(attempts),
         headers: is_whole.then_some(&*letter.headers),
         message: is_whole.then_some(&*letter.body),
+        steps,
     }
 }
 
@@ -99,6 +115,7 @@ fn text(
     name: &QueueName,
     letter: &DeadLetterDetail,
     attempts: &[Attempt],
+    steps: &Steps,
     is_whole: bool,
     secrets: RevealArgs,
 ) -> anyhow::Result<()> {
@@ -113,6 +130,9 @@ fn text(
             table.row([Cell::text(part), Cell::text(unquoted(value))]);
         }
     }
+    if let Some(advice) = block.get("error_class").and_then(Value::as_str).and_then(step_advice) {
+        table.row([Cell::text("advice"), Cell::text(advice)]);
+    }
     if block.is_empty() {
         // A row that was inserted by hand has no block.
         table.row([Cell::text("dead_lettered_at"), Cell::text(timestamp(letter.dead_lettered_at))]);
@@ -126,6 +146,10 @@ fn text(
         let (headers, payload) = (secrets.apply(letter.headers.get()), secrets.apply(letter.body.get()));
         output.line(&format!("\nheaders\n{headers}\n\nmessage\n{payload}"))?;
     }
+    if let Some(values) = &steps.step_values {
+        output.line(&format!("\nstep values\n{}", secrets.apply(values.get())))?;
+    }
+    steps::print(output, steps.steps.as_ref())?;
     if !attempts.is_empty() {
         output.line("")?;
         output.table(attempts::table(attempts))?;

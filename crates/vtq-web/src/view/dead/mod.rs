@@ -5,7 +5,7 @@ mod steps;
 
 use maud::{Markup, html};
 use vtq::Reason;
-use vtq::admin::Cause;
+use vtq::admin::{Cause, step_advice};
 
 pub(crate) use self::data::PageData;
 use super::{View, Visitor, chart, dots};
@@ -185,6 +185,7 @@ fn verdict(
     visitor: &Visitor,
 ) -> (&'static str, String) {
     let clock = &visitor.clock;
+    let advice = cause.error_class.as_deref().and_then(step_advice);
     match (redrive.map(|redrive| &redrive.phase), cause.reason.as_str()) {
         (Some(Phase::Done), _) if redrive.is_some_and(|redrive| !redrive.counts_outcomes()) => {
             ("Retried", "The messages are back in the queue.".to_owned())
@@ -192,6 +193,9 @@ fn verdict(
         (Some(Phase::Done), _) => ("Resolved", "The retry has finished.".to_owned()),
         (Some(Phase::Failed | Phase::Stopped(StopReason::FailsAgain)), _) => {
             ("Not resolved", "The retry failed.".to_owned())
+        }
+        (_, "permanent_failure") if advice.is_some() => {
+            ("A step could not finish", advice.unwrap_or_default().to_owned())
         }
         (_, "permanent_failure" | "undecodable") => (
             "A retry alone will not help",

@@ -1,0 +1,64 @@
+//! The steps of a message, as a timeline.
+
+use chrono::{DateTime, Utc};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::{Visitor, error_text};
+use crate::words::{count, duration};
+
+/// How many steps are shown, unless all are requested.
+const MAX_SHOWN: usize = 50;
+
+/// Renders the key `steps` of `vtq.explain` for the message `name`. It has no text that the visitor may not see.
+pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Visitor) -> Markup {
+    // Unfinished steps are shown in preference to recent ones.
+    let mut shown: Vec<usize> = (0..steps.len()).rev().collect();
+    shown.sort_by_key(|&place| steps[place]["state"] == "done");
+    shown.truncate(if is_whole { steps.len() } else { MAX_SHOWN });
+    shown.sort_unstable();
+    html! {
+        section #steps {
+            h2 { "Steps" }
+            ol.log {
+                @if shown.len() < steps.len() {
+                    li {
+                        time {}
+                        p.why { (shown.len()) " of " (count(steps.len() as u64)) " steps are shown. " a href=(format!("/q/{name}?size=all#steps")) { "Show all" } }
+                    }
+                }
+                @for place in shown { (line(&steps[place], place + 1, visitor)) }
+            }
+        }
+    }
+}
+
+fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
+    let clock = &visitor.clock;
+    let time = |key: &str| step[key].as_str()?.parse::<DateTime<Utc>>().ok();
+    let (kind, state) =
+        (step["kind"].as_str().unwrap_or_default(), step["state"].as_str().unwrap_or_default());
+    let has_failed = matches!(state, "timed_out" | "failed");
+    let status = match (state, kind, step["is_waiting"] == true) {
+        ("open", "sleep", true) => "sleeping",
+        ("open", _, true) => "waiting",
+        ("timed_out", ..) => "timed out",
+        _ => state,
+    };
+    // Checkpoints and early signals end when they are added.
+    let took = time("created_at").zip(time("ended_at")).and_then(|(start, end)| (end - start).to_std().ok());
+    html! {
+        li.end[has_failed] {
+            @if let Some(at) = time("created_at") { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_second(at)) } }
+            p {
+                b { @if let Some(name) = step["name"].as_str() { bdi { (error_text::cut(name, 200)) } } @else { "Step " (number) } }
+                " " span { (status) }
+                @if let Some(took) = took.filter(|took| took.as_secs() > 0) { span { " after " (duration(took)) } }
+                @if let Some(at) = time("due_at").filter(|_| state == "open") { span { " until " (clock.when(at)) } }
+                @if let Some(error) = step["error"].as_str().filter(|_| state == "failed") { ": " (error_text::cut(error, 300)) }
+                @if let Some(id) = step["batch_id"].as_i64() { " · " a href=(format!("/batches/{id}")) { "batch " (id) } }
+            }
+            span.w { (kind) }
+        }
+    }
+}

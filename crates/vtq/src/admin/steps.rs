@@ -1,0 +1,36 @@
+//! What the CLI and the web UI show of steps, besides the timeline in `vtq.explain`.
+
+use serde_json::value::RawValue;
+
+use crate::error::Result;
+use crate::message::MessageId;
+use crate::queue::Queue;
+
+impl Queue {
+    /// Returns the values of a message's finished steps as one JSON object, if there are any. Their names are the keys, so
+    /// [`mask_secrets`](crate::admin::mask_secrets) also masks a step such as `fetch token`.
+    #[doc(hidden)]
+    pub async fn step_values(&self, id: MessageId) -> Result<Option<Box<RawValue>>> {
+        let statement = "SELECT jsonb_object_agg(name, value) FROM vtq.steps($1, $2) \
+            WHERE state = 'done' AND kind <> 'sleep' HAVING count(*) > 0";
+        self.query("show the steps of a message of", statement, &[&self.name.as_str(), &id])
+            .on_shard_of(id)
+            .await
+    }
+}
+
+/// Says what a retry does for a dead letter with this error class. Returns `None` unless a step has caused the error.
+pub fn step_advice(error_class: &str) -> Option<&'static str> {
+    Some(match error_class {
+        "StepTimeout" => {
+            "A retry keeps the finished steps, and waits again with a new timeout. A signal can also be sent before the retry."
+        }
+        "ChildFailed" => {
+            "A retry waits for the same child jobs again, so retry their dead letters too. If they cannot succeed, retry from the start."
+        }
+        "InvalidStep" => {
+            "A retry keeps the saved steps, and fails in the same way until the handler is fixed. If a saved value is the cause, retry from the start."
+        }
+        _ => return None,
+    })
+}
