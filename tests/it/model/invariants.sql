@@ -85,6 +85,7 @@ BEGIN
     FROM (
         SELECT 'vtq._batch_count', c.queue FROM vtq._batch_count AS c
         UNION SELECT 'vtq._result', r.queue FROM vtq._result AS r
+        UNION SELECT 'vtq._step', s.queue FROM vtq._step AS s
         UNION SELECT 'vtq._subscription', s.queue FROM vtq._subscription AS s
         UNION SELECT 'vtq._taken', t.queue FROM vtq._taken AS t
         UNION SELECT 'vtq._paced_redrive', p.queue FROM vtq._paced_redrive AS p

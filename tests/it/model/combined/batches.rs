@@ -76,12 +76,15 @@ impl Ended {
             let was_ended = self.0.contains(&id);
             // A redrive or an undo may have been committed together with the end, or shortly before it.
             let may_have_returned = !is_one_statement && world.has(id, BatchEvent::Returned);
+            let has_follow_ups = world.step_of_batch(id).is_none();
             let violation = match () {
                 () if batch.counts != counts => "has the wrong counts",
                 () if batch.error.is_some() => "has an error",
                 () if batch.wrong_header_ct > 0 => "has members with the wrong header",
                 () if (batch.state == "open") == world.has(id, BatchEvent::Sealed) => "has the wrong seal",
-                () if batch.follow_ups != [has_ended, has_succeeded].map(usize::from) => {
+                () if batch.follow_ups
+                    != [has_ended, has_succeeded].map(|is| usize::from(is && has_follow_ups)) =>
+                {
                     "has sent the wrong follow-ups"
                 }
                 () if has_succeeded && !world.may_succeed(id) => "has succeeded too early",

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use super::world::{Id, Observed, Payload, Queue, Stage, World};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row {
     pub(super) payload: Payload,
     pub(super) is_leased: bool,
+    pub(super) is_delayed: bool,
     pub(super) observed: Observed,
 }
 
@@ -22,6 +25,11 @@ pub(super) struct Changes {
     pub(super) archived: BTreeSet<Id>,
     /// Whether the call has truncated its queue's table, which logs no rows.
     pub(super) is_truncated: bool,
+    /// The steps that were added or changed: the queue's current name, the `msg_id` and the step's name.
+    pub(super) steps: BTreeSet<(String, i64, String)>,
+    pub(super) has_deleted_steps: bool,
+    /// For each batch whose finisher has written a parent's step: the results, or null for a failure.
+    pub(super) ended_children: BTreeMap<i64, Value>,
 }
 
 impl Changes {
@@ -43,10 +51,20 @@ impl Changes {
                     let (read_ct, attempts, unstarted_ct) = (number(6), number(7), number(8));
                     let observed =
                         Observed { read_ct, attempts, unstarted_ct, stage, holds_key: fields[11] == "t" };
-                    let row = Row { payload: payload(), is_leased: fields[10] == "t", observed };
+                    let row = Row {
+                        payload: payload(),
+                        is_leased: fields[10] == "t",
+                        is_delayed: fields[12] == "t",
+                        observed,
+                    };
                     changes.queued.insert(id, exists.then_some(row));
                     changes.inserted.extend((fields[2] == "INSERT").then_some(id));
                 }
+                "step" if exists => {
+                    changes.steps.insert((fields[0].into(), id.1, fields[4..].join(" ")));
+                }
+                "step" => changes.has_deleted_steps = true,
+                "children" => drop(changes.ended_children.insert(id.1, fields[4].parse().unwrap())),
                 "truncated" => changes.is_truncated = true,
                 "dead" => drop(changes.dead.insert(id, exists.then(|| (payload(), number(6))))),
                 "saved" => drop(changes.saved.insert((number(4), id), exists)),
@@ -68,7 +86,11 @@ impl Changes {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.queued.is_empty() && self.dead.is_empty() && self.saved.is_empty()
+        self.queued.is_empty()
+            && self.dead.is_empty()
+            && self.saved.is_empty()
+            && self.steps.is_empty()
+            && !self.has_deleted_steps
     }
 
     pub(super) fn row(&self, id: Id) -> Option<Row> {

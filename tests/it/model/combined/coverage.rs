@@ -21,6 +21,11 @@ pub(super) const COPYING_STEPS: &str = "vtq.publish vtq.publish_batch vtq.resend
 pub(super) const ADMIN_STEPS: &str =
     "pgmq.purge_queue vtq.drop_queue vtq.rename_queue vtq.redrive_start vtq.redrive_step vtq.interrupt";
 
+/// The further steps of the seeds from `FIRST_STEP_SEED`.
+pub(super) const JOB_STEPS: &str = "
+    vtq.step_load vtq.step_save vtq.step_start vtq.suspend vtq.step_give_up vtq.signal vtq.redrive_from_start
+    vtq._answer_steps vtq._suspend_many vtq._drop_steps vtq._expire_steps";
+
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
 
@@ -36,6 +41,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "vtq.inline_read vtq.inline_settle",
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
+    ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),
     (
@@ -74,10 +80,11 @@ async fn every_public_function_that_writes_messages_is_a_step_or_an_exception() 
     let rows = client.query(sql, &[]).await.unwrap();
 
     let volatile: BTreeSet<&str> = rows.iter().map(|row| row.get(0)).collect();
-    let lists = [STEPS, COPYING_STEPS, ADMIN_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
+    let lists = [STEPS, COPYING_STEPS, ADMIN_STEPS, JOB_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
         .into_iter()
         .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
-    let listed: BTreeSet<&str> = lists.flat_map(str::split_whitespace).collect();
+    let listed: BTreeSet<&str> =
+        lists.flat_map(str::split_whitespace).filter(|name| !name.contains("._")).collect();
 
     let unlisted: Vec<_> = volatile.difference(&listed).collect();
     assert!(unlisted.is_empty(), "add a step to the model for each of these, or list it here: {unlisted:?}");

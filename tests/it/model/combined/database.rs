@@ -22,6 +22,7 @@ use vtq_tests::{connect, install, own_cluster};
 
 use super::batches::Observed;
 use super::change::Changes;
+use super::jobs;
 use super::step::{SESSIONS, Session};
 use super::world::Time;
 
@@ -48,6 +49,7 @@ pub(super) struct Database {
     pub(super) observer: Client,
     violations: Statement,
     blockers: Statement,
+    steps: Statement,
     history_ct: usize,
     _cluster: Cluster,
 }
@@ -69,8 +71,8 @@ impl Database {
         let extra =
             env::var("VTQ_MODEL_SQL").map(|path| fs::read_to_string(path).expect("VTQ_MODEL_SQL is a file"));
         let (harness, invariants) = (include_str!("harness.sql"), include_str!("../invariants.sql"));
-        let results = include_str!("results.sql");
-        for sql in [&*Vtq::pgmq_sql(), &extra.unwrap_or_default(), harness, invariants, results] {
+        let (results, jobs) = (include_str!("results.sql"), include_str!("jobs.sql"));
+        for sql in [&*Vtq::pgmq_sql(), &extra.unwrap_or_default(), harness, invariants, results, jobs] {
             observer.batch_execute(sql).await.unwrap();
         }
         let mut sessions = Vec::new();
@@ -81,7 +83,8 @@ impl Database {
         }
         let violations = observer.prepare("SELECT * FROM model.violations($1, $2, $3, $4)").await.unwrap();
         let blockers = observer.prepare("SELECT model.blockers($1)").await.unwrap();
-        Self { sessions, observer, violations, blockers, history_ct: 0, _cluster: cluster }
+        let steps = observer.prepare("SELECT to_jsonb(s) FROM model.steps AS s").await.unwrap();
+        Self { sessions, observer, violations, blockers, steps, history_ct: 0, _cluster: cluster }
     }
 
     /// Empties both queues and sets their options.
@@ -174,6 +177,11 @@ impl Database {
 
     pub(super) async fn batches(&self) -> Vec<Observed> {
         let rows = self.observer.query("SELECT to_jsonb(b) FROM model.batches AS b", &[]).await.unwrap();
+        rows.iter().map(|row| serde_json::from_value(row.get(0)).unwrap()).collect()
+    }
+
+    pub(super) async fn steps(&self) -> Vec<jobs::Observed> {
+        let rows = self.observer.query(&self.steps, &[]).await.unwrap();
         rows.iter().map(|row| serde_json::from_value(row.get(0)).unwrap()).collect()
     }
 

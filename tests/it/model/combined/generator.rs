@@ -1,6 +1,8 @@
 //! Generates histories. Each seed enables a random subset of the features and uses very few keys, so that a fault that
 //! needs many particular steps is likely to occur.
 
+mod steps;
+
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
@@ -17,6 +19,9 @@ pub(super) const FIRST_COPYING_SEED: u64 = 1 << 40;
 
 /// The first seed that also purges, drops and renames queues, runs paced redrives and interrupts. It has all earlier steps too.
 pub(super) const FIRST_ADMIN_SEED: u64 = 1 << 41;
+
+/// The first seed whose jobs have steps. It has all earlier steps too.
+pub(super) const FIRST_STEP_SEED: u64 = 1 << 42;
 
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
@@ -92,6 +97,13 @@ pub(super) enum Kind {
     RenameQueue,
     PacedRedrive,
     Interrupt,
+    Load,
+    Save,
+    Start,
+    Suspend,
+    GiveUp,
+    Signal,
+    DeleteSteps,
 }
 
 /// Each kind of step, its weight, the probability that a seed has it, and the feature that it requires.
@@ -147,6 +159,8 @@ pub(super) struct Setup {
     pub(super) has_results: bool,
     /// Whether PGMQ clients can use the queues. Such a queue can be purged, but not renamed.
     pub(super) has_pgmq: bool,
+    /// Whether jobs have steps. Single acks then pass a result too.
+    pub(super) has_steps: bool,
 }
 
 pub(super) struct Generator {
@@ -159,17 +173,20 @@ pub(super) struct Generator {
     copies: bool,
     has_members: bool,
     has_results: bool,
+    has_steps: bool,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> (Self, Setup) {
         let mut rng = StdRng::seed_from_u64(seed);
         let administers = seed >= FIRST_ADMIN_SEED;
+        let has_steps = seed >= FIRST_STEP_SEED;
         // Changing this recreates the queues, so neighboring seeds agree.
         let has_pgmq = !administers || seed % 24 < 16;
         let mut features = Vec::new();
         for (feature, probability) in FEATURES {
             let probability = match feature {
+                Feature::Transactions | Feature::SecondQueue if has_steps => 0.75,
                 Feature::Transactions if administers => 0.9,
                 Feature::Pgmq if !has_pgmq => 0.0,
                 _ => probability,
@@ -180,7 +197,7 @@ impl Generator {
         }
         let mut kinds = Vec::new();
         for (kind, weight, probability, feature) in KINDS {
-            if rng.random_bool(probability)
+            if rng.random_bool(if has_steps { f64::sqrt(probability) } else { probability })
                 && feature.is_none_or(|feature| features.iter().any(|(f, _)| *f == feature))
             {
                 kinds.push((kind, weight * rng.random_range(1..=3)));
@@ -188,8 +205,24 @@ impl Generator {
         }
         for (kind, weight, probability) in ADMIN_KINDS {
             let is_possible = kind != if has_pgmq { Kind::RenameQueue } else { Kind::PurgeQueue };
-            if administers && is_possible && rng.random_bool(probability) {
+            if administers && is_possible && rng.random_bool(probability * if has_steps { 0.6 } else { 1.0 })
+            {
                 kinds.push((kind, weight));
+            }
+        }
+        for (kind, weight, probability) in steps::STEP_KINDS {
+            if has_steps && rng.random_bool(probability) {
+                kinds.push((kind, weight * rng.random_range(1..=3)));
+            }
+        }
+        if has_steps {
+            // Fewer jobs each go through more steps.
+            for (kind, weight) in &mut kinds {
+                match kind {
+                    Kind::Send | Kind::Ack | Kind::DeadLetter | Kind::Fail => *weight /= 2,
+                    Kind::Read | Kind::MoveAll | Kind::Undo => *weight *= 2,
+                    _ => {}
+                }
             }
         }
         let options = Options {
@@ -207,6 +240,7 @@ impl Generator {
             has_members: if administers { rng.random_bool(0.6) } else { matches!(seed % 12, 2 | 6 | 7 | 11) },
             has_results: administers && rng.random_bool(0.3),
             has_pgmq,
+            has_steps,
         };
         (
             Self {
@@ -217,6 +251,7 @@ impl Generator {
                 copies: seed >= FIRST_COPYING_SEED,
                 has_members: setup.has_members,
                 has_results: setup.has_results,
+                has_steps,
             },
             setup,
         )
@@ -226,7 +261,8 @@ impl Generator {
     pub(super) fn concentrates_on(&self, features: &[Feature], kinds: &[Kind]) -> bool {
         features.iter().all(|feature| self.has(*feature))
             && kinds.iter().all(|kind| self.kinds.iter().any(|(k, _)| k == kind))
-            && self.features.len() + self.kinds.len() <= features.len() + kinds.len() + 10
+            && self.features.len() + self.kinds.len()
+                <= features.len() + kinds.len() + if self.has_steps { 28 } else { 10 }
     }
 
     /// Returns a step that is likely to have an effect in the current state.
@@ -259,10 +295,13 @@ impl Generator {
             let level = if self.has(Feature::Snapshots) { self.pick(&levels) } else { levels[0] };
             return Some(Step::Begin(session, level));
         }
-        if self.has_results && history.transactions.active_ct() == 0 && self.rng.random_bool(0.15) {
+        if self.has_results
+            && history.transactions.active_ct() == 0
+            && self.rng.random_bool(if self.has_steps { 0.02 } else { 0.15 })
+        {
             return Some(Step::Await);
         }
-        if self.copies && self.rng.random_bool(0.1) {
+        if self.copies && self.rng.random_bool(if self.has_steps { 0.01 } else { 0.1 }) {
             return self.copy(session, &history.transactions.view(session));
         }
         let kind = self.kinds.choose_weighted(&mut self.rng, |(_, weight)| *weight).unwrap().0;
@@ -279,16 +318,22 @@ impl Generator {
         }
         // Beside a lock on a whole queue, the calls that must succeed are the most interesting.
         let share = if history.transactions.is_queue_locked() { 0.15 } else { 0.04 };
-        if self.has_members && self.rng.random_bool(share) {
+        if self.has_members && self.rng.random_bool(if self.has_steps { share / 3.0 } else { share }) {
             return Some(Step::Call(session, queue, self.batch_call(&world)));
         }
         let mut call = self.call(kind, queue, &world, now).filter(|_| world.entry(queue).exists)?;
+        if let Call::Handle { is_engine, ns, .. } = &mut call
+            && history.transactions.is_open(session)
+        {
+            *is_engine = false;
+            ns.truncate(1);
+        }
         if matches!(call, Call::RenameQueue(name) if !history.may_take(queue, name)) {
             return None;
         }
         if let Call::Send(send) = &mut call
             && self.has_members
-            && self.rng.random_bool(0.75)
+            && self.rng.random_bool(if self.has_steps { 0.25 } else { 0.75 })
         {
             send.batch = self.some_batch(&world);
         }
@@ -323,6 +368,12 @@ impl Generator {
                 self.settle(outcome, queue, world)?
             }
             Kind::PassHour => return None,
+            Kind::Load | Kind::Save | Kind::Start | Kind::Suspend | Kind::GiveUp => {
+                self.request(kind, queue, world)?
+            }
+            Kind::Signal => self.signal(queue, world)?,
+            Kind::DeleteSteps if self.rng.random() => Call::DropSteps,
+            Kind::DeleteSteps => Call::ExpireSteps,
             Kind::Sweep => Call::Sweep,
             Kind::Maintain => Call::Maintain,
             Kind::SetLimit => Call::SetLimit(self.rng.random_range(1..=3)),
@@ -362,7 +413,8 @@ impl Generator {
                     let filter =
                         if self.rng.random() { self.filter(dead?) } else { dead.map(|_| Filter::All)? };
                     let to_other_queue = self.uses(Feature::SecondQueue, 0.3);
-                    let redrive = Redrive { function, filter, qty, delay: None, to_other_queue };
+                    let redrive =
+                        Redrive { function, filter, qty, delay: None, to_other_queue, is_from_start: false };
                     Call::StartRedrive { redrive, is_slow: self.rng.random() }
                 }
             },
@@ -493,7 +545,8 @@ impl Generator {
         let is_one = function == RedriveFunction::One;
         let filter = if is_one { Filter::Payload(dead.payload.n) } else { self.filter(dead) };
         let delay = self.delay().filter(|_| is_one || function == with && !to_other_queue);
-        Redrive { function, filter, qty, delay, to_other_queue }
+        let is_from_start = self.has_steps && function == with && self.rng.random();
+        Redrive { function, filter, qty, delay, to_other_queue, is_from_start }
     }
 
     /// A filter that matches the message.
@@ -553,7 +606,7 @@ fn may_have_effect(call: &Call, queue: Queue, world: &World, now: Span) -> bool 
         }
         Call::Undo { operation, .. } => world.saved.iter().any(|((id, _), saved)| {
             *id == operation_id(*operation)
-                && saved.became.is_none_or(|(copy, _)| world.messages.contains_key(&copy))
+                && saved.became.is_none_or(|(copy, ..)| world.messages.contains_key(&copy))
         }),
         _ => true,
     }

@@ -119,7 +119,8 @@ BEGIN
         details := concat_ws(
             ' ', r.message -> 'n', r.message -> 'patch', r.read_ct, r.read_ct - r.refunded_ct, r.unstarted_ct,
             CASE WHEN r.arrives_at IS NOT NULL THEN 'arriving' WHEN r.ready_at = 'infinity' THEN 'waiting' ELSE 'head' END,
-            r.ready_at < 'infinity' AND r.vt <> r.ready_at, r.unique_key IS NOT NULL AND NOT r.is_key_free
+            r.ready_at < 'infinity' AND r.vt <> r.ready_at, r.unique_key IS NOT NULL AND NOT r.is_key_free,
+            (vtq._due_at(r) > model.last_time()) IS TRUE
         );
     ELSE
         details := concat_ws(' ', r.message -> 'n', r.message -> 'patch', r.read_ct);
@@ -147,12 +148,15 @@ $$;
 CREATE ROLE send_unique;
 CREATE ROLE work;
 CREATE ROLE operate;
+CREATE ROLE signal;
 
 -- In a history with batches, each role also has the purpose batch.
 CREATE ROLE batch;
 CREATE ROLE send_unique_batch IN ROLE send_unique, batch;
 CREATE ROLE work_batch IN ROLE work, batch;
 CREATE ROLE operate_batch IN ROLE operate, batch;
+CREATE ROLE signal_batch IN ROLE signal;
+CREATE ROLE parent_batch IN ROLE work, send_unique, batch;
 SELECT vtq.create_queue('follow_ups', '{"auto_ddl": false}');
 SELECT vtq.grant('follow_ups', 'batch', 'batch');
 GRANT USAGE ON SCHEMA pgmq TO operate;
@@ -179,7 +183,7 @@ BEGIN
         CREATE TRIGGER log_truncate AFTER TRUNCATE ON vtq.%1$I EXECUTE FUNCTION model.log_change(%3$L)',
         queue, '{vtq_topic,vtq_resent_from}', label
     );
-    PERFORM FROM unnest('{send_unique,work,operate,batch}'::text[]) AS purpose, vtq.grant(queue, purpose, purpose);
+    PERFORM FROM unnest('{send_unique,work,operate,batch,signal}'::text[]) AS purpose, vtq.grant(queue, purpose, purpose);
     FOR logged IN VALUES
         (queue, 'queued'), (queue || '_dlq', 'dead'), (queue || '_archive', 'archived'), ('_' || queue || '_removed', 'saved')
     LOOP

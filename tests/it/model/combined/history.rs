@@ -7,6 +7,7 @@ use tokio_postgres::Error;
 use super::batches::{Ended, check_finished};
 use super::database::{Database, Response, Running, describe};
 use super::generator::Setup;
+use super::jobs;
 use super::rules::{Check, may_miss_queue};
 use super::statement::{Statement, options_json};
 use super::step::{Call, Filter, Isolation, Outcome, Reader, SESSIONS, Session, Step};
@@ -14,7 +15,7 @@ use super::transactions::Transactions;
 use super::world::{HOUR, Id, NAMES, Queue, Span, Time};
 
 /// Milliseconds per step. The steps of a history stay far below the half hour at which deadlines fall.
-const STEP: Time = 10;
+pub(super) const STEP: Time = 10;
 
 /// A history stays within the day for which undo data is kept.
 const MAX_HOURS: Time = 16;
@@ -53,6 +54,8 @@ pub(super) struct History<'a> {
     observed_names: Vec<&'static str>,
     /// Whether the invariants were checked after the previous step.
     is_checked: bool,
+    /// The values of `write_ct` and `commit_ct` at the last check.
+    checked_counts: (usize, usize),
     paging: [Option<Paging>; SESSIONS.len()],
     /// Counts the events that may have changed what a session sees.
     write_ct: usize,
@@ -78,6 +81,7 @@ impl<'a> History<'a> {
             name_owners: [Queue::Main, Queue::Other, Queue::Main, Queue::Other],
             observed_names: NAMES[..2].to_vec(),
             is_checked: true,
+            checked_counts: (0, 0),
             paging: Default::default(),
             write_ct: 0,
             inspected_write_ct: 0,
@@ -118,6 +122,13 @@ impl<'a> History<'a> {
             Step::Commit(session) if is_open(session) => self.commit(session).await?,
             Step::Rollback(session) if is_open(session) => self.roll_back(session).await,
             Step::Call(_, _, Call::Maintain) if self.transactions.open_ct() > 0 => return Ok(()),
+            // A worker has no transaction. It answers requests without locking their messages, which may then move.
+            Step::Call(session, _, Call::Handle { ref request, is_engine: true, .. })
+                if self.transactions.is_open(session)
+                    || !request.ends_delivery() && self.transactions.active_ct() > 0 =>
+            {
+                return Ok(());
+            }
             Step::Call(_, queue, Call::RenameQueue(name)) if !self.may_take(queue, name) => return Ok(()),
             Step::Call(session, queue, ref call) if !self.is_blocked(session) => {
                 let view = self.transactions.view(session);
@@ -152,16 +163,25 @@ impl<'a> History<'a> {
         self.resume().await?;
         // The checks would wait for the lock.
         self.is_checked = !self.transactions.is_queue_locked();
-        if !self.is_checked {
-            return Ok(());
-        }
-        if self.observed_names != self.transactions.committed.names() {
+        // They take most of the time, so histories with steps check only after a commit that may have changed something.
+        let counts = (self.write_ct, self.transactions.commit_ct);
+        self.is_checked &=
+            !self.setup.has_steps || counts.0 != self.checked_counts.0 && counts.1 != self.checked_counts.1;
+        if !self.transactions.is_queue_locked() && self.observed_names != self.transactions.committed.names()
+        {
             self.observed_names = self.transactions.committed.names();
             self.database.observe(&self.observed_names).await;
         }
+        if !self.is_checked {
+            return Ok(());
+        }
+        self.checked_counts = counts;
         if self.setup.has_members {
             let observed = self.database.batches().await;
             self.ended_batches.check(&self.transactions.committed, &observed, is_one_statement)?;
+        }
+        if !self.transactions.committed.steps.is_empty() {
+            jobs::check(&self.transactions.committed, &self.database.steps().await, self.now)?;
         }
         self.check_invariants().await
     }
@@ -179,6 +199,7 @@ impl<'a> History<'a> {
             }
         }
         self.transcript.push("-- Draining the queues.".into());
+        self.drain_children().await?;
         // The leases expire, which shows whether their messages would be delivered again.
         self.pass_hour().await;
         let mut idle_hours = 0;
@@ -221,7 +242,37 @@ impl<'a> History<'a> {
             }
             check_finished(&self.transactions.committed, &self.database.batches().await)?;
         }
+        if !self.transactions.committed.steps.is_empty() {
+            let names = self.transactions.committed.names();
+            let row = self.database.observer.query_one("SELECT model.orphan_ct($1)", &[&names]).await;
+            if row.map_err(|error| describe(&error))?.get::<_, i64>(0) > 0 {
+                return Err("steps remain after all messages are gone".into());
+            }
+        }
         Ok(())
+    }
+
+    /// Completes the children that can run, and checks that their parents learn of it.
+    async fn drain_children(&mut self) -> Result<(), String> {
+        if self.transactions.committed.steps.values().all(|step| step.unfinished_batch().is_none()) {
+            return Ok(());
+        }
+        for queue in Queue::ALL {
+            self.step(&Step::Call(0, queue, Call::Read { reader: Reader::Client, qty: 100 })).await?;
+            let world = &self.transactions.committed;
+            let children =
+                world.queued(queue).filter(|m| m.batch.and_then(|b| world.step_of_batch(b)).is_some());
+            let ns: Vec<i64> = children.filter(|m| m.lease.is_some()).map(|m| m.payload.n).collect();
+            for n in ns.into_iter().rev() {
+                let ack = Call::Settle { ns: vec![n], outcome: Outcome::AckOne, is_stale: false };
+                self.step(&Step::Call(0, queue, ack)).await?;
+            }
+        }
+        // A sweep may remove the last child of a batch that the previous sweep has checked.
+        for queue in [Queue::Main, Queue::Other, Queue::Main] {
+            self.step(&Step::Call(0, queue, Call::Sweep)).await?;
+        }
+        jobs::check_children_ended(&self.transactions.committed)
     }
 
     /// Ends all transactions, so that the database can be used again.
@@ -338,6 +389,12 @@ impl<'a> History<'a> {
                         self.log(session, &format!("-- {code}"));
                         Check::rejection(code, &pending.statement, &visibility, self.now)?;
                     }
+                    // A snapshot may hide the children.
+                    "22023"
+                        if !visibility.older.is_empty() && describe(&error).contains("has no children") =>
+                    {
+                        self.log(session, "-- 22023");
+                    }
                     code if error
                         .as_db_error()
                         .is_some_and(|e| may_miss_queue(e, &pending.statement, &visibility)) =>
@@ -381,7 +438,8 @@ impl<'a> History<'a> {
         let is_dropped = matches!(statement.call, Call::DropQueue) && response.rows[0] == true;
         response.changes.add_unlogged(statement.queue, &visibility.latest, is_dropped);
         let batch_ct = pending.undisturbed_batch_ct.filter(|_| visibility.is_alone);
-        let after = Check::new(&statement, &response, &visibility, self.now, batch_ct).run()?;
+        let after = Check::new(&statement, &response, &visibility, self.now, batch_ct)
+            .run(function == "vtq.ack_with_result")?;
         self.transactions.record(session, &visibility.latest, &after);
         let has_changed_batch = matches!(statement.call, Call::Batch(..)) && !response.rows.is_empty();
         let before = &visibility.latest;

@@ -3,7 +3,7 @@
 use std::iter;
 
 use super::database::{Database, UNEXPECTED_ERROR};
-use super::generator::{Feature, Generator, Kind};
+use super::generator::{FIRST_STEP_SEED, Feature, Generator, Kind};
 use super::{STEPS, search};
 
 struct Mutation {
@@ -148,6 +148,54 @@ const MUTATIONS: &[Mutation] = &[
         inspects: false,
         seed: 5227,
     },
+    Mutation {
+        rule: "steps follow a moved job",
+        replacements: &[("IF owner_ids = '{}' THEN", "IF true THEN")],
+        features: &[Feature::SecondQueue],
+        kinds: &[Kind::Save, Kind::MoveAll],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 1001,
+    },
+    Mutation {
+        rule: "a signal resumes the job that waits for it",
+        replacements: &[("PERFORM vtq._resume(queue, msg_id, parked_ct);", "")],
+        features: &[],
+        kinds: &[Kind::Suspend, Kind::Signal],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 2,
+    },
+    Mutation {
+        rule: "a second suspension keeps the timeout",
+        replacements: &[("due_at = coalesce(s.due_at, CASE", "due_at = greatest(s.due_at, CASE")],
+        features: &[],
+        kinds: &[Kind::Suspend],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 7,
+    },
+    Mutation {
+        rule: "a parent gets the results of its children in order",
+        replacements: &[("jsonb_agg(s.value ORDER BY s.place)", "jsonb_agg(s.value ORDER BY s.place DESC)")],
+        features: &[],
+        kinds: &[Kind::Start],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 33,
+    },
+    Mutation {
+        rule: "cancelling a parent cancels its children",
+        replacements: &[("PERFORM vtq._cancel_children(queue, batch.msg_ids, act);", "")],
+        features: &[],
+        kinds: &[Kind::Start, Kind::CancelAll],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 10,
+    },
+    Mutation {
+        rule: "maintenance deletes the results of children that no parent needs",
+        replacements: &[("s.kind <> 'child' OR (SELECT true", "s.kind <> 'child' OR false AND (SELECT true")],
+        features: &[],
+        kinds: &[Kind::Start],
+        inspects: false,
+        seed: FIRST_STEP_SEED + 6,
+    },
 ];
 
 #[tokio::test]
@@ -165,7 +213,7 @@ async fn the_model_detects_each_broken_rule() {
             let (generator, setup) = Generator::new(*seed);
             generator.concentrates_on(features, kinds) && setup.inspects == *inspects
         };
-        for seed in iter::once(*seed).chain((0..).filter(is_suitable).take(MAX_SEEDS)) {
+        for seed in iter::once(*seed).chain((seed & FIRST_STEP_SEED..).filter(is_suitable).take(MAX_SEEDS)) {
             if let Err(failure) = search::run(&mut database, seed, STEPS).await {
                 found = Some((seed, failure));
                 break;

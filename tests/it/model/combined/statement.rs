@@ -1,11 +1,13 @@
 //! Turns a call into SQL.
 
+mod steps;
+
 use serde_json::{Value, json};
 
 use super::batches::definition;
 use super::generator::Setup;
 use super::step::{
-    BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Selection, Send,
+    BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request, Selection, Send,
     UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
 };
 use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World};
@@ -30,8 +32,20 @@ impl Statement {
         if call.names_queue() && world.entry(queue).exists == matches!(call, Call::CreateQueue) {
             return None;
         }
+        if let Some(ids) = steps::addresses(queue, &call, world) {
+            let targets: Vec<_> = ids.into_iter().map(|id| (id, 0)).collect();
+            let (started_at, entries) = (now, world.entries);
+            return (!targets.is_empty()).then_some(Self {
+                queue,
+                call,
+                targets,
+                cursor: None,
+                started_at,
+                entries,
+            });
+        }
         let ns = match &call {
-            Call::Settle { ns, .. } => ns.clone(),
+            Call::Settle { ns, .. } | Call::Handle { ns, .. } => ns.clone(),
             Call::PgmqDelete { n, .. }
             | Call::PgmqSetVt { n, .. }
             | Call::RunNow(Selection::One(n))
@@ -41,9 +55,14 @@ impl Statement {
             | Call::Redrive(Redrive { filter: Filter::Payload(n), .. }) => vec![*n],
             _ => Vec::new(),
         };
-        let age = i64::from(matches!(call, Call::Settle { is_stale: true, .. }));
+        let age = i64::from(matches!(
+            call,
+            Call::Settle { is_stale: true, .. } | Call::Handle { is_stale: true, .. }
+        ));
         let stored = if matches!(call, Call::Resend { .. }) { &world.archived } else { &world.messages };
         let named = stored.values().filter(|m| m.id.0 == queue && ns.contains(&m.payload.n));
+        let named =
+            named.filter(|m| !matches!(&call, Call::Handle { request, .. } if !request.is_valid(m, world)));
         let targets: Vec<_> = named.map(|m| (m.id, m.observed.read_ct - age)).collect();
         (ns.is_empty() || !targets.is_empty()).then_some(Self {
             queue,
@@ -69,7 +88,10 @@ impl Statement {
             | Call::CreateQueue
             | Call::RenameQueue(_) => None,
             // Only the owner may maintain tables that have a trigger, such as the one that logs changes.
-            Call::Maintain => None,
+            Call::Maintain | Call::ExpireSteps => None,
+            Call::Signal { .. } => Some("signal"),
+            Call::Handle { request: Request::Start { .. }, .. } => Some("parent"),
+            Call::Handle { .. } | Call::DropSteps => Some("work"),
             Call::Settle { outcome: Outcome::Interrupt, .. } => Some("operate"),
             Call::Read { .. } | Call::Settle { .. } | Call::Sweep => Some("work"),
             _ => Some("operate"),
@@ -109,7 +131,7 @@ impl Statement {
                 format!("vtq.resend('{q}', '{{{id}}}' /* offset {offset} in {} */)", self.queue)
             }
             Call::Read { reader, qty } => read_sql(q, *reader, *qty),
-            Call::Settle { outcome: Outcome::AckOne, .. } if setup.has_results => {
+            Call::Settle { outcome: Outcome::AckOne, .. } if setup.has_results || setup.has_steps => {
                 format!("vtq.ack_with_result('{q}', {id}, {}, '{id}')", self.targets[0].1)
             }
             Call::Settle { outcome, .. } => self.settle_sql(*outcome),
@@ -168,6 +190,15 @@ impl Statement {
                 )
             }
             Call::RedriveStep => format!("vtq.redrive_step('{q}')"),
+            Call::Handle { request, is_engine, .. } => self.request_sql(request, *is_engine),
+            Call::Signal { name, value, .. } => format!("vtq.signal('{q}', {id}, '{name}', '{value}')"),
+            Call::DropSteps => {
+                format!(
+                    "vtq._drop_steps('{q}', '{{{}}}')",
+                    join(self.targets.iter().map(|(id, _)| id.1.to_string()))
+                )
+            }
+            Call::ExpireSteps => format!("vtq._expire_steps('{q}')"),
         }
     }
 
@@ -294,7 +325,8 @@ impl Statement {
             RedriveFunction::Batch => format!("vtq.redrive_batch('{q}', {qty}, {filter})"),
             RedriveFunction::To => format!("vtq.redrive_to('{q}', '{other}', {qty}, {filter})"),
             RedriveFunction::With { .. } => {
-                format!("vtq.redrive_with('{q}', {filter}, qty => {qty}{})", self.redrive_options(redrive))
+                let function = if redrive.is_from_start { "redrive_from_start" } else { "redrive_with" };
+                format!("vtq.{function}('{q}', {filter}, qty => {qty}{})", self.redrive_options(redrive))
             }
         }
     }

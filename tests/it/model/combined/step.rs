@@ -1,5 +1,6 @@
 //! The steps of a history. A step names a message by its payload, so it keeps its meaning when other steps are removed.
 
+use super::jobs::Name;
 use super::world::{Lane, Queue};
 
 pub(super) const SESSIONS: [&str; 3] = ["a", "b", "c"];
@@ -106,6 +107,38 @@ pub(super) enum Call {
         is_slow: bool,
     },
     RedriveStep,
+    /// A handler's request for its steps. With `is_engine`, it goes through the function that a worker calls.
+    Handle {
+        ns: Vec<i64>,
+        request: Request,
+        is_engine: bool,
+        is_stale: bool,
+    },
+    /// `n` is that of the job. With `is_former`, the signal goes to an ID that the job no longer has.
+    Signal {
+        n: i64,
+        is_former: bool,
+        name: Name,
+        value: i64,
+    },
+    DropSteps,
+    /// The part of the maintenance that deletes steps. Unlike `Maintain`, it also runs beside open transactions.
+    ExpireSteps,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Request {
+    Load,
+    Save { name: Name, value: i64 },
+    Start { name: Name, children: Vec<(Queue, Item)> },
+    Suspend { name: Name, timeout: i64, among: Vec<Name> },
+    GiveUp { name: Name },
+}
+
+impl Request {
+    pub(super) fn ends_delivery(&self) -> bool {
+        matches!(self, Self::Suspend { .. } | Self::GiveUp { .. })
+    }
 }
 
 impl Call {
@@ -121,6 +154,7 @@ impl Call {
     pub(super) fn may_use_other_queue(&self) -> bool {
         match self {
             Self::Redrive(redrive) | Self::StartRedrive { redrive, .. } => redrive.to_other_queue,
+            Self::Handle { request, .. } => matches!(request, Request::Start { .. }),
             _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. }),
         }
     }
@@ -228,6 +262,8 @@ pub(super) struct Redrive {
     pub(super) qty: usize,
     pub(super) delay: Option<i64>,
     pub(super) to_other_queue: bool,
+    /// Only for the function `With`.
+    pub(super) is_from_start: bool,
 }
 
 impl Redrive {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::jobs::{Former, Job, JobStep, Name};
 use super::order::commit_late;
 use super::step::{Isolation, SESSIONS, Session};
 use super::world::{BatchEvent, Entry, Id, KeyEvent, Message, Options, Paced, Queue, Saved, Time, World};
@@ -12,6 +13,8 @@ pub(super) struct Writes {
     messages: BTreeMap<Id, Option<Message>>,
     archived: BTreeMap<Id, Option<Message>>,
     saved: BTreeMap<(i64, Id), Option<Saved>>,
+    steps: BTreeMap<(Job, Name), Option<JobStep>>,
+    former: BTreeMap<Id, Option<Former>>,
     options: BTreeMap<usize, Options>,
     entries: BTreeMap<usize, Entry>,
     paced: BTreeMap<usize, Option<Paced>>,
@@ -24,6 +27,8 @@ impl Writes {
         add_difference(&mut self.messages, &before.messages, &after.messages);
         add_difference(&mut self.archived, &before.archived, &after.archived);
         add_difference(&mut self.saved, &before.saved, &after.saved);
+        add_difference(&mut self.steps, &before.steps, &after.steps);
+        add_difference(&mut self.former, &before.former, &after.former);
         self.options.extend(changed_elements(&before.options, &after.options));
         self.entries.extend(changed_elements(&before.entries, &after.entries));
         self.paced.extend(changed_elements(&before.paced, &after.paced));
@@ -36,6 +41,8 @@ impl Writes {
         apply(&self.messages, &mut world.messages);
         apply(&self.archived, &mut world.archived);
         apply(&self.saved, &mut world.saved);
+        apply(&self.steps, &mut world.steps);
+        apply(&self.former, &mut world.former);
         world.options = with_elements(world.options, &self.options);
         world.entries = with_elements(world.entries, &self.entries);
         world.paced = with_elements(world.paced, &self.paced);
@@ -99,6 +106,8 @@ pub(super) struct Visibility {
     pub(super) older: Vec<World>,
     /// No other transaction holds locks or has committed unseen, so the result can be predicted.
     pub(super) is_alone: bool,
+    /// Whether another transaction may have held locks during the statement.
+    pub(super) may_meet_locks: bool,
     /// Under a snapshot, a read may leave lanes to a later read.
     pub(super) has_snapshot: bool,
     /// Whether any transactions have overlapped in this history.
@@ -110,6 +119,7 @@ pub(super) struct Visibility {
 #[derive(Debug)]
 pub(super) struct Transactions {
     pub(super) committed: World,
+    pub(super) commit_ct: usize,
     open: [Option<Transaction>; SESSIONS.len()],
     /// For each queue, whether transactions have overlapped since its last short read or sweep.
     pub(super) needs_repair: [bool; 2],
@@ -122,6 +132,7 @@ impl Transactions {
     pub(super) fn new(options: Options) -> Self {
         Self {
             committed: World::new(options),
+            commit_ct: 0,
             open: Default::default(),
             needs_repair: [false; 2],
             old_limits: [0; 2],
@@ -193,6 +204,7 @@ impl Transactions {
             latest: self.view(session),
             older: own.older_states.iter().map(|state| own.writes.applied_to(state)).collect(),
             is_alone: !has_waited && own.older_states.is_empty() && self.active_ct() == 1,
+            may_meet_locks: has_waited || self.active_ct() > 1,
             has_snapshot: self.has_snapshot(session),
             has_overlapped: self.has_overlapped,
             needs_repair: self.needs_repair,
@@ -220,6 +232,7 @@ impl Transactions {
             commit_late(written.collect(), own.began_at, now);
         }
         self.record_unseen_commit();
+        self.commit_ct += 1;
         self.committed = own.writes.applied_to(&self.committed);
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::jobs::{Former, Job, JobStep, Name};
 use super::order::Position;
 use super::step::Redrive;
 
@@ -135,6 +136,7 @@ pub(super) struct Lease {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Message {
     pub(super) id: Id,
+    pub(super) job: Job,
     pub(super) payload: Payload,
     pub(super) is_dead: bool,
     /// When it was last dead-lettered.
@@ -155,6 +157,10 @@ pub(super) struct Message {
     pub(super) swept_lease: Option<i64>,
     /// Whether it is a dead letter whose redrive was undone. The undo of a later redrive then has nothing to do.
     pub(super) is_redrive_undone: bool,
+    /// Whether an undo has brought it back.
+    pub(super) was_restored: bool,
+    /// The steps on which it is suspended.
+    pub(super) waits_for: Vec<Name>,
     pub(super) observed: Observed,
 }
 
@@ -197,7 +203,7 @@ impl State {
 pub(super) struct Saved {
     pub(super) message: Message,
     /// The message that a move or a redrive has made of it.
-    pub(super) became: Option<(Id, Payload)>,
+    pub(super) became: Option<(Id, Payload, Job)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -248,6 +254,8 @@ pub(super) struct World {
     pub(super) paced: [Option<Paced>; 2],
     pub(super) key_events: Vec<(Queue, u8, KeyEvent)>,
     pub(super) batch_events: Vec<(i64, BatchEvent)>,
+    pub(super) steps: BTreeMap<(Job, Name), JobStep>,
+    pub(super) former: BTreeMap<Id, Former>,
 }
 
 impl World {
@@ -267,6 +275,8 @@ impl World {
             paced: [None; 2],
             key_events: Vec::new(),
             batch_events: Vec::new(),
+            steps: BTreeMap::new(),
+            former: BTreeMap::new(),
         }
     }
 

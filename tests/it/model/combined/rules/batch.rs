@@ -31,7 +31,8 @@ impl Check<'_> {
     }
 
     fn cancel_batch(&mut self, batch: i64, operation: i64) -> Verdict {
-        let ids = self.changes.saved_ids(operation, true);
+        let mut ids = self.changes.saved_ids(operation, true);
+        ids.retain(|id| !self.is_orphaned(*id));
         self.check_count(&self.rows[0], ids.len())?;
         let members = self.before.messages.values().filter(|m| m.batch == Some(batch) && !m.is_dead);
         let expected: Vec<Id> = members.map(|m| m.id).collect();
@@ -39,16 +40,19 @@ impl Check<'_> {
         for id in ids {
             let message = self.existing(id)?;
             ensure!(message.batch == Some(batch), "{id} was cancelled, but is not a member");
-            self.after.messages.remove(&id);
-            self.save(operation, message, None);
+            self.cancel(id, Some(operation))?;
         }
+        self.record_cancelled(batch);
+        Ok(())
+    }
+
+    pub(super) fn record_cancelled(&mut self, batch: i64) {
         let event = if self.before.may_succeed(batch) {
             BatchEvent::CancelledWhenDone
         } else {
             BatchEvent::Cancelled
         };
         self.after.batch_events.extend([(batch, event), (batch, BatchEvent::Sealed)]);
-        Ok(())
     }
 
     /// Whether a call may fail with this SQLSTATE because of its batch.

@@ -13,12 +13,7 @@ impl Check<'_> {
                 Selection::Matching(filter) => filter.matches(message),
             };
             if is_selected && self.changes.queued.contains_key(&message.id) {
-                let position = self.new_position(now);
-                let message = self.message_mut(message.id);
-                message.due = now;
-                if message.position.joins_at.is_after(now) {
-                    message.position = position;
-                }
+                self.make_due(message.id);
             } else {
                 ensure!(!is_selected || !self.is_alone, "{} was not made due", message.id);
             }
@@ -28,16 +23,20 @@ impl Check<'_> {
 
     pub(super) fn cancel_all(&mut self, filter: Filter, qty: usize, operation: i64) -> Verdict {
         let ids = self.changes.saved_ids(operation_id(operation), true);
-        self.check_count(&self.rows[0]["cancelled"], ids.len())?;
         let is_selected = |m: &&Message| filter.matches(m) && Some(m.id.1) > self.statement.cursor;
         let expected: Vec<Id> =
             self.before.queued(self.queue).filter(is_selected).map(|m| m.id).take(qty).collect();
+        // The other messages must be children. They count only if they were selected too.
+        let (ids, children): (Vec<Id>, Vec<Id>) =
+            ids.into_iter().partition(|id| !self.is_orphaned(*id) || self.is_alone && expected.contains(id));
+        if self.is_alone || children.is_empty() {
+            self.check_count(&self.rows[0]["cancelled"], ids.len())?;
+        }
         ensure!(ids == expected || !self.is_alone, "the call cancelled {ids:?} instead of {expected:?}");
         for id in ids {
             let message = self.existing(id)?;
             ensure!(filter.matches(message), "{id} was cancelled, but does not match the filter");
-            self.after.messages.remove(&id);
-            self.save(operation_id(operation), message, None);
+            self.cancel(id, Some(operation_id(operation)))?;
         }
         Ok(())
     }
@@ -109,6 +108,7 @@ impl Check<'_> {
             Message { id, due, position: self.new_position(due), swept_lease: None, ..message.clone() };
         (copy.observed.read_ct, copy.observed.attempts, copy.observed.unstarted_ct) = (0, 0, 0);
         self.enqueue(copy, &[]);
+        self.resume_if_suspended(id);
         self.after.messages.remove(&message.id);
         self.record_key_event(message, KeyEvent::Finished(message.id.1));
         Ok(id)

@@ -15,6 +15,7 @@ macro_rules! ensure {
 
 mod batch;
 mod bulk;
+mod children;
 mod copies;
 mod paced;
 mod queue;
@@ -23,15 +24,17 @@ mod redrive;
 mod rows;
 mod send;
 mod settle;
+mod steps;
 mod undo;
 
 use std::iter;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) use self::queue::may_miss_queue;
 use super::change::Changes;
 use super::database::Response;
+use super::jobs::Former;
 use super::order::{Position, serial};
 use super::statement::Statement;
 use super::step::{Call, Redrive, RedriveFunction, UNIQUE_FOR};
@@ -79,8 +82,9 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Returns the state after the call.
-    pub(super) fn run(mut self) -> Verdict<World> {
+    /// Returns the state after the call. With `has_result`, it has passed the message's ID as its result.
+    pub(super) fn run(mut self, has_result: bool) -> Verdict<World> {
+        self.accept_resumed_parents();
         match &self.statement.call {
             Call::Send(send) => self.send(send)?,
             Call::Publish { send, receivers, offset } => self.publish(send, receivers, *offset)?,
@@ -91,7 +95,9 @@ impl<'a> Check<'a> {
             Call::Cancel { .. } => self.remove_one(false)?,
             Call::PgmqSetVt { delay, .. } => self.set_vt(*delay),
             Call::Batch(batch, call) => self.batch(*batch, call)?,
-            Call::Sweep => {}
+            Call::Handle { request, is_engine, .. } => self.handle(request, *is_engine)?,
+            Call::Signal { name, value, .. } => self.signal(name, *value)?,
+            Call::Sweep | Call::DropSteps | Call::ExpireSteps => {}
             Call::Maintain => {
                 ensure!(self.rows[0].get("errors").is_none(), "maintenance failed: {}", self.rows[0]);
             }
@@ -114,6 +120,8 @@ impl<'a> Check<'a> {
         self.accept_sweeps(&[])?;
         self.compare_rows()?;
         self.record_archived();
+        self.record_former(has_result);
+        self.check_ended_children()?;
         if let Call::Read { reader, qty } = self.statement.call {
             self.check_nothing_withheld(reader, qty)?;
         }
@@ -190,10 +198,14 @@ impl<'a> Check<'a> {
 
     /// Adds a message to its queue. It follows the messages `behind`, which the same call has added.
     fn enqueue(&mut self, mut message: Message, behind: &[Id]) {
-        if !matches!(self.statement.call, Call::Send(_) | Call::Batch(..) | Call::MoveAll { .. }) {
+        if !matches!(
+            self.statement.call,
+            Call::Send(_) | Call::Batch(..) | Call::MoveAll { .. } | Call::Handle { .. }
+        ) {
             self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Returned)));
         }
         (message.is_dead, message.lease) = (false, None);
+        message.waits_for.clear();
         message.observed.stage = Stage::Arriving;
         message.observed.holds_key = message.key.is_some();
         for id in behind {
@@ -220,7 +232,36 @@ impl<'a> Check<'a> {
         self.after.key_events.extend(message.key.map(|key| (message.id.0, key, event)));
     }
 
+    /// Makes a queued message due now, as `vtq.run_now` does.
+    fn make_due(&mut self, id: Id) {
+        let now = self.now;
+        if self.after.get_queued(id).is_some_and(|m| m.due.is_after(now)) {
+            let position = self.new_position(now);
+            let message = self.message_mut(id);
+            message.due = now;
+            if message.position.joins_at.is_after(now) {
+                message.position = position;
+            }
+        }
+    }
+
+    /// Remembers the IDs that have lost their message.
+    fn record_former(&mut self, has_result: bool) {
+        let after = &mut self.after;
+        for message in self.before.messages.values() {
+            let id = message.id;
+            if !after.messages.contains_key(&id) && after.entry(id.0).exists {
+                let former = after.former.entry(id).or_insert(Former { job: message.job, result: None });
+                if has_result && former.result.is_some() {
+                    former.result = Some(json!(id.1));
+                }
+            }
+        }
+        after.former.retain(|id, _| !after.messages.contains_key(id) && after.entries[id.0 as usize].exists);
+    }
+
     fn complete(&mut self, message: &Message) {
+        self.after.former.insert(message.id, Former { job: message.job, result: Some(Value::Null) });
         self.after.messages.remove(&message.id);
         self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Succeeded)));
         self.record_key_event(message, KeyEvent::Finished(message.id.1));
@@ -240,7 +281,7 @@ impl<'a> Check<'a> {
     fn save(&mut self, operation_id: i64, message: &Message, became: Option<Id>) {
         let position = self.before.saved_position(message, self.visibility.has_overlapped);
         let message = Message { position, ..message.clone() };
-        let became = became.map(|id| (id, self.after.messages[&id].payload));
+        let became = became.map(|id| (id, self.after.messages[&id].payload, self.after.messages[&id].job));
         self.after.saved.insert((operation_id, message.id), Saved { message, became });
     }
 

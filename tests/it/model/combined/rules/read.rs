@@ -25,6 +25,7 @@ impl Check<'_> {
             let lease = Lease { until, has_started, is_of_worker: !has_started, is_interrupted: false };
             let leased = self.message_mut(*id);
             leased.lease = Some(lease);
+            leased.waits_for.clear();
             leased.observed.read_ct += 1;
             leased.observed.holds_key &= !leased.frees_key_at_start;
         }
@@ -66,7 +67,8 @@ impl Check<'_> {
 
     /// Checks that a read that returned fewer messages than requested has left none that it could deliver.
     pub(super) fn check_nothing_withheld(&self, reader: Reader, qty: usize) -> Verdict {
-        if !self.is_alone || self.rows.len() == qty {
+        // A read may resume a parent after it has claimed its messages.
+        if !self.is_alone || self.rows.len() == qty || !self.changes.ended_children.is_empty() {
             return Ok(());
         }
         let world = &self.after;

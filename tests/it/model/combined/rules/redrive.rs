@@ -72,6 +72,9 @@ impl<'a> Check<'a> {
         if let RedriveFunction::With { operation, patches: true } = redrive.function {
             message.payload.patch = operation;
         }
+        if let (RedriveFunction::With { operation, .. }, true) = (redrive.function, redrive.is_from_start) {
+            message.job.run = operation;
+        }
         if redrive.to_other_queue {
             (message.observed.read_ct, message.swept_lease) = (0, None);
         } else if dead.is_in_group() && self.may_have_seen(|world| world.options(id.0).pauses_groups) {

@@ -25,6 +25,8 @@ impl Check<'_> {
             let is_superseded = self.may_have_seen(|world| world.has_newer_copy(message))
                 || self.may_see(|world| world.has_newer_copy(message));
             ensure!(is_superseded, "{id} was archived, but has no newer copy");
+            let is_half_done = self.before.was_suspended(message.job) && message.observed.holds_key;
+            ensure!(!is_half_done, "{id} was superseded although it had been suspended");
             // A send replaces the holder of its key even if that has no attempts left.
             let is_dead_letter = state == State::Expired
                 || state == State::Exhausted && !matches!(self.statement.call, Call::Send(_));

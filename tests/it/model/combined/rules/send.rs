@@ -1,5 +1,6 @@
 //! The rules of a send: its outcome, and the effect of a delay on a queued message.
 
+use super::super::jobs::Job;
 use super::super::step::{Item, MAX_WAIT, Send};
 use super::super::world::{BatchEvent, Id, KeyEvent, Message, Observed, Payload, Span, Stage};
 use super::{Check, Verdict};
@@ -79,9 +80,11 @@ impl Check<'_> {
             return (if reserved.is_some() { "skipped" } else { "sent" }, reserved);
         };
         let replaces = send.on_conflict == Some("replace");
-        let has_run = holder.observed.read_ct > 0 && (replaces || holder.frees_key_at_start);
+        let has_run = holder.observed.read_ct > 0 && (replaces || holder.frees_key_at_start)
+            || replaces && self.after.has_begun(holder.job);
         let outcome = match () {
             () if holder.is_in_flight(self.now) => "skipped",
+            () if self.after.was_suspended(holder.job) && !holder.is_expired(self.now) => "skipped",
             () if reserved.is_some() && (has_run || holder.is_expired(self.now)) => {
                 return ("skipped", reserved);
             }
@@ -100,6 +103,7 @@ impl Check<'_> {
         let has_key = item.key.is_some();
         Message {
             id,
+            job: Job { n: item.n, run: 0 },
             payload: Payload { n: item.n, patch: 0 },
             is_dead: false,
             dead_at: None,
@@ -117,6 +121,8 @@ impl Check<'_> {
             lease: None,
             swept_lease: None,
             is_redrive_undone: false,
+            was_restored: false,
+            waits_for: Vec::new(),
             observed: Observed {
                 read_ct: 0,
                 attempts: 0,
@@ -132,6 +138,8 @@ impl Check<'_> {
         let is_replaceable =
             self.after.get_queued(id).is_some_and(|m| m.key == item.key && m.lease.is_none());
         ensure!(is_replaceable, "{id} was replaced, but has been delivered or has another key");
+        let job = self.after.messages[&id].job;
+        ensure!(!self.after.has_begun(job), "{id} has a new payload, but keeps its steps");
         let message = self.message_mut(id);
         message.payload = Payload { n: item.n, patch: 0 };
         message.has_max_wait |= send.has_max_wait;
@@ -147,6 +155,7 @@ impl Check<'_> {
     pub(super) fn set_vt(&mut self, delay: i64) {
         let (id, until) = (self.target(), self.now.plus(delay));
         if !self.rows.is_empty() {
+            self.message_mut(id).waits_for.clear();
             match &mut self.message_mut(id).lease {
                 Some(lease) => lease.until = until,
                 None => self.postpone(id, until),

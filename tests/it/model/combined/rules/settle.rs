@@ -155,7 +155,7 @@ impl Check<'_> {
         } else if is_success {
             self.complete(self.existing(id)?);
         } else {
-            self.after.messages.remove(&id);
+            self.cancel(id, None)?;
         }
         Ok(())
     }

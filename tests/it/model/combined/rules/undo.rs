@@ -12,7 +12,7 @@ impl Check<'_> {
         self.check_count(&self.rows[0]["restored"], ids.len())?;
         ensure!(ids.len() <= qty, "the undo restored too many messages");
         for id in &ids {
-            let Some(saved) = self.after.saved.remove(&(operation, *id)) else {
+            let Some(mut saved) = self.after.saved.remove(&(operation, *id)) else {
                 return Err(format!("{id} was restored twice"));
             };
             ensure!(
@@ -22,14 +22,16 @@ impl Check<'_> {
             let may_restore =
                 self.may_have_seen(|world| self.is_key_restorable(world, operation, &saved.message));
             ensure!(may_restore, "{id} was restored although another copy has its key");
-            if let Some((copy, _)) = saved.became {
+            if let Some((copy, ..)) = saved.became {
                 self.after.messages.remove(&copy);
             }
+            saved.message.was_restored = true;
             if saved.message.is_dead {
                 let is_redrive_undone = saved.message.is_redrive_undone || saved.became.is_some();
                 self.after.messages.insert(*id, Message { is_redrive_undone, ..saved.message });
             } else {
                 self.enqueue(saved.message, &[]);
+                self.resume_if_suspended(*id);
             }
         }
         for id in ids.iter().filter(|id| self.changes.inserted.contains(id)) {
@@ -41,10 +43,10 @@ impl Check<'_> {
             {
                 let is_restorable = is_unchanged(self.before, saved)
                     && self.is_key_restorable(self.before, operation, &saved.message);
-                let copy = saved.became.and_then(|(id, _)| self.before.messages.get(&id));
+                let copy = saved.became.and_then(|(id, ..)| self.before.messages.get(&id));
                 let is_done = copy.is_some_and(|copy| copy.is_redrive_undone);
                 // The operation has recorded its target's name, which may no longer lead to that queue.
-                let is_lost = saved.became.is_some_and(|(id, _)| id.0 != self.queue)
+                let is_lost = saved.became.is_some_and(|(id, ..)| id.0 != self.queue)
                     && self.before.entries.iter().any(|entry| entry.has_taken_name);
                 ensure!(!is_restorable || is_done || is_lost, "{} was not restored", saved.message.id);
             }
@@ -68,7 +70,10 @@ impl Check<'_> {
 
 /// Whether the result of a move or a redrive still has the same payload, and is not leased.
 fn is_unchanged(world: &World, saved: &Saved) -> bool {
-    saved.became.is_none_or(|(id, payload)| {
-        world.messages.get(&id).is_some_and(|copy| copy.payload == payload && copy.lease.is_none())
+    saved.became.is_none_or(|(id, payload, job)| {
+        world
+            .messages
+            .get(&id)
+            .is_some_and(|copy| copy.payload == payload && copy.job == job && copy.lease.is_none())
     })
 }

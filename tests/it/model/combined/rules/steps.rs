@@ -1,0 +1,241 @@
+//! The rules of the calls that a handler makes for its steps, and of signals. `../jobs.rs` checks the stored steps.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::super::change::Row;
+use super::super::jobs::{ANY, JobStep, Name, SLEEP, Shown, StepState};
+use super::super::step::Request;
+use super::super::world::{Id, Message, Span, World};
+use super::{Check, Verdict};
+
+impl<'a> Check<'a> {
+    pub(super) fn handle(&mut self, request: &Request, is_engine: bool) -> Verdict {
+        for (index, &(id, read_ct)) in self.statement.targets.iter().enumerate() {
+            let is_held = |world: &World| {
+                let message = world.get_queued(id).filter(|m| m.observed.read_ct == read_ct);
+                message.and_then(|m| m.lease).is_some_and(|lease| !lease.is_interrupted)
+            };
+            let reply = self.reply(request, is_engine, index);
+            // A repeated outcome returns the result of the first.
+            let is_ignored =
+                request.ends_delivery() && !(is_held(self.before) && self.changes.queued.contains_key(&id));
+            if is_ignored || reply.is_null() || reply == "stale" || reply["outcome"] == "stale" {
+                ensure!(self.may_have_seen(|world| !is_held(world)), "the lease of {id} was not accepted");
+                ensure!(self.written_steps(id).is_empty(), "a stale lease has written a step of {id}");
+                continue;
+            }
+            // A delivery can end while its handler adds a step, but no other delivery can begin.
+            let message = self.existing(id)?;
+            let may_have_ended = !request.ends_delivery() && message.observed.read_ct == read_ct;
+            ensure!(
+                is_held(self.before) || may_have_ended && self.may_have_seen(is_held),
+                "the stale lease of {id} was accepted"
+            );
+            match request {
+                Request::Load => self.load(message, &reply)?,
+                Request::Save { name, value } => self.save_step(message, name, *value, &reply)?,
+                Request::Start { name, children } => self.start(message, name, children, &reply)?,
+                Request::Suspend { name, timeout, among } => {
+                    self.suspend(message, name, *timeout, among, &reply["outcome"])?;
+                }
+                Request::GiveUp { name } => self.give_up(message, name)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The result for one lease. An answer to the engine is converted to that of the public function, as far as possible.
+    fn reply(&self, request: &Request, is_engine: bool, index: usize) -> Value {
+        if !is_engine || request.ends_delivery() {
+            return self.rows[index].clone();
+        }
+        let parse =
+            |text: &Value| text.as_str().map_or(Value::Null, |text| serde_json::from_str(text).unwrap());
+        let mut steps = parse(&self.rows[0][index]);
+        for step in steps.as_object_mut().into_iter().flat_map(|steps| steps.values_mut()) {
+            step["value"] = parse(&step["value"]);
+        }
+        match request {
+            Request::Save { name, .. } if !steps.is_null() => json!({"stored": steps[name]["value"]}),
+            _ => steps,
+        }
+    }
+
+    fn written_steps(&self, id: Id) -> Vec<&'a str> {
+        let (queue, written) = (self.before.entry(id.0).name, &self.changes.steps);
+        written.iter().filter(|step| step.0 == queue && step.1 == id.1).map(|step| &*step.2).collect()
+    }
+
+    /// A step of a message, which is added if it does not exist.
+    pub(super) fn step_mut(&mut self, message: &Message, name: Name) -> &mut JobStep {
+        self.after.steps.entry((message.job, name)).or_insert(JobStep {
+            state: StepState::Open,
+            value: Value::Null,
+            due: None,
+            ended_at: None,
+            among: Vec::new(),
+            children: Vec::new(),
+            was_awaited: false,
+            was_reopened: false,
+            added_to: (message.id, self.before.entry(message.id.0).drop_ct),
+        })
+    }
+
+    fn load(&mut self, message: &Message, reply: &Value) -> Verdict {
+        let (id, job, now) = (message.id, message.job, self.now);
+        let loaded: BTreeMap<String, Shown> = serde_json::from_value(reply.clone()).unwrap();
+        let mut steps: Vec<_> = self.before.steps_of(job).collect();
+        steps.sort_by_key(|(name, _)| *name == ANY);
+        for (name, step) in steps {
+            let is_due = step.due.is_some_and(|due| !due.is_after(now));
+            let ended_at = |world: &World, member| world.steps.get(&(job, member))?.ended_at;
+            let is_decided =
+                |world: &World| step.among.iter().any(|member| ended_at(world, member).is_some());
+            if !self.written_steps(id).contains(&name) {
+                let must_end = step.state == StepState::Open && (is_due || is_decided(&self.after));
+                ensure!(!must_end || !self.is_alone, "the load has left a due step of {id} open");
+                continue;
+            }
+            ensure!(step.state == StepState::Open, "the load has changed a step of {id} that had ended");
+            let Shown { state, value } = loaded[name].clone();
+            let is_right = match step.among.iter().find(|member| value == **member) {
+                Some(winner) => self.may_see(|world| {
+                    let is_first = |at: Span| {
+                        step.among.iter().filter_map(|m| ended_at(world, m)).all(|other| !at.is_after(other))
+                    };
+                    state == StepState::Done && ended_at(world, winner).is_some_and(is_first)
+                }),
+                None => {
+                    let expected = if name == SLEEP { StepState::Done } else { StepState::TimedOut };
+                    is_due && state == expected && self.may_see(|world| !is_decided(world))
+                }
+            };
+            ensure!(is_right, "the load has ended a step of {id} wrongly");
+            self.step_mut(message, name).end(state, value, now);
+        }
+        let shows = |world: &World| {
+            world.steps_of(job).map(|(name, step)| (name.to_owned(), step.shown())).eq(loaded.clone())
+        };
+        ensure!(self.may_see(shows), "the load of {id} returned the wrong steps");
+        Ok(())
+    }
+
+    fn save_step(&mut self, message: &Message, name: Name, value: i64, reply: &Value) -> Verdict {
+        let (is_new, now) = (!self.before.steps.contains_key(&(message.job, name)), self.now);
+        let step = self.step_mut(message, name);
+        if is_new {
+            step.end(StepState::Done, json!(value), now);
+        }
+        let expected = if is_new { "saved" } else { "duplicate" };
+        ensure!(
+            reply["stored"] == step.value && reply.get("outcome").is_none_or(|outcome| outcome == expected),
+            "the first value of a checkpoint of {} did not win",
+            message.id
+        );
+        Ok(())
+    }
+
+    fn suspend(
+        &mut self,
+        message: &Message,
+        name: Name,
+        timeout: i64,
+        among: &[Name],
+        outcome: &Value,
+    ) -> Verdict {
+        let (id, now) = (message.id, self.now);
+        let step = self.step_mut(message, name);
+        if step.state == StepState::Open {
+            step.due.get_or_insert(now.plus(timeout));
+            step.among = among.to_vec();
+        }
+        let waits_for = [among, &[name]].concat();
+        let retry_until = message.retry_until.filter(|_| message.observed.attempts > 1);
+        let deadline = message.expires_at.into_iter().chain(retry_until).min();
+        let mut dues: Vec<Span> = deadline.map(Span::at).into_iter().collect();
+        for name in &waits_for {
+            let step = self.step_mut(message, name);
+            step.was_awaited = true;
+            dues.extend(if step.state == StepState::Open { step.due } else { Some(now) });
+        }
+        let due = dues.into_iter().reduce(Span::earlier).filter(|due| due.is_after(now)).unwrap_or(now);
+        let suspended = self.message_mut(id);
+        if !message.observed.holds_key {
+            (suspended.key, suspended.frees_key_at_start, suspended.reserves_key) = (None, false, false);
+        }
+        let expected = if deadline.is_some_and(|deadline| deadline <= now.to) {
+            self.dead_letter(id);
+            "dead"
+        } else {
+            (suspended.due, suspended.lease, suspended.waits_for) = (due, None, waits_for);
+            let is_refunded = |row: Row| row.observed.attempts < message.observed.attempts;
+            ensure!(
+                self.changes.row(id).is_none_or(is_refunded),
+                "the suspension of {id} has used an attempt"
+            );
+            "deferred"
+        };
+        ensure!(outcome == expected, "the outcome of suspending {id} is {outcome} instead of {expected}");
+        Ok(())
+    }
+
+    fn give_up(&mut self, message: &Message, name: Name) -> Verdict {
+        let id = message.id;
+        let has_failed = |world: &World| {
+            let step = world.steps.get(&(message.job, name));
+            step.is_some_and(|step| matches!(step.state, StepState::TimedOut | StepState::Failed))
+        };
+        if self.written_steps(id).contains(&name) {
+            ensure!(has_failed(self.before), "a step of {id} was reopened, but had not failed");
+            let step = self.step_mut(message, name);
+            (step.state, step.due, step.was_reopened) = (StepState::Done, None, true);
+            if step.value.is_null() {
+                (step.state, step.ended_at) = (StepState::Open, None);
+            }
+        } else {
+            ensure!(self.may_have_seen(|world| !has_failed(world)), "the step of {id} was not reopened");
+        }
+        self.dead_letter(id);
+        Ok(())
+    }
+
+    pub(super) fn signal(&mut self, name: Name, value: i64) -> Verdict {
+        let (id, outcome, now) = (self.target(), &self.rows[0], self.now);
+        let is_outcome = |world: &World| {
+            let former = || world.message_of(world.former.get(&id)?.job);
+            let Some(message) = world.messages.get(&id).or_else(former) else { return outcome == "unknown" };
+            let expected = match world.steps.get(&(message.job, name)).map(|step| step.state) {
+                None | Some(StepState::Open) => "stored",
+                Some(StepState::Done) => "duplicate",
+                Some(_) => "too_late",
+            };
+            outcome == expected || outcome == "unknown" && world.addressee(id).is_none()
+        };
+        if outcome != "stored" {
+            ensure!(self.may_have_seen(is_outcome), "the signal to {id} wrongly returned {outcome}");
+            ensure!(self.changes.steps.is_empty(), "the signal to {id} was rejected, but has written a step");
+            return Ok(());
+        }
+        let message = self.before.addressee(id).filter(|_| is_outcome(self.before));
+        let message = message.ok_or_else(|| format!("the signal to {id} was wrongly stored"))?;
+        self.step_mut(message, name).end(StepState::Done, json!(value), now);
+        self.accept_resumption(message.id);
+        Ok(())
+    }
+
+    /// Makes a message due if the call has done so. `jobs::check` notices if that is missing.
+    pub(super) fn accept_resumption(&mut self, id: Id) {
+        if self.changes.queued.get(&id).is_some_and(|row| row.is_none_or(|row| !row.is_delayed)) {
+            self.make_due(id);
+        }
+    }
+
+    /// A job that has been suspended is due when it is moved or restored.
+    pub(super) fn resume_if_suspended(&mut self, id: Id) {
+        if self.after.steps_of_all_runs(self.after.messages[&id].job).any(|(_, step)| step.was_awaited) {
+            self.make_due(id);
+        }
+    }
+}
