@@ -285,6 +285,24 @@ BEGIN
 END;
 $$;
 
+-- vtq._has_own_steps: whether a handler has added a step to a message. A signal can arrive before any handler has run.
+--   index    _step_pk
+CREATE OR REPLACE FUNCTION vtq._has_own_steps(queue text, msg_id bigint)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.kind <> 'signal');
+END;
+$$;
+
 -- vtq._max_step_bytes: the limit for the values of one message's steps.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._max_step_bytes()

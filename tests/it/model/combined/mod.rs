@@ -8,6 +8,7 @@ mod batches;
 mod change;
 mod coverage;
 mod database;
+mod found;
 mod generator;
 mod history;
 mod jobs;

@@ -39,6 +39,19 @@ pub(super) async fn run(
     }
 }
 
+/// Runs the given steps in place of a seed's.
+pub(super) async fn replay(database: &mut Database, setup: &Setup, steps: &[Step]) -> Result<(), String> {
+    let mut history = History::start(database, setup).await;
+    let mut result = Ok(());
+    for step in steps {
+        if result.is_ok() {
+            result = history.step(step).await;
+        }
+    }
+    let result = finish(&mut history, result).await;
+    result.map_err(|violation| format!("{violation}\n{}", history.transcript.join("\n")))
+}
+
 async fn finish(history: &mut History<'_>, mut result: Result<(), String>) -> Result<(), String> {
     if result.is_ok() {
         result = history.drain().await;

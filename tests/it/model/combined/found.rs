@@ -1,0 +1,55 @@
+//! Histories that have violated a rule.
+
+use super::database::Database;
+use super::generator::Setup;
+use super::jobs::CHECKPOINTS;
+use super::search::replay;
+use super::step::{Call, Filter, Item, Reader, Request, Send, Step};
+use super::world::{Options, Queue};
+
+/// Runs a history that begins with the delivery of job 1, which has a unique key.
+async fn run(steps: &[Step]) {
+    let setup = Setup {
+        options: Options { max_attempts: 3, exclusive_limit: 1, pauses_groups: false, archives: false },
+        uses_roles: true,
+        inspects: false,
+        has_marks: false,
+        is_limited: false,
+        has_members: true,
+        has_results: false,
+        has_pgmq: false,
+        has_steps: true,
+    };
+    let start = [send(Queue::Main, 1), call(Call::Read { reader: Reader::Client, qty: 1 })];
+    if let Err(violation) = replay(&mut Database::start().await, &setup, &[&start, steps].concat()).await {
+        panic!("{violation}");
+    }
+}
+
+fn call(call: Call) -> Step {
+    Step::Call(0, Queue::Main, call)
+}
+
+fn send(queue: Queue, n: i64) -> Step {
+    let items = vec![Item { n, key: Some(0), lane: None }];
+    Step::Call(
+        0,
+        queue,
+        Call::Send(Send { items, on_conflict: Some("replace"), reports: true, ..Send::default() }),
+    )
+}
+
+fn request(request: Request) -> Step {
+    call(Call::Handle { ns: vec![1], request, is_engine: false, is_stale: false })
+}
+
+#[tokio::test]
+async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
+    run(&[
+        request(Request::Save { name: CHECKPOINTS[0], value: 2 }),
+        Step::PassHour,
+        call(Call::MoveAll { filter: Filter::All, qty: 1, operation: 3 }),
+        send(Queue::Other, 4),
+    ])
+    .await;
+}
