@@ -216,6 +216,7 @@ $$;
 -- vtq._cancel_children: cancels the unfinished children of messages that this transaction has cancelled.
 --   act      as in vtq.cancel_all
 --   writes   as vtq.batch_cancel
+--   raises   40001
 CREATE OR REPLACE FUNCTION vtq._cancel_children(queue text, msg_ids bigint[], act bigint)
 RETURNS void
 LANGUAGE plpgsql
@@ -229,6 +230,10 @@ DECLARE
 BEGIN
     IF NOT vtq._may_have_steps() THEN
         RETURN;
+    END IF;
+    IF vtq._may_hide_rows('vtq._step', format('vtq._readable_step WHERE queue = %L AND msg_id = ANY ($1)', queue), msg_ids) THEN
+        RAISE EXCEPTION 'messages of queue "%" may have started children since this transaction began', queue
+            USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
     END IF;
     FOR id IN
         SELECT s.batch_id FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.kind = 'children' AND s.value IS NULL

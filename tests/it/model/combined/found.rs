@@ -2,9 +2,9 @@
 
 use super::database::Database;
 use super::generator::Setup;
-use super::jobs::CHECKPOINTS;
+use super::jobs::{CHECKPOINTS, CHILDREN};
 use super::search::replay;
-use super::step::{Call, Filter, Item, Reader, Request, Send, Step};
+use super::step::{Call, Filter, Isolation, Item, Reader, Request, Send, Step};
 use super::world::{Options, Queue};
 
 /// Runs a history that begins with the delivery of job 1, which has a unique key.
@@ -50,6 +50,18 @@ async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
         Step::PassHour,
         call(Call::MoveAll { filter: Filter::All, qty: 1, operation: 3 }),
         send(Queue::Other, 4),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
+    let children = vec![(Queue::Other, Item { n: 2, key: None, lane: None })];
+    run(&[
+        Step::Begin(1, Isolation::RepeatableRead),
+        request(Request::Start { name: CHILDREN[0], children }),
+        Step::Call(1, Queue::Main, Call::Cancel { n: 1 }),
+        Step::Commit(1),
     ])
     .await;
 }
