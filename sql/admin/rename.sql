@@ -58,6 +58,7 @@ BEGIN
         UPDATE vtq._taken AS t SET is_final = false WHERE t.queue = '' AND t.unique_key = new_name;
     END IF;
     PERFORM vtq._rename_in_catalogue(queue, new_name);
+    PERFORM vtq._rename_forwarding(queue, new_name) WHERE vtq._may_have_steps();
     -- The per-queue functions contain the names of the tables, so they are rebuilt.
     PERFORM vtq._create_functions(new_name);
     -- Wakes the workers that sleep on either name, so that they notice the change.

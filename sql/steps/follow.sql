@@ -243,6 +243,17 @@ BEGIN
 END;
 $$;
 
+-- vtq._rename_forwarding: forwards signals from a queue's new name, and no longer from a later queue with its old name.
+--   writes   vtq._step
+CREATE OR REPLACE FUNCTION vtq._rename_forwarding(queue text, new_name text)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE vtq._writable_step AS s SET moved_from = $2 || substr(s.moved_from, length($1) + 1)
+    WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
+$$;
+
 -- vtq._drop_queue_steps: deletes the steps of a queue that is being dropped, and stops forwarding signals from it.
 --   writes   vtq._step
 CREATE OR REPLACE FUNCTION vtq._drop_queue_steps(queue text)

@@ -24,7 +24,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     size integer := octet_length(coalesce(value, 'null')::text);
-    addresses text[] := ARRAY[queue || '/' || msg_id];
+    address text;
     run bigint;
     state text;
     parked_ct integer;
@@ -33,11 +33,11 @@ BEGIN
     IF msg_id IS NULL THEN
         RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
     END IF;
-    addresses := addresses || (queue || '/' || msg_id);
+    address := queue || '/' || msg_id;
     run := vtq._lock_step_owner(queue, msg_id);
     WHILE run IS NULL LOOP
         SELECT s.queue, s.msg_id INTO queue, msg_id FROM vtq._readable_step AS s
-        WHERE s.moved_from = ANY (addresses) AND (s.queue, s.msg_id) <> (queue, msg_id)
+        WHERE s.moved_from = address AND (s.queue, s.msg_id) <> (queue, msg_id)
         LIMIT 1;
         IF NOT FOUND THEN
             PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
@@ -45,7 +45,7 @@ BEGIN
         END IF;
         run := vtq._lock_step_owner(queue, msg_id);
         -- A message that has moved again has taken these steps along.
-        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = ANY (addresses)) THEN
+        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = address) THEN
             RETURN 'unknown';
         END IF;
     END LOOP;

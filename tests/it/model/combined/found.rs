@@ -2,7 +2,7 @@
 
 use super::database::Database;
 use super::generator::Setup;
-use super::jobs::{CHECKPOINTS, CHILDREN};
+use super::jobs::{CHECKPOINTS, CHILDREN, SIGNALS};
 use super::search::replay;
 use super::step::{Call, Filter, Isolation, Item, Reader, Request, Send, Step};
 use super::world::{Options, Queue};
@@ -62,6 +62,18 @@ async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
         request(Request::Start { name: CHILDREN[0], children }),
         Step::Call(1, Queue::Main, Call::Cancel { n: 1 }),
         Step::Commit(1),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn signal_is_forwarded_after_the_source_of_a_move_is_renamed() {
+    run(&[
+        request(Request::Save { name: CHECKPOINTS[0], value: 2 }),
+        Step::PassHour,
+        call(Call::MoveAll { filter: Filter::All, qty: 1, operation: 3 }),
+        call(Call::RenameQueue("q2")),
+        call(Call::Signal { n: 1, is_former: true, name: SIGNALS[0], value: 4 }),
     ])
     .await;
 }
