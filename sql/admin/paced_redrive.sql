@@ -375,9 +375,16 @@ DECLARE
     pending_ids CONSTANT bigint[] := redrive.pending_ids;
     one record;
     has_failed boolean;
+    suspended_ids bigint[];
 BEGIN
     redrive.pending_ids := '{}';
+    EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND vtq._is_suspended(m, $2, $3))', redrive.queue)
+    INTO suspended_ids USING pending_ids, redrive.queue, clock_timestamp();
     FOR one IN SELECT o.msg_id, o.outcome FROM vtq.outcomes(redrive.queue, pending_ids) AS o WHERE pending_ids <> '{}' LOOP
+        -- A suspended job has got past its failure, and may wait for days.
+        IF one.outcome = 'waiting' AND one.msg_id = ANY (suspended_ids) THEN
+            one.outcome := 'done';
+        END IF;
         IF one.outcome IN ('waiting', 'running') THEN
             redrive.pending_ids := redrive.pending_ids || one.msg_id;
             CONTINUE;

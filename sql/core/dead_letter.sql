@@ -376,3 +376,22 @@ AS $$
         ELSE 0
     END
 $$;
+
+-- vtq._check_dlq: rejects a queue that does not exist or has no dead-letter table.
+--   queue    queue name
+--   raises   VT001, 22023, VT004
+CREATE OR REPLACE FUNCTION vtq._check_dlq(queue text)
+RETURNS void
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    PERFORM vtq._setting(queue);
+    IF to_regclass(format('vtq.%I', queue || '_dlq')) IS NULL THEN
+        RAISE EXCEPTION 'queue "%" has no table %', queue, format('vtq.%I', queue || '_dlq')
+            USING ERRCODE = 'VT004', SCHEMA = 'vtq', TABLE = queue,
+                HINT = format('Recreate it: SELECT vtq.create_queue(%L);', queue);
+    END IF;
+END;
+$$;

@@ -52,7 +52,8 @@ BEGIN
         RETURN 'saved';
     END IF;
 
-    batch_id := vtq.batch_create(left(format('%s/%s: %s', queue, msg_id, name), 200));
+    -- The name of a step is as confidential as a payload, but that of a batch is not.
+    batch_id := vtq.batch_create(format('children of %s/%s', queue, msg_id));
     -- The result is requested only so that the child's worker reports it.
     SELECT array_agg(c.child ->> 'queue'), jsonb_agg(c.child || jsonb_build_object(
         'batch_id', batch_id, 'keep_result', coalesce(nullif(nullif(c.child -> 'keep_result', 'null'), 'false'), '1')
@@ -116,100 +117,6 @@ BEGIN
     IF FOUND THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = '22023';
     END IF;
-END;
-$$;
-
--- vtq._store_child_result: copies the result of a message that this transaction has acknowledged, if it is a child.
---   arguments   as in vtq._store_result
---   writes   vtq._step
-CREATE OR REPLACE FUNCTION vtq._store_child_result(queue text, msg_id bigint, result jsonb, error text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-#variable_conflict use_variable
-BEGIN
-    IF NOT vtq._may_have_steps() THEN
-        RETURN;
-    END IF;
-    UPDATE vtq._writable_step AS s SET state = 'done', value = result, error = error, bytes = coalesce(octet_length(result::text), 0)
-    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = 0 AND s.name = '' AND s.state = 'open';
-END;
-$$;
-
--- vtq._end_children: ends the step that waits for a batch without queued members, if there is one.
---   dead_ct, dropped_ct   the members that have not succeeded
---   writes   vtq._step; the parent's queue
---   index    _step_children
---   raises   42501 if the caller may not resume the parent
--- The results are also stored in a step that has already timed out or failed, for vtq._reopen_step.
-CREATE OR REPLACE FUNCTION vtq._end_children(batch_id bigint, dead_ct bigint, dropped_ct bigint)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-SET enable_seqscan = off
-SET jit = off
-AS $$
-#variable_conflict use_variable
-DECLARE
-    parent record;
-    locked record;
-    is_present boolean;
-    children record;
-    failure text;
-    results jsonb;
-BEGIN
-    IF NOT vtq._may_have_steps() THEN
-        RETURN;
-    END IF;
-    -- The parent can move until it is locked.
-    SELECT NULL::text AS queue, NULL::bigint AS msg_id INTO locked;
-    LOOP
-        SELECT s.queue, s.msg_id, s.run, s.state, s.parked_ct, s.child_ct INTO parent
-        FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place = 0 AND s.value IS NULL;
-        IF NOT FOUND THEN
-            RETURN;
-        END IF;
-        EXIT WHEN (parent.queue, parent.msg_id) = (locked.queue, locked.msg_id);
-        SELECT parent.queue AS queue, parent.msg_id AS msg_id INTO locked;
-        is_present := vtq._lock_step_owner(parent.queue, parent.msg_id) IS NOT NULL;
-    END LOOP;
-
-    IF dead_ct + dropped_ct > 0 THEN
-        -- Undoing the cancellation of a parent also restores its children.
-        IF NOT is_present THEN
-            RETURN;
-        END IF;
-        failure := format('of its %s children, %s', parent.child_ct, concat_ws(
-            ' and ', nullif(dead_ct, 0) || ' failed', nullif(dropped_ct, 0) || ' did not run to the end because of a cancellation or a purge'
-        ));
-    ELSE
-        SELECT count(*) AS child_ct, sum(s.bytes + 2) AS bytes, min('child ' || s.place || ' is done, but ' || s.error) AS error INTO children
-        FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
-        children.bytes := children.bytes + (
-            SELECT sum(s.bytes) FROM vtq._readable_step AS s WHERE s.queue = parent.queue AND s.msg_id = parent.msg_id AND s.run = parent.run
-        );
-        failure := CASE
-            WHEN children.child_ct < parent.child_ct THEN 'the results of its children were dropped with their queue'
-            WHEN children.bytes > vtq._max_step_bytes() THEN format(
-                'with the results of its children, the steps would have %s bytes, but the limit is %s', children.bytes, vtq._max_step_bytes()
-            )
-            ELSE children.error
-        END;
-    END IF;
-    IF failure IS NULL THEN
-        SELECT jsonb_agg(s.value ORDER BY s.place) INTO results FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
-        DELETE FROM vtq._writable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
-    END IF;
-    UPDATE vtq._writable_step AS s
-    SET value = results, bytes = coalesce(octet_length(results::text), 0),
-        state = CASE WHEN s.state <> 'open' THEN s.state WHEN failure IS NULL THEN 'done' ELSE 'failed' END,
-        error = CASE WHEN s.state <> 'open' THEN s.error ELSE failure END,
-        ended_at = coalesce(s.ended_at, clock_timestamp())
-    WHERE s.batch_id = batch_id AND s.place = 0;
-    PERFORM vtq._resume(parent.queue, parent.msg_id, parent.parked_ct) WHERE parent.state = 'open';
 END;
 $$;
 

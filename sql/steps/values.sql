@@ -121,19 +121,6 @@ $$;
 COMMENT ON FUNCTION vtq.step_save(text, bigint, integer, text, jsonb, integer)
     IS 'Saves a checkpoint of a leased message. The outcome is `saved`, `duplicate` or `stale`.';
 
--- vtq._step_run: the value of vtq._step.run for a queued message or a dead letter m.
--- An ID is issued again after a TRUNCATE or a restore, and a new message must not inherit steps. A retry from the start sets
--- the header, so that undoing the retry restores the earlier steps.
--- A plain SQL expression without SET, so that the planner inlines it.
-CREATE OR REPLACE FUNCTION vtq._step_run(m anyelement)
-RETURNS bigint LANGUAGE sql STABLE PARALLEL SAFE
-AS $$
-    SELECT CASE
-        WHEN m.headers ->> 'vtq_restarted' ~ '^[1-9][0-9]{0,17}$' THEN (m.headers ->> 'vtq_restarted')::bigint
-        ELSE vtq._position_at(m.enqueued_at)
-    END
-$$;
-
 -- vtq._lock_for_step: checks a lease, and keeps the message from being moved until the transaction ends.
 --   returns  its vtq._step_run; null if the lease is stale
 --   raises   VT001, 22023
@@ -272,39 +259,3 @@ BEGIN
     RETURN known.state;
 END;
 $$;
-
--- vtq._may_have_steps: whether an operation on messages has to look for their steps.
--- A role whose privileges were granted by hand may lack the views. It keeps working in a database that has never had a step.
-CREATE OR REPLACE FUNCTION vtq._may_have_steps()
-RETURNS boolean
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    RETURN (pg_relation_size(to_regclass('vtq._step')) > 0) IS TRUE;
-END;
-$$;
-
--- vtq._has_own_steps: whether a handler has added a step to a message. A signal can arrive before any handler has run.
---   index    _step_pk
-CREATE OR REPLACE FUNCTION vtq._has_own_steps(queue text, msg_id bigint)
-RETURNS boolean
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-SET enable_seqscan = off
-SET jit = off
-AS $$
-#variable_conflict use_variable
-BEGIN
-    IF NOT vtq._may_have_steps() THEN
-        RETURN false;
-    END IF;
-    RETURN EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.kind <> 'signal');
-END;
-$$;
-
--- vtq._max_step_bytes: the limit for the values of one message's steps.
--- A plain SQL expression without SET, so that the planner inlines it.
-CREATE OR REPLACE FUNCTION vtq._max_step_bytes()
-RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT 8 * 1024 * 1024 $$;

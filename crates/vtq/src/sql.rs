@@ -236,6 +236,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/row",
     "core/send",
     "core/send_keyed",
+    "core/steps",
     "core/suspects",
     "core/sweep",
     "core/tables",

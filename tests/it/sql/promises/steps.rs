@@ -298,6 +298,17 @@ async fn retry_continues_and_a_retry_from_the_start_can_be_undone() {
 }
 
 #[tokio::test]
+async fn trial_counts_a_suspended_job_as_a_success() {
+    let s = running("").await;
+    s.run("SELECT vtq.dead_letter('q', 1, 1); SELECT vtq.redrive_start('q', trial => 1); SELECT vtq.redrive_step('q')").await;
+
+    s.run("SELECT vtq.suspend('q', msg_id, read_ct, 'approved') FROM vtq.read('q')").await;
+
+    assert_ne!(s.value::<String>("SELECT vtq.redrive_step('q')").await, "trial");
+    assert_eq!(s.value::<i64>("SELECT done_ct FROM vtq.redrive_status('q')").await, 1);
+}
+
+#[tokio::test]
 async fn export_has_the_steps_and_an_import_never_starts_children_again() {
     let s = parent().await;
     s.run("SELECT vtq.signal('q', 1, 'empty'), vtq.run_now('q', 1); SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')")
