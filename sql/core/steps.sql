@@ -255,7 +255,7 @@ BEGIN
         IF NOT is_present THEN
             RETURN;
         END IF;
-        failure := format('of its %s children, %s', parent.child_ct, concat_ws(
+        failure := format('of its children in batch %s, %s', batch_id, concat_ws(
             ' and ', nullif(dead_ct, 0) || ' failed', nullif(dropped_ct, 0) || ' did not run to the end because of a cancellation or a purge'
         ));
     ELSE

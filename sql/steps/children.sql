@@ -52,7 +52,7 @@ BEGIN
         RETURN 'saved';
     END IF;
 
-    -- The name of a step is as confidential as a payload, but that of a batch is not.
+    -- The name of a step is as confidential as a payload, but a batch's name is not.
     batch_id := vtq.batch_create(format('children of %s/%s', queue, msg_id));
     -- The result is requested only so that the child's worker reports it.
     SELECT array_agg(c.child ->> 'queue'), jsonb_agg(c.child || jsonb_build_object(

@@ -2,7 +2,7 @@
 
 -- vtq._answer_steps: loads or saves steps, or starts children, for several leased messages.
 --   queue, msg_ids, read_cts, holder   the leases
---   verbs    for each lease: load, save or start
+--   types    for each lease: load, save or start
 --   names, contents   for each lease: the step, and the JSON text of its value or its children
 --   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale
 --   writes   as vtq.step_load, vtq.step_save and vtq.step_start
@@ -14,7 +14,7 @@ CREATE OR REPLACE FUNCTION vtq._answer_steps(
     msg_ids bigint[],
     read_cts integer[],
     holder integer,
-    verbs text[],
+    types text[],
     names text[],
     contents text[]
 )
@@ -42,12 +42,12 @@ BEGIN
         ) AS m (run)
     $sql$, queue) USING msg_ids, read_cts, holder LOOP
         i := lease.place;
-        IF verbs[i] = 'save' THEN
+        IF types[i] = 'save' THEN
             value := contents[i];
             value := coalesce(vtq._save_step(queue, msg_ids[i], lease.run, names[i], value), value);
             replies[i] := jsonb_build_object(names[i], vtq._step_json('checkpoint', 'done', to_jsonb(value::text), NULL));
             CONTINUE;
-        ELSIF verbs[i] = 'start' THEN
+        ELSIF types[i] = 'start' THEN
             CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i];

@@ -49,13 +49,20 @@ import os, psycopg, vtq.testing
 charge = lambda order: {"parcels": [1, 2]}
 app.migrate()
 with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
-    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn, 3), graph.enqueue(conn)
+    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn), graph.enqueue(conn)
+    late = review.enqueue(conn)
+    vtq.testing.run_jobs(conn, app)
+    conn.execute("UPDATE vtq._step SET due_at = now() WHERE name = 'first day'")
+    conn.execute("SELECT vtq.run_now('default', %s)", [int(late)])
+    vtq.testing.run_jobs(conn, app)
+    review.signal(conn, late, "approved", "late")
     vtq.testing.run_jobs(conn, app)
 """
 
     output = finish(python(url, "-c", code("docs/manual/steps.md") + uses))
 
-    assert "ann ['label 1', 'label 2']" in output and "chain: 12" in output
+    assert "ann ['label 1', 'label 2']" in output and "chain: ['resize(fetch())']" in output
+    assert "Please approve\nreview: late" in output
     assert "graph: publish(resize(fetch()), scan(fetch()))" in output
 
 

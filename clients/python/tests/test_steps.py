@@ -195,7 +195,8 @@ def test_a_failed_child_fails_its_parent_until_both_are_retried(app, db):
 
     parent.enqueue(db)
     drain_until(app, lambda: parent.dead_letters(db))
-    assert errors(db, parent) == [("ChildFailed", 'step "children" cannot continue: of its 1 children, 1 failed')]
+    [(error_class, message)] = errors(db, parent)
+    assert error_class == "ChildFailed" and message.startswith('step "children" cannot continue: of its children in')
     broken.clear()
     assert (parent.retry_dead_letters(db), child.retry_dead_letters(db)) == (1, 1)
     drain_until(app, lambda: seen)

@@ -1,4 +1,4 @@
-// The steps of one delivery. The rules are those of `crates/vtq/src/worker/handler/steps.rs`.
+// The steps of one delivery. `crates/vtq/src/worker/handler/steps.rs` has the same rules.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { inspect } from 'node:util';

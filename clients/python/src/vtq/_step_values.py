@@ -64,7 +64,7 @@ def encode(name: str, codec: Codec | None, value: object) -> str:
         raise InvalidStep(f'the value of step "{name}" cannot be encoded: {error}') from error
     raise InvalidStep(
         f'the value of step "{name}" contains the type {other.__name__}, which plain JSON cannot restore: '
-        "pass returns=, or a function with a return annotation"
+        "pass returns=, or a function with a return annotation. The function has run, and a retry runs it again"
     )
 
 

@@ -1,6 +1,6 @@
 //! `vtq signal`: sends a signal to a job.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use serde_json::json;
 use vtq::steps::SignalOutcome;
 
@@ -20,7 +20,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &SignalArgs) -> a
         ),
     };
     let (name, id) = name::message(message)?;
-    let value = payload::value_or_read(value)?;
+    let value = payload::value_or_read(value).context("the value of the signal is invalid")?;
     let outcome = global.connect().await?.queue(&name)?.signal(id, signal, &value).await?;
     let (is_accepted, words) = match outcome {
         SignalOutcome::Stored => (true, "stored"),

@@ -11,7 +11,7 @@ use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
 use crate::sql::wire::Json;
 
-/// What has become of a signal.
+/// The outcome of sending a signal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -55,7 +55,7 @@ pub enum StepRequest {
 }
 
 impl StepRequest {
-    /// Returns its verb, name and content for `vtq._answer_steps`.
+    /// Returns its type, name and content for `vtq._answer_steps`.
     fn arguments(&self) -> (&'static str, Option<&str>, Option<&str>) {
         match self {
             Self::Load => ("load", None, None),
@@ -120,9 +120,9 @@ pub(crate) async fn answer<C: Caller>(
 ) -> Result<Vec<Option<String>>> {
     let (ids, read_cts): (Vec<_>, Vec<_>) =
         requests.iter().map(|(lease, _)| (lease.id, lease.read_ct)).unzip();
-    let (verbs, names, contents): (Vec<_>, Vec<_>, Vec<_>) =
+    let (types, names, contents): (Vec<_>, Vec<_>, Vec<_>) =
         requests.iter().map(|(_, request)| request.arguments()).collect();
-    let params: Params<'_> = &[&queue.as_str(), &ids, &read_cts, &holder, &verbs, &names, &contents];
+    let params: Params<'_> = &[&queue.as_str(), &ids, &read_cts, &holder, &types, &names, &contents];
     let what = format!("record a step in queue `{queue}`");
     call::value(client, &what, "SELECT vtq._answer_steps($1, $2, $3, $4, $5, $6, $7)", params).await
 }

@@ -222,7 +222,7 @@ async fn failed_child_fails_the_step_and_retries_recover_in_every_order() {
         complete(&s, "kids").await;
         assert_eq!(resume(&s, "q").await["labels"], "failed");
         let error = "SELECT error FROM vtq.steps('q', 1) WHERE name = 'labels'";
-        assert_eq!(s.value::<String>(error).await, "of its 2 children, 1 failed");
+        assert_eq!(s.value::<String>(error).await, "of its children in batch 1, 1 failed");
 
         for action in order {
             if action == CHILD {
