@@ -4,7 +4,8 @@
 --   queue, msg_ids, read_cts, holder   the leases
 --   types    for each lease: load, save or start
 --   names, contents   for each lease: the step, and the JSON text of its value or its children
---   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale
+--   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale. After 1 MiB of loaded
+--            steps, further loads get the empty string, and the worker repeats them
 --   writes   as vtq.step_load, vtq.step_save and vtq.step_start
 --   raises   their errors; the worker then repeats each request alone
 -- Loads and saves do not lock their messages. A message can be moved only after its lease has expired, and its handler may
@@ -32,6 +33,7 @@ DECLARE
     i integer;
     value jsonb;
     steps jsonb;
+    loaded_bytes bigint := 0;
 BEGIN
     queue := vtq._current_name(queue);
     PERFORM vtq._setting(queue);
@@ -51,8 +53,12 @@ BEGIN
             CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i];
+        ELSIF loaded_bytes > 1048576 THEN
+            replies[i] := '';
+            CONTINUE;
         ELSE
             steps := vtq._load_steps(queue, msg_ids[i], lease.run);
+            loaded_bytes := loaded_bytes + pg_column_size(steps);
         END IF;
         -- As text, a value keeps its digits in every JSON parser.
         replies[i] := CASE steps WHEN '{}' THEN steps ELSE (

@@ -319,3 +319,42 @@ def test_a_request_without_a_reply_ends_with_its_attempt(app, url, db, end):
             asyncio.run(worker.arun(signals=False))
         interrupted.result()
     assert ended == [asyncio.CancelledError]
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_a_failed_step_is_neither_hidden_by_a_concurrent_wait_nor_repeats_a_concurrent_step(app, db, is_loaded):
+    charges = []
+
+    async def charge():
+        await asyncio.sleep(0.05)
+        charges.append(1)
+
+    @app.job(max_attempts=2, backoff=AT_ONCE)
+    async def order(ctx: vtq.Context):
+        if is_loaded:
+            await ctx.astep("first", lambda: 0)
+        await asyncio.gather(ctx.astep("mail", lambda: 1 / 0), ctx.astep("charge", charge), ctx.await_for("approved"))
+
+    app.migrate()
+    order.enqueue(db)
+    wait_until(lambda: app.run(once=True) and errors(db, order))
+
+    assert errors(db, order) == [("ZeroDivisionError", "division by zero")] and charges == [1]
+
+
+def test_a_step_can_be_repeated_after_its_transaction_has_rolled_back(app, db, url):
+    @app.job(keep_result=True)
+    def order(ctx: vtq.Context):
+        with psycopg.connect(url, autocommit=True) as conn:
+            for rolls_back in (True, False):
+                with conn.transaction(force_rollback=rolls_back):
+                    value = ctx.step("write", partial(str, rolls_back), conn=conn)
+            with pytest.raises(vtq.InvalidStep, match="used twice"), conn.transaction():
+                ctx.step("write", lambda: "again", conn=conn)
+        return value
+
+    app.migrate()
+    msg_id = order.enqueue(db)
+    app.run(once=True)
+
+    assert rows(db, "SELECT result FROM vtq.results('default', ARRAY[%s::bigint])", int(msg_id)) == [("False",)]

@@ -147,6 +147,11 @@ export class Attempt implements Context {
     return this.#steps?.suspension;
   }
 
+  /** Call it after a failure. The retry would otherwise repeat the checkpoints that are still running. */
+  finishSteps(): Promise<void> | undefined {
+    return this.#steps?.finished();
+  }
+
   get isSuspended(): boolean {
     return this.suspension !== undefined;
   }

@@ -53,6 +53,8 @@ export class Steps {
   /** The checkpoints that were saved in a transaction. The handler may repeat one after a rollback. */
   readonly #inTransaction = new Set<string>();
   readonly #running = new Set<Promise<unknown>>();
+  /** The steps that have failed, and have not been tried again. */
+  readonly #failures = new Map<string, { error: unknown }>();
   #loading: Promise<void> | undefined;
 
   constructor(store: Store) {
@@ -63,13 +65,22 @@ export class Steps {
     if (this.suspension) throw new Suspended(this.suspension.step);
   }
 
+  /** Resolves when no checkpoint is running. */
+  async finished(): Promise<void> {
+    do {
+      await Promise.allSettled(this.#running);
+      // The handler may begin further ones.
+      await new Promise((resolve) => nextTurn(resolve));
+    } while (this.#running.size > 0);
+  }
+
   async #step(name: string, run: () => unknown, options: StepOptions & Typed): Promise<unknown> {
     const { connection, schema } = checkOptions('step', options, ['connection', 'schema']);
     const codec = codecOf(name, schema);
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
     this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const text = await this.#track(this.#checkpoint(name, run, codec, connection));
+    const text = await this.#track(name, this.#checkpoint(name, run, codec, connection));
     return permanently(() => codec.decode(text));
   }
 
@@ -122,7 +133,7 @@ export class Steps {
   async #start(name: string, calls: Iterable<Message>): Promise<void> {
     const messages = [...calls];
     this.#claim(name, this.#used);
-    await this.#track(this.#sendChildren(name, messages));
+    await this.#track(name, this.#sendChildren(name, messages));
   }
 
   async #sendChildren(name: string, messages: Message[]): Promise<void> {
@@ -152,6 +163,7 @@ export class Steps {
   /** Returns the JSON text of a step that is done, or suspends the delivery. */
   async #waitFor(name: string, asked: Suspension['kind'], timeout: number | undefined, among?: string[]): Promise<string> {
     this.#claim(name, asked === 'signal' ? this.#awaited : this.#used);
+    const earlier = [...this.#failures.values()];
     await this.#load();
     const kind = (): Suspension['kind'] => (asked === 'signal' && this.#known.get(name)?.kind === 'children' ? 'children' : asked);
     const stored = this.#stored(name, kind());
@@ -160,11 +172,10 @@ export class Steps {
       const message = `step ${JSON.stringify(name)} cannot continue: ${stored.error ?? stored.state}`;
       throw new (stored.state === 'timed_out' ? StepTimeout : ChildFailed)(message, name);
     }
-    // Concurrent checkpoints are saved first. The extra turn lets the error of one end the handler, instead of being hidden.
-    do {
-      await Promise.allSettled(this.#running);
-      await new Promise((resolve) => nextTurn(resolve));
-    } while (this.#running.size > 0);
+    await this.finished();
+    // A suspension would hide the error of a concurrent step.
+    const failure = [...this.#failures.values()].find((each) => !earlier.includes(each));
+    if (failure && !this.suspension) throw failure.error;
     this.suspension ??= { outcome: 'suspend', step: name, kind: kind(), timeout, among };
     throw new Suspended(this.suspension.step);
   }
@@ -181,8 +192,10 @@ export class Steps {
     names.add(name);
   }
 
-  #track<Value>(work: Promise<Value>): Promise<Value> {
+  #track<Value>(name: string, work: Promise<Value>): Promise<Value> {
     this.#running.add(work);
+    this.#failures.delete(name);
+    work.catch((error: unknown) => this.#failures.set(name, { error }));
     return work.finally(() => this.#running.delete(work));
   }
 
@@ -208,13 +221,10 @@ export class Steps {
   }
 }
 
-/** A handler can begin several steps, and then await one at a time. The end of its delivery must not crash the process. */
+/** A handler can begin several steps, and then await one at a time. The others' errors must not crash the process. */
 function quiet(step: Promise<unknown>): Promise<unknown> {
-  const returned = step.catch((error: unknown) => {
-    if ([Suspended, StepTimeout, ChildFailed].some((type) => error instanceof type)) returned.catch(() => undefined);
-    throw error;
-  });
-  return returned;
+  step.catch(() => undefined);
+  return step;
 }
 
 /** A retry would repeat the step's work, and then fail in the same way. */

@@ -305,3 +305,17 @@ test('requests are rejected when the socket closes', async () => {
   await until(() => lines.includes('result'));
   assert.deepEqual(caught, [reason, reason]);
 });
+
+test('a failed step is neither hidden by a concurrent wait, nor repeats a concurrent step', async () => {
+  let chargeCt = 0;
+  const { finish, errors } = await setUp('failed_sibling', async (ctx) => {
+    const mail = ctx.step('mail', () => Promise.reject(new Error('no mail')));
+    const others = [ctx.step('charge', () => sleep(50).then(() => ++chargeCt)), ctx.wait('approved')];
+    await (ctx.attempt === 1 ? mail : Promise.allSettled(others));
+    await mail;
+  });
+
+  await finish();
+
+  assert.deepEqual([errors.map(({ message }) => message), chargeCt], [['no mail', 'no mail'], 1]);
+});

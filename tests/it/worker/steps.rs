@@ -206,3 +206,61 @@ async fn rejected_step_fails_only_its_own_job() {
     let error = f.text("SELECT error_message FROM vtq.dlq_list('q')").await;
     assert!(error.contains("step \"9\" is not allowed") && error.contains("the limit is 8388608"), "{error}");
 }
+
+#[tokio::test]
+async fn concurrent_wait_does_not_hide_a_failed_step() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        context.step("first", || value(0)).await?;
+        let mail = context.step("mail", || async { Err::<(), _>(Failure::permanent("no mail")) });
+        let (_, approved) = tokio::join!(mail, context.wait::<()>("approved", DAY));
+        approved
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    send(&f, &()).await;
+
+    until("the job is dead", async || f.dead().await == 1).await;
+    assert_eq!(f.text("SELECT error_message FROM vtq.dlq_list('q')").await, "no mail");
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_steps_are_loaded_in_several_statements() {
+    let f = fixture().await;
+    f.send_all(0..8).await;
+    let save = "SELECT vtq.step_save('q', msg_id, read_ct, 'big', to_jsonb(repeat('x', 1100000))), vtq.release('q', ARRAY[msg_id], ARRAY[read_ct])
+        FROM vtq.read('q', qty => 8)";
+    f.client.batch_execute(save).await.unwrap();
+    let handler = typed(|_: i64, context: Context| async move {
+        context.step("big", || async { Err::<String, _>(Failure::permanent("it is saved")) }).await.map(drop)
+    });
+
+    let worker = f.start_with(handler, 8, |builder| builder);
+
+    until("all jobs have ended", async || f.live().await == 0).await;
+    assert_eq!(worker.stop().await.done, 8);
+}
+
+#[tokio::test]
+async fn save_is_repeated_after_its_connection_is_lost() {
+    let f = fixture().await;
+    // A sequence is not rolled back, so only the first save ends its session.
+    let cut = "CREATE SEQUENCE saves;
+        CREATE FUNCTION cut() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1) WHERE nextval('public.saves') = 1;
+            RETURN NEW;
+        END $$;
+        CREATE TRIGGER cut BEFORE INSERT ON vtq._step FOR EACH ROW EXECUTE FUNCTION cut()";
+    f.client.batch_execute(cut).await.unwrap();
+    let handler = typed(|(): (), context: Context| async move {
+        context.set_result(&context.step("charge", || value(context.lease().read_ct)).await?);
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &()).await).await, json!(1));
+
+    assert_eq!(f.number("SELECT last_value FROM saves").await, 2);
+    worker.stop().await;
+}

@@ -1,7 +1,9 @@
 """One attempt of a job, from its payload to its result frame and its hooks. Workers and `run_jobs` share this code."""
 
 import json
+from asyncio import CancelledError
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from . import _hooks, _outcome
@@ -36,6 +38,9 @@ async def arun(
         is_decoding = False
         return _done(ctx, await middleware.acall(job, ctx, payload, run_in_thread))
     except BaseException as error:  # noqa: BLE001
+        if steps := vars(ctx).get("_steps"):
+            with suppress(CancelledError):
+                await steps.finish()
         return _suspended(ctx) or failed(ctx, error, is_decoding=is_decoding)
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _SAVE = """
-SELECT CASE s.outcome WHEN 'saved' THEN s.stored::text ELSE '' END
+SELECT CASE s.outcome WHEN 'saved' THEN s.stored::text ELSE s.outcome END
 FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct integer, holder integer, name text, value text),
     vtq.step_save(a.queue, a.msg_id, a.read_ct, a.name, a.value::jsonb, a.holder) AS s
 """
@@ -67,6 +67,9 @@ class Steps:
         self._loading = threading.Lock()
         self._used: set[tuple[str, bool]] = set()
         self._running: set[str] = set()
+        self._failures: dict[str, Exception] = {}
+        self._in_transaction: set[str] = set()
+        """The checkpoints that were saved in a transaction. The handler may repeat one after a rollback."""
         self._result_codecs: dict[str, list[Codec]] = {}
 
     async def checkpoint(self, blocks: bool, name: str, fn: Callable[[], Any], returns: Any, conn: Connection) -> Any:
@@ -74,15 +77,19 @@ class Steps:
             _drivers.sync_driver(conn) if blocks else _drivers.async_driver(conn)
             if _drivers.is_pool(conn):
                 raise TypeError("a step needs the connection that has the transaction, not a pool or an engine")
+            if name in self._in_transaction:
+                self._used.discard((name, False))
+                self._known.pop(name, None)
         self._claim(blocks, name)
         try:
             codec = _step_values.of_function(name, fn) if returns is None else _step_values.of_type(name, returns)
             if await self._stored(blocks, name, "checkpoint") is None:
                 text = _step_values.encode(name, codec, await self._call(blocks, name, fn))
                 await self._save(blocks, name, text, conn)
-        except BaseException:
+        except BaseException as error:
             # The handler may try the step again.
             self._used.discard((name, False))
+            await self._note_failure(blocks, name, error)
             raise
         finally:
             self._running.discard(name)
@@ -96,6 +103,9 @@ class Steps:
             if await self._stored(blocks, name, "children") is None:
                 children = quote(f"[{','.join(map(_send.describe, messages))}]")
                 await self._ask(blocks, f'"type":"start","name":{quote(name)},"children":{children}')
+        except Exception as error:
+            await self._note_failure(blocks, name, error)
+            raise
         finally:
             self._running.discard(name)
 
@@ -105,6 +115,7 @@ class Steps:
         if kind == "any" and (isinstance(among, str) or not (among := list(map(_checked, among))) or name in among):
             raise InvalidStep(f'step "{name}" needs a list with the names of other steps, not {among!r}')
         self._claim(blocks, name, is_wait=kind == "signal", runs=False)
+        earlier = list(self._failures.values())
         codec = None if returns is None else _step_values.of_type(name, returns)
         await self._load(blocks)
         if kind == "signal" and self._known.get(name, {}).get("kind") == "children":
@@ -114,13 +125,25 @@ class Steps:
             # A duration until a fixed time is negative once the step has ended, so it is checked only here.
             label = "duration" if kind == "sleep" else "timeout"
             seconds = None if timeout is None and kind != "sleep" else _options.seconds(label, timeout)
-            return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
+            suspension = {"step": name, "kind": kind, "timeout": seconds, "among": among}
+            return await self._suspend(blocks, suspension, earlier)
         if step["state"] != "done":
             error = StepTimeout if step["state"] == "timed_out" else ChildFailed
             raise error(f'step "{name}" cannot continue: {step["error"] or step["state"]}', name)
         if codec is None and name in self._result_codecs:
             return _step_values.decode_results(name, self._result_codecs[name], step["value"])
         return _step_values.decode(name, codec, step["value"])
+
+    async def finish(self) -> None:
+        """Lets concurrent checkpoints finish after the handler has failed. Otherwise the retry would repeat them."""
+        await self._until(False, lambda: not self._running or self._ctx.cancelled)
+
+    async def _note_failure(self, blocks: bool, name: str, error: BaseException) -> None:
+        if isinstance(error, Exception):
+            if not blocks:
+                # A wait that was created together with this step must begin first, to count as concurrent.
+                await asyncio.sleep(0)
+            self._failures[name] = error
 
     def _claim(self, blocks: bool, name: str, *, is_wait: bool = False, runs: bool = True) -> None:
         """Reserves a name for this delivery. A wait may share the name of the children that it waits for."""
@@ -140,6 +163,7 @@ class Steps:
             self._used.add(key)
             if runs:
                 self._running.add(name)
+                self._failures.pop(name, None)
 
     async def _call(self, blocks: bool, name: str, fn: Callable[[], Any]) -> Any:
         token = _enclosing.set((self, name))
@@ -163,20 +187,27 @@ class Steps:
                 # SQLAlchemy's own message quotes the value.
                 raise InvalidStep(str(getattr(error, "orig", error)).partition("\n")[0]) from None
             raise
-        if not stored:
+        if stored == "duplicate" and name in self._in_transaction:
+            raise InvalidStep(f'step "{name}" is used twice: in a loop, add an index to the name')
+        if stored in ("duplicate", "stale"):
             raise LeaseLost(f'cannot save step "{name}": this attempt no longer has its lease, or another has saved it')
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
+        self._in_transaction.add(name)
 
-    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
+    async def _suspend(self, blocks: bool, suspension: Frame, earlier: list[Exception]) -> None:
         if not blocks:
             # Tasks that were created together with this one can begin their steps.
             await asyncio.sleep(0)
-        await self._until(blocks, lambda: self._try_suspend(suspension))
+        await self._until(blocks, lambda: self._try_suspend(suspension, earlier))
         self._ctx._raise_if_suspended()
 
-    def _try_suspend(self, suspension: Frame) -> bool:
+    def _try_suspend(self, suspension: Frame, earlier: list[Exception]) -> bool:
         with self._lock:
             if not self._running and self._ctx._suspension is None:
+                # A suspension would hide the error of a concurrent step.
+                for error in list(self._failures.values()):
+                    if not any(error is known for known in earlier):
+                        raise error
                 self._ctx._suspension = suspension
             return self._ctx._suspension is not None
 

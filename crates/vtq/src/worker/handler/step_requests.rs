@@ -45,6 +45,16 @@ impl StepRequests {
         if matches!(*request, StepRequest::Start { .. }) || request.bytes() > MAX_BYTES {
             return target.send_alone(lease, &request).await;
         }
+        loop {
+            match self.send_grouped(target, lease, request.clone()).await {
+                // The other replies of its group were too large.
+                Ok(Some(steps)) if steps.is_empty() => {}
+                reply => return reply,
+            }
+        }
+    }
+
+    async fn send_grouped(&self, target: &Target, lease: Lease, request: Arc<StepRequest>) -> Reply {
         let (reply, replied) = oneshot::channel();
         let pending = Pending { lease, request, reply };
         match lock(&self.0).entry(target.queue.clone()) {

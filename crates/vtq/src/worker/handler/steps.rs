@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -133,11 +133,7 @@ impl Context {
 
     /// Sends children, given as the JSON text of their descriptions, unless an earlier delivery has.
     pub(crate) async fn start_children(&self, name: &str, children: String) -> Result<(), Failure> {
-        let _running = self.begin(name, false)?;
-        if self.stored(name, "children").await?.is_none() {
-            self.ask(StepRequest::Start { name: name.to_owned(), children }).await?;
-        }
-        Ok(())
+        self.add(name, "children", self.ask(StepRequest::Start { name: name.to_owned(), children })).await
     }
 
     /// Returns the value of a checkpoint. If there is none, `save` must add it.
@@ -146,16 +142,30 @@ impl Context {
         name: &str,
         save: impl Future<Output = Result<(), Failure>>,
     ) -> Result<T, Failure> {
-        let _running = self.begin(name, false)?;
-        if self.stored(name, "checkpoint").await?.is_none() {
-            let saved = ENCLOSING.scope(name.to_owned(), save).await;
-            // The handler may try the step again.
-            if saved.is_err() {
-                self.steps(|steps| steps.used.remove(&(name.to_owned(), false)));
-            }
-            saved?;
-        }
+        self.add(name, "checkpoint", ENCLOSING.scope(name.to_owned(), save)).await?;
         decode(name, &self.steps(|steps| steps.known[name].value.clone()))
+    }
+
+    /// Awaits `save`, unless an earlier delivery has added the step.
+    async fn add(
+        &self,
+        name: &str,
+        kind: &str,
+        save: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let _running = self.begin(name, false)?;
+        self.steps(|steps| steps.failures.remove(name));
+        let saved = if self.stored(name, kind).await?.is_none() { save.await } else { Ok(()) };
+        if let Err(failure) = &saved {
+            // A wait that is polled together with this step must begin first, to count as concurrent.
+            tokio::task::yield_now().await;
+            self.steps(|steps| {
+                // The handler may try the step again.
+                steps.used.remove(&(name.to_owned(), false));
+                steps.failures.insert(name.to_owned(), (Instant::now(), failure.clone()));
+            });
+        }
+        saved
     }
 
     async fn wait_for<T: DeserializeOwned>(
@@ -166,6 +176,7 @@ impl Context {
         among: Option<Vec<String>>,
     ) -> Result<T, Failure> {
         drop(self.begin(name, kind == "signal")?);
+        let began_at = Instant::now();
         self.load().await?;
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
@@ -186,6 +197,11 @@ impl Context {
         // The handler drops its concurrent steps when it returns, so they get the time to be saved.
         tokio::task::yield_now().await;
         let _ = self.steps(|steps| steps.running.subscribe()).wait_for(|count| *count == 0).await;
+        // A suspension would hide the error of a concurrent step.
+        let concurrent = self.steps(|steps| steps.failures.values().find(|(at, _)| *at > began_at).cloned());
+        if let Some((_, failure)) = concurrent {
+            return Err(failure);
+        }
         let timeout = Some(timeout.as_secs_f64());
         self.suspend(Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among });
         Err(suspended())
@@ -264,7 +280,7 @@ impl Context {
         loop {
             match run.step_requests.send(&target, self.lease, request.clone()).await {
                 Ok(steps) => return steps.ok_or_else(StepRefusal::lease_lost),
-                Err(error) if error.is_retryable() && !error.is_closed() && self.cancelled().is_none() => {
+                Err(error) if error.is_retryable() && self.cancelled().is_none() => {
                     tokio::time::sleep(RETRY_INTERVAL.mul_f64(rand::random_range(0.5..1.0))).await;
                 }
                 Err(error) => return Err(StepRefusal::of(&error)),
