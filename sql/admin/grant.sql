@@ -166,7 +166,7 @@ BEGIN
         ('{work}', '_' || queue || '_front', '{USAGE,UPDATE}'),
         ('{work}', '_worker', '{SELECT,INSERT,UPDATE,DELETE}'),
         ('{work}', '_sleeper', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work,operate,send_unique}', '_rate', '{SELECT,INSERT,UPDATE}'),
+        ('{work,operate,send_unique,signal}', '_rate', '{SELECT,INSERT,UPDATE}'),
         ('{work}', '_low_water', '{SELECT,INSERT,DELETE}'),
         ('{operate}', '_low_water', '{SELECT,INSERT}'),
         ('{read}', '_low_water', '{SELECT}'),
