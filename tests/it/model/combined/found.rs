@@ -19,6 +19,7 @@ async fn run(steps: &[Step]) {
         has_results: false,
         has_pgmq: false,
         has_steps: true,
+        commits_per_check: 1,
     };
     let start = [send(Queue::Main, 1), call(Call::Read { reader: Reader::Client, qty: 1 })];
     if let Err(violation) = replay(&mut Database::start().await, &setup, &[&start, steps].concat()).await {

@@ -23,6 +23,10 @@ pub(super) const FIRST_ADMIN_SEED: u64 = 1 << 41;
 /// The first seed whose jobs have steps. It has all earlier steps too.
 pub(super) const FIRST_STEP_SEED: u64 = 1 << 42;
 
+/// From this seed, which only long runs reach, seven of eight histories omit what takes most of the time: they neither drop nor rename
+/// queues, and check the stored state after every tenth commit. The rules still check each call.
+const FIRST_QUICK_SEED: u64 = FIRST_STEP_SEED + 10_000;
+
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
 
@@ -161,6 +165,8 @@ pub(super) struct Setup {
     pub(super) has_pgmq: bool,
     /// Whether jobs have steps. Single acks then pass a result too.
     pub(super) has_steps: bool,
+    /// Applies only with steps.
+    pub(super) commits_per_check: usize,
 }
 
 pub(super) struct Generator {
@@ -181,6 +187,7 @@ impl Generator {
         let mut rng = StdRng::seed_from_u64(seed);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
+        let is_quick = seed >= FIRST_QUICK_SEED && !seed.is_multiple_of(8);
         // Changing this recreates the queues, so neighboring seeds agree.
         let has_pgmq = !administers || seed % 24 < 16;
         let mut features = Vec::new();
@@ -204,7 +211,8 @@ impl Generator {
             }
         }
         for (kind, weight, probability) in ADMIN_KINDS {
-            let is_possible = kind != if has_pgmq { Kind::RenameQueue } else { Kind::PurgeQueue };
+            let is_possible = kind != if has_pgmq { Kind::RenameQueue } else { Kind::PurgeQueue }
+                && !(is_quick && matches!(kind, Kind::DropQueue | Kind::RenameQueue));
             if administers && is_possible && rng.random_bool(probability * if has_steps { 0.6 } else { 1.0 })
             {
                 kinds.push((kind, weight));
@@ -241,6 +249,7 @@ impl Generator {
             has_results: administers && rng.random_bool(0.3),
             has_pgmq,
             has_steps,
+            commits_per_check: if is_quick { 10 } else { 1 },
         };
         (
             Self {

@@ -165,8 +165,9 @@ impl<'a> History<'a> {
         self.is_checked = !self.transactions.is_queue_locked();
         // They take most of the time, so histories with steps check only after a commit that may have changed something.
         let counts = (self.write_ct, self.transactions.commit_ct);
-        self.is_checked &=
-            !self.setup.has_steps || counts.0 != self.checked_counts.0 && counts.1 != self.checked_counts.1;
+        self.is_checked &= !self.setup.has_steps
+            || counts.0 != self.checked_counts.0
+                && counts.1 >= self.checked_counts.1 + self.setup.commits_per_check;
         if !self.transactions.is_queue_locked() && self.observed_names != self.transactions.committed.names()
         {
             self.observed_names = self.transactions.committed.names();
