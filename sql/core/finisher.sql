@@ -230,7 +230,7 @@ BEGIN
         RETURN false;
     END IF;
     locked_queues := vtq._lock_batch_queues(batch_id);
-    IF NOT vtq._sees_all() THEN
+    IF NOT vtq._sees_all() OR NOT vtq._may_end_children(batch_id) THEN
         RETURN false;
     END IF;
     FOREACH name IN ARRAY locked_queues LOOP

@@ -212,11 +212,31 @@ BEGIN
 END;
 $$;
 
+-- vtq._may_end_children: whether the current role may resume the parent of a batch, if it has one.
+-- Otherwise the finisher leaves the batch to the parent's workers.
+CREATE OR REPLACE FUNCTION vtq._may_end_children(batch_id bigint)
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN true;
+    END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM vtq._readable_step AS s CROSS JOIN unnest('{"",_dlq}'::text[]) AS t (suffix)
+        WHERE s.batch_id = _may_end_children.batch_id AND s.place = 0 AND s.value IS NULL
+            AND NOT has_table_privilege(to_regclass(format('vtq.%I', s.queue || t.suffix)), 'UPDATE')
+    );
+END;
+$$;
+
 -- vtq._end_children: ends the step that waits for a batch without queued members, if there is one.
 --   dead_ct, dropped_ct   the members that have not succeeded
 --   writes   vtq._step; the parent's queue
 --   index    _step_children
---   raises   42501 if the caller may not resume the parent
 -- The results are also stored in a step that has already timed out or failed, for vtq._reopen_step.
 CREATE OR REPLACE FUNCTION vtq._end_children(batch_id bigint, dead_ct bigint, dropped_ct bigint)
 RETURNS void

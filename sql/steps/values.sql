@@ -124,7 +124,7 @@ COMMENT ON FUNCTION vtq.step_save(text, bigint, integer, text, jsonb, integer)
 -- vtq._lock_for_step: checks a lease, and keeps the message from being moved until the transaction ends.
 --   returns  its vtq._step_run; null if the lease is stale
 --   raises   VT001, 22023
--- This lock does not conflict with vtq.extend.
+-- This lock does not conflict with vtq.extend. After a wait it can return an old version of the row, so the lease is checked again.
 CREATE OR REPLACE FUNCTION vtq._lock_for_step(queue text, msg_id bigint, read_ct integer, holder integer)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -133,12 +133,14 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 DECLARE
+    leased CONSTANT text := 'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3)';
     run bigint;
 BEGIN
     PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
-    EXECUTE format(
-        'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3) FOR KEY SHARE', queue
-    ) INTO run USING msg_id, read_ct, holder;
+    EXECUTE format(leased || ' FOR KEY SHARE', queue) INTO run USING msg_id, read_ct, holder;
+    IF run IS NOT NULL THEN
+        EXECUTE format(leased, queue) INTO run USING msg_id, read_ct, holder;
+    END IF;
     RETURN run;
 END;
 $$;

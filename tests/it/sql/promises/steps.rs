@@ -84,6 +84,17 @@ async fn first_write_wins_and_needs_the_lease() {
 }
 
 #[tokio::test]
+async fn save_that_waits_for_a_redelivery_is_stale() {
+    let s = running("").await;
+    s.run("BEGIN; SELECT vtq.fail('q', 1, 1, 'busy', '0')").await;
+    let save = spawn_blocked(&s, "SELECT outcome FROM vtq.step_save('q', 1, 1, 'ship')").await;
+
+    s.run("SELECT vtq.read('q'); COMMIT").await;
+
+    assert_eq!(save.await.unwrap(), json!([{"outcome": "stale"}]));
+}
+
+#[tokio::test]
 async fn early_signal_is_stored_and_keeps_its_first_value() {
     let s = Session::with_queue("{}").await;
     assert_eq!(signal(&s, "approved").await, "unknown");
@@ -480,6 +491,26 @@ async fn roles_reach_only_the_steps_of_their_queues() {
     for role in [hook, child, worker] {
         role.drop(&s).await;
     }
+}
+
+#[tokio::test]
+async fn sender_that_may_not_resume_a_dead_parent_leaves_its_batch_to_others() {
+    let s = parent().await;
+    let sender = Role::create(&s, "sender").await;
+    let grants = "unnest('{q,kids}'::text[]) AS queue, unnest('{send_unique,batch}'::text[]) AS purpose";
+    s.run(&format!("SELECT vtq.grant(queue, '{}', purpose) FROM {grants}", sender.name())).await;
+    s.run("SELECT vtq.ack_one('kids', msg_id, read_ct) FROM vtq.read('kids', qty => 2)").await;
+    s.run("INSERT INTO vtq.q_dlq (msg_id, dead_lettered_at, enqueued_at, read_ct, refunded_ct, priority, headers, message)
+        SELECT msg_id, now(), enqueued_at, 1, 1, 0, '{}', message FROM vtq.q; DELETE FROM vtq.q").await;
+
+    s.run(&format!("SET SESSION AUTHORIZATION {}; SELECT vtq.batch_finish()", sender.name())).await;
+
+    sender.drop(&s).await;
+    assert_eq!(
+        s.row("SELECT state, error FROM vtq.batch_status(1)").await,
+        json!({"state": "sealed", "error": null})
+    );
+    assert_eq!(s.values::<i64>("SELECT vtq.batch_finish()").await, [1]);
 }
 
 #[tokio::test]
