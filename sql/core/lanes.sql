@@ -83,8 +83,8 @@ $$;
 --   returned  messages that have just entered the queue
 --   writes    vtq.<queue>
 --   index     _<queue>_lanes
--- A head that has not used an attempt becomes an arrival again. Any other head stays first, and its position is lowered
--- to say so. A locked head is skipped; the admission lowers its position.
+-- A head that has not used an attempt, and is not stopping, becomes an arrival again. Any other head stays first, and its position is
+-- lowered to say so. A locked head is skipped; the admission lowers its position.
 -- A head is rewritten even if it is not overtaken. A REPEATABLE READ transaction that ends it cannot see the returned
 -- messages, and now fails with 40001 instead of promoting a later one.
 CREATE OR REPLACE FUNCTION vtq._yield_heads(queue text, returned vtq._message[])
@@ -107,7 +107,7 @@ BEGIN
                 ORDER BY n.lane, n.lane_place, n.msg_id
             ) AS r
             CROSS JOIN LATERAL (
-                SELECT m.msg_id, vtq._attempt(m) = 0 AS is_untried,
+                SELECT m.msg_id, vtq._attempt(m) = 0 AND NOT vtq._is_interrupted(m) AS is_untried,
                     (r.lane_place, r.msg_id) < (vtq._lane_position(m), m.msg_id) AS is_overtaken
                 FROM vtq.%1$I AS m
                 WHERE vtq._is_head(m) AND m.msg_id = (

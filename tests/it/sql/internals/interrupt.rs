@@ -134,3 +134,16 @@ async fn completed_message_names_its_worker_after_that_has_stopped() {
         assert!(facts["worker"] == "host:7:ab" && facts["started_at"].is_string(), "{facts}");
     }
 }
+
+#[tokio::test]
+async fn interrupted_head_keeps_its_group_when_an_earlier_message_is_restored() {
+    let s = Session::with_queue("{}").await;
+    s.run(&format!("{WORKER}; SELECT vtq.send('q', '1', group_key => 'g'), vtq.cancel_all('q', '{{}}')"))
+        .await;
+    s.run(&format!("SELECT vtq.send('q', '2', group_key => 'g'); {CLAIM}")).await;
+    assert!(interrupt(&s, "2").await);
+
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
+
+    assert_eq!((s.count("vtq.q").await, s.read(9).await), (2, vec![]));
+}
