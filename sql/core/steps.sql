@@ -188,7 +188,15 @@ BEGIN
         RETURN;
     END IF;
     msg_ids := ARRAY(SELECT DISTINCT s.msg_id FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.parked_ct IS NOT NULL);
-    PERFORM vtq._run_now(queue, msg_ids) WHERE msg_ids <> '{}';
+    IF msg_ids = '{}' THEN
+        RETURN;
+    END IF;
+    -- An undo restores the key that a later suspension dropped. With it, a newer copy could supersede a job that is half done.
+    EXECUTE format(
+        'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false'
+        ' WHERE m.msg_id = ANY ($1) AND m.unique_until = ''started''', queue
+    ) USING msg_ids;
+    PERFORM vtq._run_now(queue, msg_ids);
 END;
 $$;
 

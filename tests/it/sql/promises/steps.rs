@@ -350,6 +350,21 @@ async fn send_does_not_supersede_a_suspended_job() {
 }
 
 #[tokio::test]
+async fn undo_does_not_restore_a_key_that_a_suspension_dropped() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.create_queue('other'), vtq.send('q', '1', unique_key => 'k', unique_until => 'started')",
+    )
+    .await;
+    s.run("SELECT vtq.move_all('q', 'other', '{}')").await;
+    s.run("SELECT vtq.suspend('other', msg_id, read_ct, 'approved') FROM vtq.read('other', '1 min')").await;
+
+    s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
+
+    assert_eq!((s.count("vtq.q").await, s.count("vtq.q WHERE unique_key IS NULL").await), (1, 1));
+}
+
+#[tokio::test]
 async fn wait_is_shortened_to_the_deadline() {
     for key in ["", ", group_key => 'k'", ", exclusive_key => 'k'"] {
         let s = waiting(&format!(", expires_at => now() + '1 hour'{key}")).await;

@@ -232,9 +232,14 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// A job that has been suspended is due when it is moved or restored.
+    /// A job that has been suspended is due when it is moved or restored, and has no key that a read would release.
     pub(super) fn resume_if_suspended(&mut self, id: Id) {
         if self.after.steps_of_all_runs(self.after.messages[&id].job).any(|(_, step)| step.was_awaited) {
+            let resumed = self.message_mut(id);
+            if resumed.frees_key_at_start {
+                (resumed.key, resumed.frees_key_at_start, resumed.reserves_key) = (None, false, false);
+                resumed.observed.holds_key = false;
+            }
             self.make_due(id);
         }
     }
