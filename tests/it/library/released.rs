@@ -4,7 +4,7 @@ use tokio_postgres::Client;
 use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
-use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMATS, restore};
+use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMATS, restore};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
 /// row. `archive_until` is omitted, because a migration creates the partitions of the next days.
@@ -100,6 +100,32 @@ async fn data_of_format_3_is_usable() {
     assert_eq!(values(&client, "SELECT queue FROM vtq.publish('photo.new', '1')").await, ["albums"]);
     assert_eq!(values(&client, "SELECT name FROM vtq.tokens()").await, ["hooks"]);
     assert_eq!(values(&client, "SELECT started_by FROM vtq.redrive_status('billing')").await, ["ops"]);
+}
+
+#[tokio::test]
+async fn data_of_format_4_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_4).await;
+
+    let resume = r#"SELECT vtq.ack_with_result('labels', msg_id, read_ct, '"second"') FROM vtq.read('labels');
+        SELECT vtq.batch_finish(), vtq.signal('shipments', 2, 'no'), vtq.redrive('shipments', 3)"#;
+    client.batch_execute(resume).await.unwrap();
+
+    let steps = "SELECT concat_ws(' ', q, r.msg_id, s.key, s.value -> 'value')
+        FROM unnest('{shipments,quotes}'::text[]) AS q, vtq.read(q, qty => 9) AS r, jsonb_each(vtq.step_load(q, r.msg_id, r.read_ct)) AS s
+        WHERE s.value ->> 'state' = 'done'";
+    let mut steps = values(&client, steps).await;
+    steps.sort();
+    assert_eq!(
+        steps,
+        [
+            r#"quotes 1 answer "no""#,
+            "quotes 1 no null",
+            r#"shipments 1 approved {"by": "Zoë"}"#,
+            r#"shipments 1 charge {"cents": 12345678901234567890}"#,
+            r#"shipments 1 labels ["first", "second"]"#,
+            r#"shipments 3 charge "new""#,
+        ]
+    );
 }
 
 #[tokio::test]
