@@ -70,9 +70,9 @@ class _FakeSteps(Steps):
     async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": text}
 
-    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
+    async def _suspend(self, blocks: bool, suspension: Frame, earlier: list[Exception]) -> None:
         if suspension["kind"] != "sleep":
-            await super()._suspend(blocks, suspension)
+            await super()._suspend(blocks, suspension, earlier)
 
     async def _ask(self, blocks: bool, request: str) -> None:
         raise RuntimeError(
