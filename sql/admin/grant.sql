@@ -172,9 +172,11 @@ BEGIN
         ('{read}', '_low_water', '{SELECT}'),
         ('{work,operate}', '_taken', '{SELECT,INSERT,UPDATE}'),
         ('{send_unique,work,operate,read}', '_readable_result', '{SELECT}'),
-        ('{send_unique,work,operate}', '_writable_result', '{SELECT,INSERT,UPDATE,DELETE}'),
+        ('{send_unique,work,operate}', '_writable_result', '{SELECT,UPDATE,DELETE}'),
+        ('{send_unique,work,operate}', '_insertable_result', '{INSERT}'),
         ('{send_unique,work,operate,read,batch,signal}', '_readable_step', '{SELECT}'),
-        ('{send_unique,work,operate,signal}', '_writable_step', '{SELECT,INSERT,UPDATE,DELETE}'),
+        ('{send_unique,work,operate,signal}', '_writable_step', '{SELECT,UPDATE,DELETE}'),
+        ('{send_unique,work,operate,signal}', '_insertable_step', '{INSERT}'),
         -- A signal locks its message, and makes it due.
         ('{signal}', queue, '{SELECT,UPDATE}'),
         ('{signal}', queue || '_dlq', '{SELECT,UPDATE}'),

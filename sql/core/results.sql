@@ -38,7 +38,7 @@ BEGIN
         SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = $1
     $sql$, queue) INTO is_queued USING msg_id;
     IF is_queued THEN
-        INSERT INTO vtq._writable_result (queue, msg_id, keep, expires_at) VALUES (queue, msg_id, kept, clock_timestamp() + kept)
+        INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at) VALUES (queue, msg_id, kept, clock_timestamp() + kept)
         ON CONFLICT DO NOTHING;
         IF NOT FOUND THEN
             UPDATE vtq._writable_result AS r SET keep = kept, expires_at = clock_timestamp() + kept
@@ -301,6 +301,7 @@ DECLARE
         ELSE new_state
     END;
     causes jsonb;
+    locked_ct integer;
     watched_ids bigint[];
 BEGIN
     IF reason = 'postponed' THEN
@@ -315,14 +316,18 @@ BEGIN
             WHERE d.msg_id = ANY ($1)
         $sql$, queue || '_dlq') INTO causes USING msg_ids;
     END IF;
+    PERFORM FROM vtq._writable_result AS r WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) ORDER BY r.msg_id FOR NO KEY UPDATE;
+    GET DIAGNOSTICS locked_ct = ROW_COUNT;
+    IF locked_ct < cardinality(msg_ids) THEN
+        INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
+        SELECT _end_results.queue, u.msg_id, vtq._default_keep(), at + vtq._default_keep() FROM unnest(msg_ids) AS u (msg_id) ORDER BY u.msg_id
+        ON CONFLICT DO NOTHING;
+    END IF;
     WITH ended AS (
-        INSERT INTO vtq._writable_result AS r (queue, msg_id, keep, expires_at, ended_at, state, error)
-        SELECT _end_results.queue, i.msg_id, vtq._default_keep(), at + vtq._default_keep(), at,
-            CASE WHEN causes ? i.msg_id::text THEN 'dead' ELSE new_state END, coalesce(causes ->> i.msg_id::text, sentence)
-        FROM (SELECT DISTINCT u.msg_id FROM unnest(msg_ids) AS u (msg_id) ORDER BY u.msg_id) AS i
-        ON CONFLICT (queue, msg_id) DO UPDATE
-        SET expires_at = at + r.keep, ended_at = at, state = excluded.state, error = excluded.error, result = NULL
-        WHERE (r.state = 'dead' AND excluded.state = 'purged') IS NOT TRUE
+        UPDATE vtq._writable_result AS r
+        SET expires_at = at + r.keep, ended_at = at, result = NULL,
+            state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence)
+        WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
         RETURNING r.msg_id, r.watched_until
     )
     SELECT array_agg(e.msg_id) INTO watched_ids FROM ended AS e WHERE e.watched_until > at;
@@ -363,7 +368,7 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 BEGIN
-    INSERT INTO vtq._writable_result (queue, msg_id, keep, expires_at)
+    INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
     SELECT _move_requests.queue, i.new_id, k.keep, clock_timestamp() + k.keep
     FROM unnest(old_ids, new_ids) AS i (old_id, new_id)
     CROSS JOIN LATERAL coalesce(

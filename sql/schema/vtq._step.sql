@@ -51,6 +51,21 @@ SELECT s.* FROM vtq._step AS s
 WHERE pg_catalog.has_table_privilege(pg_catalog.to_regclass('vtq.' || pg_catalog.quote_ident(s.queue))::oid, 'UPDATE, DELETE')
 WITH CHECK OPTION;
 
+-- vtq._insertable_step: adds steps. No role has both INSERT and UPDATE on one view, because ON CONFLICT DO UPDATE ignores
+-- the view's condition for the existing row. It would expose the rows of other queues.
+CREATE OR REPLACE VIEW vtq._insertable_step WITH (security_barrier) AS
+SELECT s.* FROM vtq._step AS s
+WHERE pg_catalog.has_table_privilege(pg_catalog.to_regclass('vtq.' || pg_catalog.quote_ident(s.queue))::oid, 'UPDATE, DELETE')
+WITH CHECK OPTION;
+
+-- vtq._insertable_result: adds results, for the same reason.
+CREATE OR REPLACE VIEW vtq._insertable_result WITH (security_barrier) AS
+SELECT r.* FROM vtq._result AS r
+WHERE pg_catalog.has_table_privilege(pg_catalog.to_regclass('vtq.' || pg_catalog.quote_ident(r.queue))::oid, 'UPDATE, DELETE')
+WITH CHECK OPTION;
+
+COMMENT ON VIEW vtq._insertable_step IS 'Adds steps to the queues whose messages the current role may update or delete.';
+COMMENT ON VIEW vtq._insertable_result IS 'Adds results to the queues whose messages the current role may update or delete.';
 COMMENT ON VIEW vtq._readable_step IS 'The steps of the queues whose messages the current role may read.';
 COMMENT ON VIEW vtq._writable_step IS 'The steps of the queues whose messages the current role may update or delete.';
 
@@ -66,7 +81,11 @@ BEGIN
         CROSS JOIN LATERAL aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) AS a
         WHERE c.oid = 'vtq._queue'::regclass AND a.privilege_type = 'SELECT'
     LOOP
-        EXECUTE format('GRANT SELECT ON vtq._readable_step TO %1$s; GRANT SELECT, INSERT, UPDATE, DELETE ON vtq._writable_step TO %1$s', role);
+        EXECUTE format('GRANT SELECT ON vtq._readable_step TO %1$s; GRANT SELECT, UPDATE, DELETE ON vtq._writable_step TO %1$s', role);
+        EXECUTE format('GRANT INSERT ON vtq._insertable_step, vtq._insertable_result TO %s', role);
+        IF role <> quote_ident(owner_name) THEN
+            EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);
+        END IF;
     END LOOP;
     FOR role IN
         SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
@@ -81,6 +100,7 @@ BEGIN
             'ALTER TABLE vtq._step OWNER TO %1$I; ALTER VIEW vtq._readable_step OWNER TO %1$I; ALTER VIEW vtq._writable_step OWNER TO %1$I',
             owner_name
         );
+        EXECUTE format('ALTER VIEW vtq._insertable_step OWNER TO %1$I; ALTER VIEW vtq._insertable_result OWNER TO %1$I', owner_name);
     END IF;
 END;
 $$;

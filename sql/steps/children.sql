@@ -41,7 +41,7 @@ BEGIN
         IF vtq._check_step(queue, msg_id, run, name, 'children', 0) IS NOT NULL THEN
             RETURN 'duplicate';
         END IF;
-        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, run, name, 'children', 'open')
+        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, run, name, 'children', 'open')
         ON CONFLICT DO NOTHING;
         EXIT WHEN FOUND;
     END LOOP;
@@ -64,7 +64,7 @@ BEGIN
     -- An earlier message may have had the same ID.
     DELETE FROM vtq._writable_step AS s WHERE s.queue = ANY (ARRAY(SELECT DISTINCT unnest(queues))) AND s.msg_id = ANY (ids) AND s.run = 0
         AND (s.queue, s.msg_id) IN (SELECT * FROM unnest(queues, ids));
-    INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, batch_id, place)
+    INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, batch_id, place)
     SELECT c.queue, c.msg_id, 0, '', 'child', 'open', batch_id, c.place FROM unnest(queues, ids) WITH ORDINALITY AS c (queue, msg_id, place);
     UPDATE vtq._writable_step AS s SET batch_id = batch_id, place = 0, child_ct = cardinality(ids)
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name;

@@ -62,7 +62,7 @@ BEGIN
         CONTINUE WHEN NOT letter ? 'steps';
         m := jsonb_populate_record(NULL::vtq._message, letter - '{message,history,steps}'::text[]);
         DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = m.msg_id;
-        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, value, bytes, error, created_at, ended_at, due_at, among)
+        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, error, created_at, ended_at, due_at, among)
         SELECT queue, m.msg_id, vtq._step_run(m), s.name, s.kind, CASE WHEN l.is_lost THEN 'failed' ELSE s.state END,
             l.value, coalesce(octet_length(l.value::text), 0),
             CASE WHEN l.is_lost THEN 'the job was imported without its children' ELSE s.error END, s.created_at, s.ended_at, s.due_at, s.among

@@ -212,7 +212,7 @@ DECLARE
     size integer := octet_length(value::text);
 BEGIN
     WHILE vtq._check_step(queue, msg_id, run, name, 'checkpoint', size) IS NULL LOOP
-        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
         VALUES (queue, msg_id, run, name, 'checkpoint', 'done', value, size, clock_timestamp())
         ON CONFLICT DO NOTHING;
         IF FOUND THEN

@@ -54,7 +54,7 @@ BEGIN
         IF state <> 'open' THEN
             RETURN CASE state WHEN 'done' THEN 'duplicate' ELSE 'too_late' END;
         ELSIF state IS NULL THEN
-            INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+            INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
             VALUES (queue, msg_id, run, name, 'signal', 'done', coalesce(value, 'null'), size, clock_timestamp())
             ON CONFLICT DO NOTHING;
         ELSE
@@ -192,12 +192,12 @@ BEGIN
     IF vtq._check_step(queue, msg_id, m.run, name, kind, 0) IS NULL AND kind = 'children' THEN
         RAISE EXCEPTION 'step "%" of message %/% has no children: start them first', name, queue, msg_id USING ERRCODE = '22023';
     END IF;
-    INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
+    INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
     FOR member IN
         SELECT unnest(among) EXCEPT SELECT s.name FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = m.run
     LOOP
         PERFORM vtq._check_step(queue, msg_id, m.run, member, 'signal', 0);
-        INSERT INTO vtq._writable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, member, 'signal', 'open')
+        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, member, 'signal', 'open')
         ON CONFLICT DO NOTHING;
     END LOOP;
     WITH parked AS (

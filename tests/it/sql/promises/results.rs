@@ -243,6 +243,18 @@ async fn role_reaches_only_the_results_of_its_queues() {
         assert_eq!(s.code(denied).await, "42501", "{denied}");
     }
     assert_eq!(s.code("UPDATE vtq._writable_result SET queue = 'other', msg_id = 2").await, "44000");
+    for (table, row, key) in [
+        ("result", "'other', 2, '1 day', now()", "queue, msg_id"),
+        ("step", "'other', 1, 1, 'a', 'signal', 'open'", "queue, msg_id, run, name"),
+    ] {
+        assert_eq!(s.code(&format!("INSERT INTO vtq._insertable_{table} VALUES ({row})")).await, "44000");
+        for view in ["writable", "insertable"] {
+            let upsert = format!(
+                "INSERT INTO vtq._{view}_{table} VALUES ({row}) ON CONFLICT ({key}) DO UPDATE SET queue = 'q'"
+            );
+            assert_eq!(s.code(&upsert).await, "42501", "{upsert}");
+        }
+    }
     s.run("RESET ROLE").await;
     let reader = Role::create(&s, "reader").await;
     request(&s, "").await;
