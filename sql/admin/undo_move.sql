@@ -39,6 +39,7 @@ BEGIN
         PERFORM vtq._remove_dead_letters(queue, gone, 'purged');
         PERFORM vtq._undo_purge(queue, act, gone);
         PERFORM vtq._cancel(queue, gone);
+        PERFORM vtq._resume_all(queue, gone);
         RETURN cardinality(gone);
     END IF;
     IF verb <> 'move' THEN

@@ -80,7 +80,7 @@ $$;
 
 -- vtq._lock_step_owner: keeps a queued message or a dead letter from being suspended or moved until the transaction ends.
 --   returns  its vtq._step_run; null if it does not exist
---   raises   VT004
+--   raises   VT004, 40001
 CREATE OR REPLACE FUNCTION vtq._lock_step_owner(queue text, msg_id bigint)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -104,6 +104,15 @@ BEGIN
             'SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $1 UNION ALL SELECT FROM vtq.%I AS d WHERE d.msg_id = $1)', queue, queue || '_dlq'
         ) INTO is_present USING msg_id;
     END LOOP;
+    -- A truncated table looks empty to an earlier snapshot, which may not show where the message had gone by then.
+    IF run IS NULL AND EXISTS (
+        SELECT FROM pg_catalog.pg_class AS c
+        WHERE c.oid IN (to_regclass(format('vtq.%I', queue)), to_regclass(format('vtq.%I', queue || '_dlq')))
+            AND c.relfilenode <> pg_relation_filenode(c.oid)
+    ) THEN
+        RAISE EXCEPTION 'queue "%" was purged or compacted after this transaction began', queue
+            USING ERRCODE = '40001', HINT = 'Retry the transaction.';
+    END IF;
     RETURN run;
 END;
 $$;
@@ -173,8 +182,8 @@ END;
 $$;
 
 -- vtq._resume_all: makes those messages due now that have ever been suspended. A step may have ended while they were away.
---   msg_ids  messages that this transaction has put into the queue
---   writes   vtq.<queue>
+--   msg_ids  messages that this transaction has put into the queue or its dead letters
+--   writes   vtq.<queue>, vtq.<queue>_dlq
 CREATE OR REPLACE FUNCTION vtq._resume_all(queue text, msg_ids bigint[])
 RETURNS void
 LANGUAGE plpgsql
@@ -196,6 +205,12 @@ BEGIN
         'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false'
         ' WHERE m.msg_id = ANY ($1) AND m.unique_until = ''started''', queue
     ) USING msg_ids;
+    IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_dlq')), 'UPDATE') THEN
+        EXECUTE format(
+            'UPDATE vtq.%I AS d SET unique_key = NULL, unique_until = NULL, unique_for = NULL'
+            ' WHERE d.msg_id = ANY ($1) AND d.unique_until = ''started''', queue || '_dlq'
+        ) USING msg_ids;
+    END IF;
     PERFORM vtq._run_now(queue, msg_ids);
 END;
 $$;

@@ -12,7 +12,7 @@
 --            has seen the wait time out · unknown: there is no such message, or it is completed
 --   writes   vtq._step, vtq.<queue>; wakes sleeping workers
 --   index    primary keys, _step_moved
---   raises   VT001, VT004, 22023
+--   raises   VT001, VT004, 22023, 40001
 -- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
 CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
 RETURNS text

@@ -146,6 +146,16 @@ async fn signal_with_a_snapshot_from_before_the_suspension_must_be_retried() {
 }
 
 #[tokio::test]
+async fn signal_with_a_snapshot_from_before_a_truncation_must_be_retried() {
+    let s = running("").await;
+    let sender = s.another().await;
+    sender.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    s.run("SELECT vtq.dead_letter('q', 1, 1); TRUNCATE vtq.q").await;
+
+    assert_eq!(sender.code("SELECT vtq.signal('q', 1, 'approved')").await, "40001");
+}
+
+#[tokio::test]
 async fn timeout_is_set_once_and_stays_a_timeout() {
     let s = running("").await;
     s.run("SELECT vtq.suspend('q', 1, 1, 'approved', timeout => '1 hour'), vtq.run_now('q', 1)").await;
@@ -362,6 +372,25 @@ async fn undo_does_not_restore_a_key_that_a_suspension_dropped() {
     s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
     assert_eq!((s.count("vtq.q").await, s.count("vtq.q WHERE unique_key IS NULL").await), (1, 1));
+}
+
+#[tokio::test]
+async fn undo_of_a_retry_does_not_restore_a_key_that_a_suspension_dropped() {
+    for (target, argument) in [("q", "NULL"), ("other", "'other'")] {
+        let s = Session::with_queue("{}").await;
+        s.run("SELECT vtq.create_queue('other'), vtq.send('q', '1', unique_key => 'k', unique_until => 'started')")
+            .await;
+        s.run("SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q', '1 min')").await;
+        s.run(&format!("SELECT vtq.redrive_with('q', '{{}}', to_queue => {argument})")).await;
+        s.run(&format!(
+            "SELECT vtq.suspend('{target}', msg_id, read_ct, 'go') FROM vtq.read('{target}', '1 min')"
+        ))
+        .await;
+
+        s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
+
+        assert_eq!(s.count("vtq.q_dlq WHERE unique_key IS NULL").await, 1, "{target}");
+    }
 }
 
 #[tokio::test]
