@@ -129,6 +129,12 @@ impl<'a> History<'a> {
             {
                 return Ok(());
             }
+            // The call also names messages that still exist. None must be cancelled before it sees them.
+            Step::Call(session, _, Call::DropSteps)
+                if self.transactions.has_snapshot(session) || self.transactions.is_queue_locked() =>
+            {
+                return Ok(());
+            }
             Step::Call(_, queue, Call::RenameQueue(name)) if !self.may_take(queue, name) => return Ok(()),
             Step::Call(session, queue, ref call) if !self.is_blocked(session) => {
                 let view = self.transactions.view(session);
@@ -395,6 +401,12 @@ impl<'a> History<'a> {
                         if !visibility.older.is_empty() && describe(&error).contains("has no children") =>
                     {
                         self.log(session, "-- 22023");
+                    }
+                    // The other creator of the queue may have changed its options.
+                    code if pending.has_waited
+                        && describe(&error).contains("exists with different options") =>
+                    {
+                        self.log(session, &format!("-- {code}"));
                     }
                     code if error
                         .as_db_error()

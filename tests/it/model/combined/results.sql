@@ -42,6 +42,10 @@ AS $$
                 WHEN r.state <> 'pending' THEN 'the message is queued'
                 WHEN m.headers -> 'vtq_result' IS NULL THEN 'its worker would not know that'
             END
+            -- The result of a child is kept for one second.
+            WHEN r.state = 'unknown' AND EXISTS (
+                SELECT FROM vtq._batch AS b WHERE b.batch_id = d.batch_id AND starts_with(b.name, 'children of')
+            ) THEN NULL
             WHEN r.state IN ('pending', 'unknown') THEN 'the message has ended'
             WHEN d.msg_id IS NOT NULL AND r.state <> 'dead' THEN 'the message is a dead letter'
             WHEN a.superseded_by IS NOT NULL THEN CASE WHEN r.state <> 'superseded' THEN 'the message was superseded' END

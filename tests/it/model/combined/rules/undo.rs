@@ -22,8 +22,10 @@ impl Check<'_> {
             let may_restore =
                 self.may_have_seen(|world| self.is_key_restorable(world, operation, &saved.message));
             ensure!(may_restore, "{id} was restored although another copy has its key");
-            if let Some((copy, ..)) = saved.became {
-                self.after.messages.remove(&copy);
+            let copy = saved.became.and_then(|(copy, ..)| self.after.messages.remove(&copy));
+            // In its own queue, a dead letter keeps the last delivery of its copy.
+            if let Some(copy) = copy.filter(|copy| copy.id == *id) {
+                saved.message.swept_lease = copy.swept_lease;
             }
             saved.message.was_restored = true;
             if saved.message.is_dead {
@@ -31,8 +33,8 @@ impl Check<'_> {
                 self.after.messages.insert(*id, Message { is_redrive_undone, ..saved.message });
             } else {
                 self.enqueue(saved.message, &[]);
-                self.resume_if_suspended(*id);
             }
+            self.resume_if_suspended(*id);
         }
         for id in ids.iter().filter(|id| self.changes.inserted.contains(id)) {
             self.displace_head(*id);
