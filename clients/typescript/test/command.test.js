@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
-import { database, until } from './support.js';
+import { database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
 const COMMAND = join(import.meta.dirname, '../dist/command.js');
-const directory = await mkdtemp(join(import.meta.dirname, '../command-'));
+const directory = await scratchDirectory('command-');
 after(() => rm(directory, { recursive: true }));
 
 const JOBS = `

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
@@ -9,10 +9,10 @@ import * as sender from 'vtq-postgres/sender';
 import { drain, enqueued, run } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
-import { command, database } from './support.js';
+import { command, database, scratchDirectory } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
-const directory = await mkdtemp(join(import.meta.dirname, '../../../declared-'));
+const directory = await scratchDirectory('declared-');
 after(() => rm(directory, { recursive: true }));
 
 test('a declared job is enqueued, awaited and scheduled', async () => {

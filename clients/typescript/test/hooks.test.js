@@ -12,7 +12,7 @@ import pino from 'pino';
 import { App, Defer, PermanentError, RetryAfter } from 'vtq-postgres';
 import { drain } from 'vtq-postgres/testing';
 
-import { database, until } from './support.js';
+import { database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
 
@@ -76,7 +76,7 @@ test('each job has its own asynchronous context, which its hooks share', async (
 });
 
 test('errors keep their meaning from a second copy of the package, and from another thread', async (t) => {
-  const directory = join(import.meta.dirname, '../dist-copy');
+  const directory = await scratchDirectory('dist-');
   await cp(join(import.meta.dirname, '../dist'), directory, { recursive: true });
   t.after(() => rm(directory, { recursive: true }));
   const copy = await import(join(directory, 'index.js'));

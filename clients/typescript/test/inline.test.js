@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { App, Defer, fanOut } from 'vtq-postgres';
 import { run, runJobs, withRollback } from 'vtq-postgres/testing';
 
-import { command, database } from './support.js';
+import { command, database, scratchDirectory } from './support.js';
 
 const { databaseUrl, pool } = await database();
 const require = createRequire(import.meta.url);
@@ -180,7 +180,7 @@ const RUNNERS = {
 
 for (const [name, { args, file, source }] of Object.entries(RUNNERS)) {
   test(`${name} runs jobs in a transaction, with real and with fake timers`, async (t) => {
-    const cwd = await mkdtemp(join(import.meta.dirname, '../../../runner-'));
+    const cwd = await scratchDirectory('runner-');
     t.after(() => rm(cwd, { recursive: true }));
     await writeFile(join(cwd, file), source);
 

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
 import { App } from 'vtq-postgres';
 import { drain } from 'vtq-postgres/testing';
 
-import { command, database } from './support.js';
+import { command, database, scratchDirectory } from './support.js';
 
 const { databaseUrl, pool } = await database();
-const cwd = await mkdtemp(join(import.meta.dirname, '../../../lifecycle-'));
+const cwd = await scratchDirectory('lifecycle-');
 after(() => rm(cwd, { recursive: true }));
 const env = { ...process.env, DATABASE_URL: databaseUrl };
 const cli = (...args) => command(process.execPath, [join(import.meta.dirname, '../dist/command.js'), ...args], { cwd, env });

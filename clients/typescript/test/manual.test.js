@@ -1,11 +1,11 @@
 // Compiles and runs the TypeScript blocks of a page as one program.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
-import { command, compile, database } from './support.js';
+import { command, compile, database, scratchDirectory } from './support.js';
 
 const root = join(import.meta.dirname, '../../..');
 const { databaseUrl, rows } = await database();
@@ -23,7 +23,7 @@ async function programOf(page) {
 }
 
 test("the examples of the guide and the README compile and run", async (t) => {
-  const directory = await mkdtemp(join(root, 'manual-'));
+  const directory = await scratchDirectory('manual-');
   t.after(() => rm(directory, { recursive: true }));
   await writeFile(join(directory, 'guide.ts'), await programOf('docs/manual/typescript.md'));
   await writeFile(join(directory, 'readme.ts'), await programOf('README.md'));

@@ -1,14 +1,14 @@
 // Runs examples/nestjs with this package's dependencies.
 
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { cp, readFile, rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
 import { declareJob } from 'vtq-postgres/sender';
 
-import { command, database } from './support.js';
+import { command, database, scratchDirectory } from './support.js';
 
 const root = join(import.meta.dirname, '../../..');
 const require = createRequire(import.meta.url);
@@ -23,7 +23,7 @@ test('the NestJS example declares the versions that it is tested with', async ()
 });
 
 test('the NestJS example passes its tests, and its worker runs a job', async (t) => {
-  const cwd = await mkdtemp(join(root, 'nestjs-'));
+  const cwd = await scratchDirectory('nestjs-');
   t.after(() => rm(cwd, { recursive: true }));
   await cp(join(root, 'examples/nestjs'), cwd, { recursive: true });
   // An installed package is in node_modules, where Jest transforms nothing.

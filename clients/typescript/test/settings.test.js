@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, readFile, rm, writeFile } from 'node:fs/promises';
 import net from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -12,10 +12,10 @@ import pg from 'pg';
 import postgres from 'postgres';
 import { App } from 'vtq-postgres';
 
-import { command, database } from './support.js';
+import { command, database, scratchDirectory } from './support.js';
 
 const server = new pg.Client((await database()).databaseUrl);
-const cwd = await mkdtemp(join(import.meta.dirname, '../../../settings-'));
+const cwd = await scratchDirectory('settings-');
 const SUBJECT = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost'];
 await command('openssl', ['req', '-new', '-x509', '-days', '1', '-nodes', ...SUBJECT, '-out', 'cert', '-keyout', 'key'], { cwd });
 const [cert, key] = await Promise.all(['cert', 'key'].map((name) => readFile(join(cwd, name), 'utf8')));

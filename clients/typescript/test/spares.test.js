@@ -1,14 +1,14 @@
 // A process holds spare jobs while its handlers are fast.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { App } from 'vtq-postgres';
 
-import { command, database, until } from './support.js';
+import { command, database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
 const numbers = (length) => Array.from({ length }, (_, number) => number);
@@ -65,7 +65,7 @@ test('spares return to the queue if the slots stay busy, and use no attempt', as
 });
 
 test('a crash neither charges a spare nor repeats the job before it', async (t) => {
-  const cwd = await mkdtemp(join(import.meta.dirname, '../spares-'));
+  const cwd = await scratchDirectory('spares-');
   t.after(() => rm(cwd, { recursive: true }));
   const source = `
     import { appendFileSync } from 'node:fs';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { z } from 'zod';
 
 import { Dispatcher } from '../dist/dispatcher.js';
 import { APPLICATION } from '../dist/worker.js';
-import { command, database, until } from './support.js';
+import { command, database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
 await new App({ databaseUrl, queues: { default: {} } }).migrate();
@@ -266,7 +266,7 @@ test('spare jobs run each of their steps once', async () => {
 });
 
 test('a handler process that crashes in a step repeats only that step', async (t) => {
-  const cwd = await mkdtemp(join(import.meta.dirname, '../steps-'));
+  const cwd = await scratchDirectory('steps-');
   t.after(() => rm(cwd, { recursive: true }));
   const source = `
     import { appendFileSync } from 'node:fs';

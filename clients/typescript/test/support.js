@@ -2,7 +2,7 @@
 
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { writeFile } from 'node:fs/promises';
+import { mkdtemp, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after } from 'node:test';
@@ -33,6 +33,14 @@ export async function database() {
     await onServer(`DROP DATABASE ${name} WITH (FORCE)`);
   });
   return { databaseUrl: url.href, pool, rows: async (sql) => (await pool.query(sql)).rows };
+}
+
+/**
+ * Creates a directory whose files can import the package.
+ * It is outside the package, because concurrent tests copy that directory.
+ */
+export function scratchDirectory(prefix) {
+  return mkdtemp(join(import.meta.dirname, '../../..', prefix));
 }
 
 export async function until(condition) {
