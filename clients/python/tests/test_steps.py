@@ -180,6 +180,64 @@ def test_an_uncaught_timeout_reopens_its_step_and_a_caught_one_stays(app, db):
     assert testing.drain(app).done == 1 and caught == ["optional"] * 3
 
 
+@pytest.mark.parametrize("way", ["gather", "group", "wrapped", "ignored"])
+def test_a_step_that_fails_beside_a_wait_counts_unless_the_handler_ignores_it(app, db, way):
+    @app.job(max_attempts=1)
+    async def job(ctx: vtq.Context):
+        await ctx.astep("first", int)
+        work = [ctx.await_for("go"), ctx.astep("mail", lambda: 1 // 0)]
+        if way == "group":
+            async with asyncio.TaskGroup() as group:
+                for coroutine in work:
+                    group.create_task(coroutine)
+        try:
+            await asyncio.gather(*work, return_exceptions=way == "ignored")
+        except ZeroDivisionError:
+            await asyncio.sleep(0.05)
+            if way == "wrapped":
+                raise LookupError from None
+            raise
+
+    msg_id = job.enqueue(db)
+    assert testing.drain(app) == (vtq.Summary(released=1) if way == "ignored" else vtq.Summary(dead=1))
+    assert ("go" in steps(db, msg_id)) == (way == "ignored")
+
+
+@pytest.mark.parametrize("way", ["beside a wait", "in a group", "as a cause"])
+def test_a_timeout_among_other_errors_reopens_its_step(app, db, way):
+    @app.job
+    async def job(ctx: vtq.Context):
+        if way == "beside a wait":
+            await asyncio.gather(ctx.await_for("brief", 0), ctx.await_for("long"))
+        try:
+            await ctx.await_for("brief", 0)
+        except vtq.StepTimeout as error:
+            if way == "in a group":
+                raise ExceptionGroup("several", [LookupError(), error]) from None
+            raise vtq.PermanentError("not approved") from error
+
+    msg_id = job.enqueue(db)
+    drain_until(app, lambda: job.dead_letters(db))
+    assert errors(db, job)[0][0] == ("PermanentError" if way == "as a cause" else "StepTimeout")
+    assert steps(db, msg_id) == {"brief": "open"}
+
+
+def test_a_step_can_return_the_id_of_a_job_that_it_enqueues(app, db):
+    seen = []
+
+    @app.job
+    def mail():
+        pass
+
+    @app.job
+    def job(ctx: vtq.Context):
+        seen.append(ctx.step("lambda", lambda: [mail.enqueue(db)]))
+        seen.append(ctx.step("method", partial(mail.enqueue, db)))
+
+    first = job.enqueue(db)
+    assert testing.drain(app).done == 3 and seen == [[first + 1], first + 2]
+
+
 def test_a_failed_child_fails_its_parent_until_both_are_retried(app, db):
     broken, seen = [True], []
 

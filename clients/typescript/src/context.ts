@@ -147,9 +147,9 @@ export class Attempt implements Context {
     return this.#steps?.suspension;
   }
 
-  /** Call it after a failure. The retry would otherwise repeat the checkpoints that are still running. */
-  finishSteps(): Promise<void> | undefined {
-    return this.#steps?.finished();
+  /** Call it with the error that has ended the handler. */
+  finishSteps(error: unknown): Promise<void> | undefined {
+    return this.#steps?.fail(error, this.signal);
   }
 
   get isSuspended(): boolean {

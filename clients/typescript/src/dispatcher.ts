@@ -138,7 +138,7 @@ export class Dispatcher {
       const returned = inJobScope(sentry, () => inSendersTrace(tracing, ctx, call));
       result = resultProperty(ctx, returned === undefined ? undefined : await Promise.resolve(returned));
     } catch (error) {
-      const finishing = ctx.finishSteps();
+      const finishing = ctx.finishSteps(error);
       if (finishing) await finishing;
       // A schema that throws, for example in a database query, has not found the payload invalid.
       const isUndecodable = !isDecoded && error instanceof PayloadError;

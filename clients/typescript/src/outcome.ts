@@ -6,12 +6,16 @@ import { requestOf, WaitError } from './errors.js';
 import type { ErrorReport, Outcome } from './protocol.js';
 
 const MAX_STACKS = 10;
+/** A job has at most this many steps, whose errors one `AggregateError` may hold. */
+const MAX_CAUSES = 1000;
 
 export function outcomeOf(thrown: unknown): Outcome {
-  const { outcome = 'retry', seconds } = requestOf(thrown) ?? {};
+  const isOfWait = (error: unknown): error is WaitError => error instanceof WaitError;
+  // Of several errors, that of a wait decides, because a retry would repeat it.
+  const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(membersOf(thrown).find(isOfWait)) ?? {};
   const error = reportOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };
-  return { outcome, retry_after: seconds, error, step: thrown instanceof WaitError ? thrown.step : undefined };
+  return { outcome, retry_after: seconds, error, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };
 }
 
 export function reportOf(thrown: unknown): ErrorReport {
@@ -26,16 +30,25 @@ export function reportOf(thrown: unknown): ErrorReport {
   };
 }
 
-/** Other properties are left out, because HTTP clients put credentials in them. */
-function stacksOf(error: Error): string {
-  const errors = new Set([error]);
+/** Returns what was thrown, and the first errors that it wraps. */
+export function causesOf(thrown: unknown): unknown[] {
+  const errors = new Set([thrown]);
   for (const current of errors) {
-    const causes: unknown[] = current instanceof AggregateError ? (current.errors as unknown[]) : [];
-    for (const cause of [current.cause, ...causes]) {
-      if (isError(cause) && errors.size < MAX_STACKS) errors.add(cause);
+    for (const cause of isError(current) ? [current.cause, ...membersOf(current)] : []) {
+      if (isError(cause) && errors.size < MAX_CAUSES) errors.add(cause);
     }
   }
-  return Array.from(errors, ({ stack, message }) => textOf(stack ?? message)).join('\nCaused by: ');
+  return [...errors];
+}
+
+function membersOf(thrown: unknown): unknown[] {
+  return thrown instanceof AggregateError ? (thrown.errors as unknown[]) : [];
+}
+
+/** Other properties are left out, because HTTP clients put credentials in them. */
+function stacksOf(error: Error): string {
+  const errors = causesOf(error).filter(isError).slice(0, MAX_STACKS);
+  return errors.map(({ stack, message }) => textOf(stack ?? message)).join('\nCaused by: ');
 }
 
 function isError(value: unknown): value is Error {

@@ -1,6 +1,7 @@
 // The steps of one delivery. `crates/vtq/src/worker/handler/steps.rs` has the same rules.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { once } from 'node:events';
 import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
@@ -13,6 +14,7 @@ import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspend
 import { type Message, Prepared } from './job.js';
 import { parse, UNSTORABLE } from './json.js';
 import { checkOptions } from './options.js';
+import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
 import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from './protocol.js';
 import { describe } from './send.js';
@@ -34,7 +36,7 @@ interface Typed {
 let enclosing: AsyncLocalStorage<{ steps: Steps; name: string }> | undefined;
 
 export class Steps {
-  /** Once set, this is the outcome of the delivery, whatever the handler does. */
+  /** Once set, this is the outcome of the delivery, unless the handler ends with the error of a step. */
   suspension: Suspension | undefined;
   readonly methods = {
     step: (name: string, run: () => unknown, options = {}) => quiet(this.#step(name, run, options)),
@@ -53,8 +55,9 @@ export class Steps {
   /** The checkpoints that were saved in a transaction. The handler may repeat one after a rollback. */
   readonly #inTransaction = new Set<string>();
   readonly #running = new Set<Promise<unknown>>();
-  /** The steps that have failed, and have not been tried again. */
-  readonly #failures = new Map<string, { error: unknown }>();
+  /** The errors that steps have thrown. */
+  readonly #errors = new Set<unknown>();
+  #hasFailed = false;
   #loading: Promise<void> | undefined;
 
   constructor(store: Store) {
@@ -65,8 +68,16 @@ export class Steps {
     if (this.suspension) throw new Suspended(this.suspension.step);
   }
 
+  /** Takes the error that has ended the handler, and lets checkpoints finish. The retry would otherwise repeat them. */
+  async fail(error: unknown, signal: AbortSignal): Promise<void> {
+    this.#hasFailed = true;
+    // A concurrent wait must not hide the error of a step.
+    if (causesOf(error).some((cause) => this.#errors.has(cause))) this.suspension = undefined;
+    if (!signal.aborted) await Promise.race([this.#finished(), once(signal, 'abort')]);
+  }
+
   /** Resolves when no checkpoint is running. */
-  async finished(): Promise<void> {
+  async #finished(): Promise<void> {
     do {
       await Promise.allSettled(this.#running);
       // The handler may begin further ones.
@@ -80,7 +91,7 @@ export class Steps {
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
     this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const text = await this.#track(name, this.#checkpoint(name, run, codec, connection));
+    const text = await this.#track(this.#checkpoint(name, run, codec, connection));
     return permanently(() => codec.decode(text));
   }
 
@@ -116,7 +127,7 @@ export class Steps {
   }
 
   async #sleep(name: string, duration: Duration): Promise<void> {
-    await this.#waitFor(name, 'sleep', seconds('duration', duration));
+    await this.#waitFor(name, 'sleep', () => seconds('duration', duration));
   }
 
   async #wait(name: string, options: StepWaitOptions & Typed): Promise<unknown> {
@@ -133,7 +144,7 @@ export class Steps {
   async #start(name: string, calls: Iterable<Message>): Promise<void> {
     const messages = [...calls];
     this.#claim(name, this.#used);
-    await this.#track(name, this.#sendChildren(name, messages));
+    await this.#track(this.#sendChildren(name, messages));
   }
 
   async #sendChildren(name: string, messages: Message[]): Promise<void> {
@@ -161,23 +172,23 @@ export class Steps {
   }
 
   /** Returns the JSON text of a step that is done, or suspends the delivery. */
-  async #waitFor(name: string, asked: Suspension['kind'], timeout: number | undefined, among?: string[]): Promise<string> {
+  async #waitFor(name: string, asked: Suspension['kind'], timeout: () => number | undefined, among?: string[]): Promise<string> {
     this.#claim(name, asked === 'signal' ? this.#awaited : this.#used);
-    const earlier = [...this.#failures.values()];
     await this.#load();
     const kind = (): Suspension['kind'] => (asked === 'signal' && this.#known.get(name)?.kind === 'children' ? 'children' : asked);
     const stored = this.#stored(name, kind());
     if (stored?.state === 'done') return stored.value;
     if (stored && stored.state !== 'open') {
       const message = `step ${JSON.stringify(name)} cannot continue: ${stored.error ?? stored.state}`;
-      throw new (stored.state === 'timed_out' ? StepTimeout : ChildFailed)(message, name);
+      const error = new (stored.state === 'timed_out' ? StepTimeout : ChildFailed)(message, name);
+      this.#errors.add(error);
+      throw error;
     }
-    await this.finished();
-    // A suspension would hide the error of a concurrent step.
-    const failure = [...this.#failures.values()].find((each) => !earlier.includes(each));
-    if (failure && !this.suspension) throw failure.error;
-    this.suspension ??= { outcome: 'suspend', step: name, kind: kind(), timeout, among };
-    throw new Suspended(this.suspension.step);
+    // A duration until a fixed time is negative once the step has ended, so it is checked only here.
+    const length = timeout();
+    await this.#finished();
+    if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', step: name, kind: kind(), timeout: length, among };
+    throw new Suspended(this.suspension?.step ?? name);
   }
 
   #claim(name: string, names: Set<string>): void {
@@ -192,10 +203,9 @@ export class Steps {
     names.add(name);
   }
 
-  #track<Value>(name: string, work: Promise<Value>): Promise<Value> {
+  #track<Value>(work: Promise<Value>): Promise<Value> {
     this.#running.add(work);
-    this.#failures.delete(name);
-    work.catch((error: unknown) => this.#failures.set(name, { error }));
+    work.catch((error: unknown) => this.#errors.add(error));
     return work.finally(() => this.#running.delete(work));
   }
 
@@ -241,9 +251,9 @@ function codecOf(name: string, schema?: StandardSchemaV1): Codec {
   return new Codec(`the value of step ${JSON.stringify(name)}`, schema, 'null');
 }
 
-function timeoutOf(method: string, options: StepWaitOptions, ...others: string[]): number | undefined {
+function timeoutOf(method: string, options: StepWaitOptions, ...others: string[]): () => number | undefined {
   const { timeout } = checkOptions(method, options, ['timeout', ...others]);
-  return timeout === undefined ? undefined : seconds('timeout', timeout);
+  return () => (timeout === undefined ? undefined : seconds('timeout', timeout));
 }
 
 function checkName(name: unknown): string {

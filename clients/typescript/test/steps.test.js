@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { App, ChildFailed, declareJob, LeaseLost, StepTimeout, Suspended } from 'vtq-postgres';
+import { App, ChildFailed, declareJob, LeaseLost, PermanentError, StepTimeout, Suspended } from 'vtq-postgres';
 import { drain, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -318,4 +318,50 @@ test('a failed step is neither hidden by a concurrent wait, nor repeats a concur
   await finish();
 
   assert.deepEqual([errors.map(({ message }) => message), chargeCt], [['no mail', 'no mail'], 1]);
+});
+
+test('a wait suspends the job if the handler ignores the error of a concurrent step', async () => {
+  const { app, msgId } = await setUp('ignored', (ctx) => Promise.allSettled([ctx.wait('a'), ctx.step('mail', () => assert.fail('no mail'))]));
+
+  assert.deepEqual(await drain(app), { done: 0, retried: 0, dead: 0, released: 1 });
+  assert.deepEqual(await stepsOf('ignored', msgId), ['a open']);
+});
+
+test('a timeout reopens its step beside a wait, in an AggregateError, and as a cause', async () => {
+  const brief = (ctx) => ctx.wait('brief', { timeout: 0 });
+  const handlers = [
+    (ctx) => Promise.all([brief(ctx), ctx.wait('long')]),
+    (ctx) => Promise.any([Promise.reject(new Error('other')), brief(ctx)]),
+    (ctx) => brief(ctx).catch((cause) => Promise.reject(cause instanceof StepTimeout ? new PermanentError('not approved', { cause }) : cause)),
+  ];
+  const { finish, errors } = await setUp('wrapped', (ctx, place) => handlers[place](ctx), { payloads: handlers.keys() });
+
+  await finish();
+
+  assert.deepEqual(errors.map(({ name }) => name).sort(), ['AggregateError', 'PermanentError', 'StepTimeout']);
+  for (const msgId of [1, 2, 3]) assert.deepEqual(await stepsOf('wrapped', msgId), ['brief open']);
+});
+
+test('a job can sleep until a fixed time', async () => {
+  const { finish, result } = await setUp('until', async (ctx) => {
+    const end = await ctx.step('end', () => Date.now() + 1000);
+    await ctx.sleep('nap', (end - Date.now()) / 1000);
+    return 'woken';
+  });
+
+  await finish();
+
+  assert.equal(await result(), 'woken');
+});
+
+test('a step that hangs does not keep a failed job beyond its timeout', async () => {
+  const errors = [];
+  const app = new App({ databaseUrl, onError: (error) => errors.push(error) });
+  const handler = (_, ctx) => Promise.race([ctx.step('hangs', () => new Promise(() => undefined)), sleep(20).then(() => assert.fail('gave up'))]);
+  await rows(`SELECT vtq.create_queue('abandoned')`);
+  await app.job('job', { queue: 'abandoned', timeout: 1, maxAttempts: 1 }, handler).enqueue(pool);
+
+  await drain(app);
+
+  assert.deepEqual(errors.map(({ cause }) => cause?.message), ['gave up']);
 });

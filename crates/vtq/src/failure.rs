@@ -61,6 +61,8 @@ pub(crate) struct Report {
     redacted: Option<String>,
     /// The step that is reopened if this failure dead-letters the message.
     pub(crate) step: Option<String>,
+    /// Whether a step has returned this failure. It then takes precedence over the suspension of a concurrent wait.
+    pub(crate) is_from_step: bool,
 }
 
 /// What should happen to the message after a failure.
@@ -98,6 +100,7 @@ impl Failure {
             is_deferral: false,
             redacted: None,
             step: None,
+            is_from_step: false,
         }))
     }
 
@@ -192,7 +195,7 @@ impl Failure {
     /// Names the step that has timed out or failed, so that a retry of the dead letter waits for it again.
     #[doc(hidden)]
     pub fn reopening(mut self, step: &str) -> Self {
-        self.0.step = Some(clean(step));
+        (self.0.step, self.0.is_from_step) = (Some(clean(step)), true);
         self
     }
 

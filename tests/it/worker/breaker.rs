@@ -76,6 +76,35 @@ async fn outage_dead_letters_no_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retry_that_is_suspended_closes_the_breaker() {
+    let fixture = Fixture::new(quick().max_attempts(100)).await;
+    let is_up = Arc::new(AtomicBool::new(false));
+    let state = is_up.clone();
+    let handler = handler_fn(move |_, context: vtq::Context| {
+        let is_up = state.load(Ordering::Relaxed);
+        async move {
+            if is_up {
+                context.wait("approved", Duration::from_secs(3600)).await
+            } else {
+                Err::<(), _>(vtq::Failure::new("away"))
+            }
+        }
+    });
+    let worker = fixture.start(handler, |builder| builder);
+    until("the breaker to open", async || {
+        send(&fixture, "1", 5).await;
+        openings(&worker.events) > 0
+    })
+    .await;
+
+    is_up.store(true, Ordering::Relaxed);
+
+    let closings = || worker.events.count(|event| matches!(event, WorkerEvent::QueueGoesOn { .. }));
+    until("the breaker to close", async || closings() > 0).await;
+    assert_eq!(worker.stop().await.done, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn outage_dead_letters_no_message_with_several_workers() {
     let fixture = Fixture::new(quick()).await;
     let is_up = Arc::new(AtomicBool::new(false));

@@ -213,8 +213,8 @@ async fn concurrent_wait_does_not_hide_a_failed_step() {
     let handler = typed(|(): (), context: Context| async move {
         context.step("first", || value(0)).await?;
         let mail = context.step("mail", || async { Err::<(), _>(Failure::permanent("no mail")) });
-        let (_, approved) = tokio::join!(mail, context.wait::<()>("approved", DAY));
-        approved
+        let (mail, approved) = tokio::join!(mail, context.wait::<()>("approved", DAY));
+        mail.and(approved)
     });
     let worker = f.start(handler, |builder| builder);
 
@@ -223,6 +223,61 @@ async fn concurrent_wait_does_not_hide_a_failed_step() {
     until("the job is dead", async || f.dead().await == 1).await;
     assert_eq!(f.text("SELECT error_message FROM vtq.dlq_list('q')").await, "no mail");
     worker.stop().await;
+}
+
+#[tokio::test]
+async fn concurrent_wait_does_not_hide_a_timeout() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let (brief, long) =
+            tokio::join!(context.wait::<()>("brief", Duration::ZERO), context.wait::<()>("long", DAY));
+        brief.and(long)
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    send(&f, &()).await;
+
+    until("the job is dead", async || f.dead().await == 1).await;
+    assert_eq!(f.text("SELECT error_class FROM vtq.dlq_list('q')").await, "StepTimeout");
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn failed_or_dropped_step_that_the_handler_ignores_does_not_affect_the_rest() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let hanging = context.step("lookup", std::future::pending::<Result<i32, Failure>>);
+        let found = match tokio::time::timeout(Duration::from_millis(50), hanging).await {
+            Ok(saved) => saved?,
+            Err(_) => context.step("lookup", || value(7)).await?,
+        };
+        let mail = context.step("mail", || async { Err::<(), _>(Failure::permanent("no mail")) });
+        let (approver, _) = tokio::join!(context.wait::<String>("approved", DAY), mail);
+        context.set_result(&(found, approver?));
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    let id = send(&f, &()).await;
+    until_waiting(&f, id, "approved").await;
+    f.queue.signal(id, "approved", "ann").await.unwrap();
+
+    assert_eq!(result_of(&f, id).await, json!([7, "ann"]));
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn transaction_cannot_complete_a_suspended_job() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let _ = context.wait::<()>("approved", DAY).await;
+        Ok::<_, Failure>(context.transaction().await?.done().await?)
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    until_waiting(&f, send(&f, &()).await, "approved").await;
+
+    assert_eq!(worker.stop().await.done, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -87,6 +87,18 @@ class Suspended(BaseException):
     """Stops a handler that sleeps or waits. This is not a failure, and catching it does not prevent the suspension."""
 
 
+def causes(error: BaseException) -> list[BaseException]:
+    """Returns an error, and those that it wraps or has replaced. What came before a suspension has been handled."""
+    found, seen = [error], {id(error)}
+    for current in found:
+        members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()
+        for cause in () if isinstance(current, Suspended) else (*members, current.__cause__ or current.__context__):
+            if cause is not None and id(cause) not in seen:
+                found.append(cause)
+                seen.add(id(cause))
+    return found
+
+
 class AttemptError(_Picklable):
     """An attempt has failed without an exception in this process. `error_class` is a class such as `crashed`."""
 

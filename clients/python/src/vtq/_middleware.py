@@ -2,6 +2,7 @@
 
 import contextvars
 import inspect
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
@@ -79,6 +80,8 @@ class Middleware:
 
 def _leave_handler(ctx: Context) -> None:
     ctx._variables = contextvars.copy_context()
+    if (steps := vars(ctx).get("_steps")) and (error := sys.exception()):
+        steps.note_error(error)
     # Middleware sees a suspension, even if the handler has caught it or has raised something else.
     ctx._raise_if_suspended()
 

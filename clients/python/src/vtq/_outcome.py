@@ -5,7 +5,7 @@ from typing import Any
 
 from . import _traceback
 from ._context import Context
-from ._errors import PayloadError
+from ._errors import PayloadError, causes
 
 
 def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[str, Any]:
@@ -17,8 +17,8 @@ def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[s
         outcome["outcome"] = "undecodable"
     elif _requested(cause) == "retry":
         outcome["retry_after"] = getattr(cause, "delay", None)
-    elif getattr(type(cause), "_vtq_reopens_step", False):
-        outcome["step"] = getattr(cause, "step", None)
+    elif outcome["outcome"] == "permanent" and (wait := next(filter(_is_of_wait, causes(cause)), None)):
+        outcome["step"] = getattr(wait, "step", None)
     detail = _traceback.describe(error)
     code = {"code": text} if (text := ctx._error_code or _code(cause)) else {}
     return outcome | {"error": {"class": type(cause).__name__, "message": _message(cause), "detail": detail, **code}}
@@ -36,10 +36,18 @@ def _requested(error: BaseException) -> str | None:
 
 
 def _unwrapped(error: BaseException) -> BaseException:
-    """A task group wraps even a single exception."""
-    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+    """A task group wraps even a single exception. Of several, that of a wait decides, because a retry would repeat it."""
+    while isinstance(error, BaseExceptionGroup):
+        if len(error.exceptions) > 1 and (waits := error.subgroup(_is_of_wait)):
+            error = waits
+        elif len(error.exceptions) > 1:
+            break
         error = error.exceptions[0]
     return error
+
+
+def _is_of_wait(error: BaseException) -> bool:
+    return getattr(type(error), "_vtq_reopens_step", False)
 
 
 def _code(error: BaseException) -> str | None:

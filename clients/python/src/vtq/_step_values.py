@@ -9,11 +9,12 @@ from typing import Any, get_args, get_origin
 from . import _annotations, _json, _plain
 from ._codec import Codec
 from ._errors import InvalidStep
-from ._send import Message
+from ._send import Message, MsgId
 from ._shape import Shape
 
 _UNTYPED = Codec(Any, "value", "the step")
 _AWAITABLES = (Awaitable, Coroutine, asyncio.Future, asyncio.Task)
+_PLAIN = (str, int, bool, float, _json._PaddedFloat, MsgId)
 _LIMIT = 1024
 _by_function: dict[object, Codec | None] = {}
 
@@ -104,6 +105,8 @@ def _resolve(name: str, fn: FunctionType) -> Codec | None:
         raise InvalidStep(f'step "{name}" needs returns=, because its return type is unavailable: {error}') from error
     if get_origin(annotation) in _AWAITABLES:
         annotation = (Any, *get_args(annotation))[-1]
+    if annotation is MsgId:
+        return None
     # Pydantic treats a type variable as Any, so a dataclass would come back as a dict.
     is_generic = get_origin(annotation) and getattr(annotation, "__parameters__", ())
     return None if is_generic or Shape([annotation]).is_untyped else of_type(name, annotation)
@@ -116,7 +119,7 @@ def _other_type(value: Any) -> type | None:
         return key_type or _other_type(list(value.values()))
     if type(value) is list:
         return next(filter(None, map(_other_type, value)), None)
-    return None if value is None or type(value) in (str, int, bool, float, _json._PaddedFloat) else type(value)
+    return None if value is None or type(value) in _PLAIN else type(value)
 
 
 def _is_hashable(value: object) -> bool:

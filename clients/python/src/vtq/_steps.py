@@ -14,11 +14,11 @@ from contextvars import ContextVar
 from json.encoder import encode_basestring_ascii as quote
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
-from . import _drivers, _options, _send, _step_values
+from . import _drivers, _errors, _options, _send, _step_values
 from ._channel import Frame
 from ._codec import Codec
 from ._drivers import Connection
-from ._errors import ChildFailed, InvalidStep, LeaseLost, StepError, StepTimeout
+from ._errors import ChildFailed, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
 from ._options import Duration
 from ._send import Message
 
@@ -67,7 +67,9 @@ class Steps:
         self._loading = threading.Lock()
         self._used: set[tuple[str, bool]] = set()
         self._running: set[str] = set()
-        self._failures: dict[str, Exception] = {}
+        self._errors: list[BaseException] = []
+        """The errors that steps have raised."""
+        self._has_failed = False
         self._in_transaction: set[str] = set()
         """The checkpoints that were saved in a transaction. The handler may repeat one after a rollback."""
         self._result_codecs: dict[str, list[Codec]] = {}
@@ -89,7 +91,8 @@ class Steps:
         except BaseException as error:
             # The handler may try the step again.
             self._used.discard((name, False))
-            await self._note_failure(blocks, name, error)
+            if isinstance(error, Exception):
+                self._errors.append(error)
             raise
         finally:
             self._running.discard(name)
@@ -104,7 +107,7 @@ class Steps:
                 children = quote(f"[{','.join(map(_send.describe, messages))}]")
                 await self._ask(blocks, f'"type":"start","name":{quote(name)},"children":{children}')
         except Exception as error:
-            await self._note_failure(blocks, name, error)
+            self._errors.append(error)
             raise
         finally:
             self._running.discard(name)
@@ -115,7 +118,6 @@ class Steps:
         if kind == "any" and (isinstance(among, str) or not (among := list(map(_checked, among))) or name in among):
             raise InvalidStep(f'step "{name}" needs a list with the names of other steps, not {among!r}')
         self._claim(blocks, name, is_wait=kind == "signal", runs=False)
-        earlier = list(self._failures.values())
         codec = None if returns is None else _step_values.of_type(name, returns)
         await self._load(blocks)
         if kind == "signal" and self._known.get(name, {}).get("kind") == "children":
@@ -125,11 +127,12 @@ class Steps:
             # A duration until a fixed time is negative once the step has ended, so it is checked only here.
             label = "duration" if kind == "sleep" else "timeout"
             seconds = None if timeout is None and kind != "sleep" else _options.seconds(label, timeout)
-            suspension = {"step": name, "kind": kind, "timeout": seconds, "among": among}
-            return await self._suspend(blocks, suspension, earlier)
+            return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
         if step["state"] != "done":
-            error = StepTimeout if step["state"] == "timed_out" else ChildFailed
-            raise error(f'step "{name}" cannot continue: {step["error"] or step["state"]}', name)
+            error_type = StepTimeout if step["state"] == "timed_out" else ChildFailed
+            error = error_type(f'step "{name}" cannot continue: {step["error"] or step["state"]}', name)
+            self._errors.append(error)
+            raise error
         if codec is None and name in self._result_codecs:
             return _step_values.decode_results(name, self._result_codecs[name], step["value"])
         return _step_values.decode(name, codec, step["value"])
@@ -138,12 +141,11 @@ class Steps:
         """Lets concurrent checkpoints finish after the handler has failed. Otherwise the retry would repeat them."""
         await self._until(False, lambda: not self._running or self._ctx.cancelled)
 
-    async def _note_failure(self, blocks: bool, name: str, error: BaseException) -> None:
-        if isinstance(error, Exception):
-            if not blocks:
-                # A wait that was created together with this step must begin first, to count as concurrent.
-                await asyncio.sleep(0)
-            self._failures[name] = error
+    def note_error(self, error: BaseException) -> None:
+        """Takes the error that has ended the handler. If it comes from a step, no concurrent wait may hide it."""
+        if not set(map(id, self._errors)).isdisjoint(map(id, _errors.causes(error))):
+            with self._lock:
+                self._has_failed, self._ctx._suspension = True, None
 
     def _claim(self, blocks: bool, name: str, *, is_wait: bool = False, runs: bool = True) -> None:
         """Reserves a name for this delivery. A wait may share the name of the children that it waits for."""
@@ -163,7 +165,6 @@ class Steps:
             self._used.add(key)
             if runs:
                 self._running.add(name)
-                self._failures.pop(name, None)
 
     async def _call(self, blocks: bool, name: str, fn: Callable[[], Any]) -> Any:
         token = _enclosing.set((self, name))
@@ -194,20 +195,19 @@ class Steps:
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
         self._in_transaction.add(name)
 
-    async def _suspend(self, blocks: bool, suspension: Frame, earlier: list[Exception]) -> None:
+    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
         if not blocks:
             # Tasks that were created together with this one can begin their steps.
             await asyncio.sleep(0)
-        await self._until(blocks, lambda: self._try_suspend(suspension, earlier))
+        await self._until(blocks, lambda: self._try_suspend(suspension))
         self._ctx._raise_if_suspended()
+        raise Suspended("the handler has already failed")
 
-    def _try_suspend(self, suspension: Frame, earlier: list[Exception]) -> bool:
+    def _try_suspend(self, suspension: Frame) -> bool:
         with self._lock:
+            if self._has_failed:
+                return True
             if not self._running and self._ctx._suspension is None:
-                # A suspension would hide the error of a concurrent step.
-                for error in list(self._failures.values()):
-                    if not any(error is known for known in earlier):
-                        raise error
                 self._ctx._suspension = suspension
             return self._ctx._suspension is not None
 

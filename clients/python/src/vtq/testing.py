@@ -70,9 +70,9 @@ class _FakeSteps(Steps):
     async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": text}
 
-    async def _suspend(self, blocks: bool, suspension: Frame, earlier: list[Exception]) -> None:
+    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
         if suspension["kind"] != "sleep":
-            await super()._suspend(blocks, suspension, earlier)
+            await super()._suspend(blocks, suspension)
 
     async def _ask(self, blocks: bool, request: str) -> None:
         raise RuntimeError(

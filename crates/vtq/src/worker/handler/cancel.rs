@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, OnceCell, oneshot, watch};
 
-use crate::failure::Failure;
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::queue::step::{Stored, Suspension};
 use crate::worker::ending::Ending;
@@ -79,8 +78,6 @@ pub(crate) struct StepState {
     pub(crate) used: HashSet<(String, bool)>,
     /// The number of steps that are not saved yet.
     pub(crate) running: watch::Sender<usize>,
-    /// The steps that have failed, and have not been tried again.
-    pub(crate) failures: HashMap<String, (Instant, Failure)>,
     pub(crate) suspension: Option<Suspension>,
 }
 

@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 
 use crate::error::Error;
 use crate::failure::Failure;
@@ -61,7 +60,8 @@ impl StepRefusal {
 impl Context {
     /// Runs `run` and saves its value, or returns the value that an earlier delivery has saved under this name.
     ///
-    /// The value is decoded from its JSON on the first run too. After a crash, a step can run a second time.
+    /// The value is decoded from its JSON on the first run too. After a crash, a step can run a second time. So can a
+    /// step whose future is dropped: run concurrent steps with `join!`, not with `try_join!` or `select!`.
     ///
     /// # Errors
     /// The error of `run`, which saves nothing. A repeated name, a nested step, an exceeded limit and a value that does
@@ -153,19 +153,17 @@ impl Context {
         kind: &str,
         save: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
-        let _running = self.begin(name, false)?;
-        self.steps(|steps| steps.failures.remove(name));
-        let saved = if self.stored(name, kind).await?.is_none() { save.await } else { Ok(()) };
-        if let Err(failure) = &saved {
-            // A wait that is polled together with this step must begin first, to count as concurrent.
-            tokio::task::yield_now().await;
-            self.steps(|steps| {
-                // The handler may try the step again.
-                steps.used.remove(&(name.to_owned(), false));
-                steps.failures.insert(name.to_owned(), (Instant::now(), failure.clone()));
-            });
-        }
-        saved
+        self.claim(name, false)?;
+        let mut running = Running::new(self, name);
+        let saved = match self.stored(name, kind).await {
+            Ok(None) => save.await,
+            stored => stored.map(drop),
+        };
+        running.is_saved = saved.is_ok();
+        saved.map_err(|mut failure| {
+            failure.0.is_from_step = true;
+            failure
+        })
     }
 
     async fn wait_for<T: DeserializeOwned>(
@@ -175,8 +173,7 @@ impl Context {
         timeout: Duration,
         among: Option<Vec<String>>,
     ) -> Result<T, Failure> {
-        drop(self.begin(name, kind == "signal")?);
-        let began_at = Instant::now();
+        self.claim(name, kind == "signal")?;
         self.load().await?;
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
@@ -197,18 +194,13 @@ impl Context {
         // The handler drops its concurrent steps when it returns, so they get the time to be saved.
         tokio::task::yield_now().await;
         let _ = self.steps(|steps| steps.running.subscribe()).wait_for(|count| *count == 0).await;
-        // A suspension would hide the error of a concurrent step.
-        let concurrent = self.steps(|steps| steps.failures.values().find(|(at, _)| *at > began_at).cloned());
-        if let Some((_, failure)) = concurrent {
-            return Err(failure);
-        }
         let timeout = Some(timeout.as_secs_f64());
         self.suspend(Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among });
         Err(suspended())
     }
 
     /// Claims a name for this delivery. A wait may share the name of the children that it waits for.
-    fn begin(&self, name: &str, is_wait: bool) -> Result<Running, Failure> {
+    fn claim(&self, name: &str, is_wait: bool) -> Result<(), Failure> {
         if let Ok(outer) = ENCLOSING.try_with(String::clone) {
             return Err(invalid(format!(
                 "step \"{name}\" is inside step \"{outer}\", but steps cannot be nested"
@@ -220,8 +212,7 @@ impl Context {
             if steps.suspension.is_some() {
                 Err(suspended())
             } else if steps.used.insert((name.to_owned(), is_wait)) {
-                steps.running.send_modify(|count| *count += 1);
-                Ok(Running(steps.running.clone()))
+                Ok(())
             } else {
                 Err(invalid(format!("step \"{name}\" is used twice: in a loop, add an index to the name")))
             }
@@ -288,18 +279,35 @@ impl Context {
         }
     }
 
-    /// Makes the delivery end with a suspension, whatever its handler returns. The first call counts.
+    /// Makes the delivery end with a suspension, unless its handler returns the failure of a step. The first call counts.
     pub fn suspend(&self, suspension: Suspension) {
         self.steps(|steps| steps.suspension = steps.suspension.take().or(Some(suspension)));
     }
 }
 
 /// Counts a step as running while it exists.
-struct Running(watch::Sender<usize>);
+struct Running<'a> {
+    context: &'a Context,
+    name: &'a str,
+    is_saved: bool,
+}
 
-impl Drop for Running {
+impl<'a> Running<'a> {
+    fn new(context: &'a Context, name: &'a str) -> Self {
+        context.steps(|steps| steps.running.send_modify(|count| *count += 1));
+        Self { context, name, is_saved: false }
+    }
+}
+
+impl Drop for Running<'_> {
     fn drop(&mut self) {
-        self.0.send_modify(|count| *count -= 1);
+        self.context.steps(|steps| {
+            steps.running.send_modify(|count| *count -= 1);
+            // The handler may try a step again that has failed or was dropped.
+            if !self.is_saved {
+                steps.used.remove(&(self.name.to_owned(), false));
+            }
+        });
     }
 }
 

@@ -80,12 +80,19 @@ impl Transaction {
     /// The handler's return value is then ignored.
     ///
     /// # Errors
-    /// Returns [`ErrorKind::Refused`] if the message was redelivered or cancelled, and otherwise the database's error.
+    /// Returns [`ErrorKind::Refused`] if the message was redelivered, cancelled or suspended, and otherwise the database's error.
     /// Nothing is committed after an error, unless the connection was lost during the commit.
     /// # Cancel safety
     /// Not cancel safe. If the future is dropped, the commit may still succeed.
     pub async fn done(mut self) -> Result<()> {
         let (queue, lease) = (&self.queue, self.lease);
+        if self.cancel.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
+            let message = format!(
+                "message {} of queue `{queue}` is suspended, so the transaction is rolled back",
+                lease.id
+            );
+            return Err(Error::new(ErrorKind::Refused, message));
+        }
         let result = self.cancel.output().result.clone();
         let settled = match result {
             Some(value) => {

@@ -80,7 +80,10 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         Err(panic) => Returned::Panic(panic),
     };
     let steps = cancel.output().steps.as_ref().map(|steps| steps.suspension.clone());
-    let (has_steps, suspension) = (steps.is_some(), steps.flatten().map(Box::new));
+    let has_failed_step =
+        matches!(&returned, Returned::Outcome(Outcome::Failed(failure)) if failure.0.is_from_step);
+    let (has_steps, suspension) =
+        (steps.is_some(), steps.flatten().filter(|_| !has_failed_step).map(Box::new));
     // A suspension takes effect even if the handler has caught it.
     let returned = match returned {
         Returned::Outcome(_) if suspension.is_some() => Returned::Outcome(Outcome::defer(Duration::ZERO)),

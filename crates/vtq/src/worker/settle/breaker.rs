@@ -16,6 +16,11 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
     match &ended.outcome {
         // A success counts even if its lease was lost.
         Outcome::Done => on_success(shared, ended.queue),
+        // A retry that sleeps or waits has got past its failure, and may not end for days. A first attempt proves nothing,
+        // because the work that fails may come after the wait.
+        Outcome::Deferred { .. } if ended.suspension.is_some() && ended.attempt > 1 => {
+            on_success(shared, ended.queue)
+        }
         // The handler had committed its success before it returned this.
         _ if shared.deliveries().is_settled(ended.queue, ended.lease) => on_success(shared, ended.queue),
         Outcome::Failed(failure) if ended.attempt == 1 && !ended.is_late && !failure.is_permanent() => {
