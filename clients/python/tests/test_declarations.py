@@ -24,7 +24,7 @@ def welcome(name: str) -> None: ...
     "shop/work/__main__.py": "raise SystemExit('this module is a program')",
     "shop/work/orders.py": "from shop import app\napp.job(kind='charge')(lambda: print('charged'))",
     "shop/work/nested/__init__.py": "",
-    "shop/work/nested/mail.py": "from shop import welcome\nwelcome.handler(lambda name: print('Welcome,', name))",
+    "shop/work/nested/mail.py": "from shop import welcome\nwelcome.handler(lambda name: print(f'Welcome, {name}'))",
 }
 
 
@@ -43,7 +43,7 @@ def test_only_the_commands_import_the_included_modules(url, db, python, tmp_path
     db.execute("""SELECT vtq.schedule_run('welcome'), vtq.send('default', '{}', '{"vtq_kind": "charge"}')""")
     output = finish(python(url, "-m", "vtq", "start", "shop", "--once", cwd=tmp_path))
 
-    assert all(text in output for text in ("Welcome, Joe", "Welcome, Ann", "charged"))
+    assert all(text in output for text in ("Welcome, Joe", "Welcome, Ann", "charged")), output
 
 
 def test_reload_finds_a_new_module(url, db, python, tmp_path):
