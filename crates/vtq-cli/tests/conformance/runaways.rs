@@ -79,7 +79,10 @@ async fn run_among_good_jobs(language: Language, kind: &str) {
     let of = |event: &'static str| lines.iter().filter(move |line| line["event"] == event);
     assert_eq!(of("overlap").collect::<Vec<_>>(), [] as [&Value; 0]);
     assert_eq!(stage.value("SELECT count(*) FROM vtq.conformance_archive").await, GOOD_JOBS);
-    let charged = of("started").filter(|line| line["kind"] == "good" && line["attempt"] != 1);
+    // A Rust worker has no handler processes, so its crash can use one attempt of every running job.
+    let allowed = if language == Language::Rust && kind == "crash" { 2 } else { 1 };
+    let attempt = |line: &Value| line["attempt"].as_i64().unwrap();
+    let charged = of("started").filter(|line| line["kind"] == "good" && attempt(line) > allowed);
     assert_eq!(charged.collect::<Vec<_>>(), [] as [&Value; 0]);
     for id in bad {
         let starts: usize = workers.iter().map(|worker| worker.events("started", id).len()).sum();
