@@ -111,10 +111,11 @@ stage_api() {
 
 stage_python() {
     packages base python
-    build_program
     step 'install Python 3.13' 4m bash .ci/fetch-python "$cache" 3.13
     step 'install the package from a git URL' 20m clients/python/tests/install git "$scratch/git"
     step 'install the program from a git URL' 20m bash .ci/check-cargo-install "$scratch/cargo"
+    # This must follow cargo install, which moves the program out of the target directory.
+    build_program
     cargo_test 'the Python package' 10m VTQ_PYTHON="$cache/python-3.13/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
         cargo test --test languages python::
 }
