@@ -11,7 +11,7 @@ const MAX_CAUSES = 1000;
 
 export function outcomeOf(thrown: unknown): Outcome {
   const isOfWait = (error: unknown): error is WaitError => error instanceof WaitError;
-  // Of several errors, that of a wait decides, because a retry would repeat it.
+  // A wait's error takes precedence over other errors, because a retry would repeat it.
   const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(membersOf(thrown).find(isOfWait)) ?? {};
   const error = reportOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };

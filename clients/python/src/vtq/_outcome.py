@@ -36,7 +36,7 @@ def _requested(error: BaseException) -> str | None:
 
 
 def _unwrapped(error: BaseException) -> BaseException:
-    """A task group wraps even a single exception. Of several, that of a wait decides, because a retry would repeat it."""
+    """A task group wraps even a single exception. A wait's exception takes precedence, because a retry would repeat it."""
     while isinstance(error, BaseExceptionGroup):
         if len(error.exceptions) > 1 and (waits := error.subgroup(_is_of_wait)):
             error = waits
