@@ -17,6 +17,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     started timestamptz := clock_timestamp();
+    read_at timestamptz;
     served record;
     job jsonb;
     delayed record;
@@ -29,6 +30,7 @@ BEGIN
     END IF;
     PERFORM vtq._no_queue(q.queue) FROM vtq._inline_queues(queues) AS q WHERE q.queue NOT IN (SELECT known.queue FROM vtq._queue AS known);
     LOOP
+        read_at := clock_timestamp();
         FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
             job := vtq._inline_job(served.queue, served.kinds);
             EXIT WHEN job IS NOT NULL;
@@ -42,7 +44,7 @@ BEGIN
         CONTINUE WHEN queued_ids IS DISTINCT FROM previous_ids;
         EXIT WHEN skip_delays IS NOT TRUE;
         SELECT q.queue, d.msg_id INTO delayed
-        FROM vtq._inline_queues(queues) AS q CROSS JOIN LATERAL vtq._inline_delayed(q.queue, q.kinds) AS d
+        FROM vtq._inline_queues(queues) AS q CROSS JOIN LATERAL vtq._inline_delayed(q.queue, q.kinds, read_at) AS d
         WHERE d.msg_id IS NOT NULL
         ORDER BY d.due_at
         LIMIT 1;
@@ -233,8 +235,9 @@ END;
 $$;
 
 -- vtq._inline_delayed: the delayed or retrying message of a queue that is due first, among those with one of these kinds.
+--   read_at  when the last read began. A message that has become due since then still counts, because that read may have missed it
 --   returns  msg_id, due_at; null if there is none
-CREATE OR REPLACE FUNCTION vtq._inline_delayed(queue text, kinds text[], OUT msg_id bigint, OUT due_at timestamptz)
+CREATE OR REPLACE FUNCTION vtq._inline_delayed(queue text, kinds text[], read_at timestamptz, OUT msg_id bigint, OUT due_at timestamptz)
 RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -245,7 +248,7 @@ BEGIN
         WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND NOT vtq._is_suspended(m, $3, $1)
         ORDER BY 2, 1
         LIMIT 1
-    $sql$, queue) INTO msg_id, due_at USING clock_timestamp(), kinds, queue;
+    $sql$, queue) INTO msg_id, due_at USING read_at, kinds, queue;
 END;
 $$;
 

@@ -35,6 +35,19 @@ async fn skipped_delays_keep_their_order_across_queues_and_groups() {
 }
 
 #[tokio::test]
+async fn job_that_becomes_due_during_the_call_is_not_missed() {
+    let s = Session::with_queue("{}").await;
+    // Some of these delays end between the call's last read and its search for delayed jobs.
+    for microseconds in (0..60).map(|step| (500.0 * 1.1_f64.powi(step)) as u32) {
+        s.run(&format!("SELECT vtq.send('q', '1', delay => '{microseconds} microseconds')")).await;
+
+        let ran = run_all(&s, &json!([{"name": "q", "kinds": ["a"]}]), true).await;
+
+        assert_eq!(ran, ["q 1"], "with a delay of {microseconds} µs");
+    }
+}
+
+#[tokio::test]
 async fn unknown_kind_stays_queued_and_uses_no_attempt() {
     let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
     s.run(r#"SELECT vtq.enqueue('[{"kind": "new", "payload": 1}, {"kind": "a", "payload": 2}]', '{"queue": "q"}')"#).await;
