@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-use vtq::worker::CancelCause;
-use vtq::{Context, Message, QueueOptions, handler_fn};
+use tokio::sync::{Semaphore, mpsc};
+use vtq::worker::{CancelCause, Location};
+use vtq::{Capsule, Context, Message, QueueOptions, handler_fn};
 
 use super::{Fixture, LONG_LEASE, gated, until};
 
@@ -85,4 +85,30 @@ async fn hung_handler_with_a_long_lease_is_dropped() {
 
     until("the second run", async || fixture.archived().await == 1).await;
     worker.stop().await;
+}
+
+/// The worker learns only later that a handler in another process has started.
+#[tokio::test]
+async fn handler_whose_start_is_not_reported_yet_is_interrupted() {
+    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3600))).await;
+    fixture.send_all([1]).await;
+    let (contexts, mut started) = mpsc::unbounded_channel();
+    let handler = handler_fn(move |message: Message, context: Context| {
+        contexts.send(context.clone()).unwrap();
+        async move {
+            if message.lease.read_ct == 1 {
+                context.until_cancelled().await;
+            }
+        }
+    });
+    let capsule = Capsule::new(["q"], handler).location(Location::Supervised);
+    let worker =
+        fixture.start_custom(|builder| builder.capsule(capsule).heartbeat(Duration::from_millis(100)));
+    let context = started.recv().await.unwrap();
+
+    assert!(fixture.queue.interrupt(1, None).await.unwrap());
+
+    assert_eq!(context.until_cancelled().await, CancelCause::Interrupted);
+    until("the second run", async || fixture.archived().await == 1).await;
+    assert_eq!(worker.stop().await.lost, 0);
 }

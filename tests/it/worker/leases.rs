@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{CancelCause, Context, Message, MessageId, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::Location;
+use vtq::{CancelCause, Capsule, Context, Message, MessageId, QueueOptions, WorkerEvent, handler_fn};
 
 use super::{Fixture, LONG_JOB, LONG_LEASE, SHORT_LEASE, gated, until};
 
@@ -254,4 +255,34 @@ async fn undone_claim_that_is_read_again_starts_no_second_attempt() {
 
     assert_eq!(starts(), 2);
     assert_eq!(worker.stop().await.done, 2);
+}
+
+/// The worker learns only later that a handler in another process has started.
+#[tokio::test]
+async fn handler_that_acknowledges_before_its_start_is_reported_is_not_cancelled() {
+    let fixture = Fixture::new(long_lease()).await;
+    fixture.send_all([1, 2]).await;
+    let (gate, started) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
+    let shared = (gate.clone(), started.clone());
+    let handler = handler_fn(move |_: Message, _| {
+        let (gate, started) = shared.clone();
+        started.add_permits(1);
+        async move { gate.acquire().await.unwrap().forget() }
+    });
+    let capsule = Capsule::new(["q"], handler).concurrency(2).location(Location::Supervised);
+    let worker =
+        fixture.start_custom(|builder| builder.capsule(capsule).heartbeat(Duration::from_millis(100)));
+    until("both attempts", async || started.available_permits() == 2).await;
+
+    assert_eq!(fixture.number("SELECT vtq.ack_one('q', 1, 1)::int::bigint").await, 1);
+
+    // The first renewal may precede the ack, and the third shows that the worker has applied the second.
+    let lease_end = "SELECT vt::text FROM vtq.q WHERE msg_id = 2";
+    for _ in 0..3 {
+        let before = fixture.text(lease_end).await;
+        until("a renewal", async || fixture.text(lease_end).await != before).await;
+    }
+    gate.add_permits(2);
+    let stopped = worker.stop().await;
+    assert_eq!((stopped.done, stopped.lost), (2, 0));
 }

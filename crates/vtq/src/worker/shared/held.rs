@@ -104,6 +104,19 @@ pub(crate) enum Begun {
     ReusedLease,
 }
 
+/// What a renewal has found out about the leases of one queue.
+#[derive(Debug)]
+pub(crate) struct Renewed {
+    /// The messages that are still leased, in order. Their leases last for `duration` from `asked_at`.
+    pub(crate) held: Vec<MessageId>,
+    /// The messages that an operator has interrupted. They stay leased for as long, unless no handler has them.
+    pub(crate) interrupted: Vec<MessageId>,
+    /// The messages that have an outcome. If a handler has them, it has recorded that outcome and may finish.
+    pub(crate) settled: Vec<MessageId>,
+    pub(crate) asked_at: Moment,
+    pub(crate) duration: Duration,
+}
+
 /// All messages that this process has leased, by queue (its index in `Shared::queues`) and ID.
 #[derive(Debug, Default)]
 pub(crate) struct HeldDeliveries {
@@ -301,28 +314,26 @@ impl HeldDeliveries {
         self.queues[queue].values().filter(is_due).map(|delivery| (delivery.lease, true)).collect()
     }
 
-    /// Applies the result of a renewal. The leases in `held` last for `duration` from `asked_at`, and the others are
-    /// removed and returned. Messages in `settled` stay, because their handlers recorded the outcome and may finish.
+    /// Applies the result of a renewal, and removes and returns the deliveries whose leases are lost.
     ///
     /// Both happen in one step, so that a lost delivery cannot start in between.
     pub(crate) fn extended(
         &mut self,
         queue: usize,
         leases: &[(Lease, bool)],
-        held: &[MessageId],
-        settled: &[MessageId],
-        asked_at: Moment,
-        duration: Duration,
+        renewed: &Renewed,
     ) -> Vec<HeldDelivery> {
         let mut lost = Vec::new();
         for (lease, has_started) in leases {
-            if held.binary_search(&lease.id).is_err() {
-                if !settled.contains(&lease.id) {
-                    lost.extend(self.lose(queue, *lease));
-                }
-            } else if let Some(delivery) = self.held(queue, *lease) {
-                (delivery.leased_at, delivery.leased_for) = (asked_at, duration);
+            let Some(delivery) = self.held(queue, *lease) else { continue };
+            let has_handler = !matches!(delivery.phase, Phase::Waiting);
+            if renewed.held.binary_search(&lease.id).is_ok()
+                || has_handler && renewed.interrupted.contains(&lease.id)
+            {
+                (delivery.leased_at, delivery.leased_for) = (renewed.asked_at, renewed.duration);
                 delivery.is_start_recorded |= has_started;
+            } else if !(has_handler && renewed.settled.contains(&lease.id)) {
+                lost.extend(self.lose(queue, *lease));
             }
         }
         lost
@@ -381,6 +392,11 @@ impl HeldDeliveries {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn renewed(held: &[MessageId], interrupted: &[MessageId], settled: &[MessageId]) -> Renewed {
+        let [held, interrupted, settled] = [held, interrupted, settled].map(Vec::from);
+        Renewed { held, interrupted, settled, asked_at: Moment::now(), duration: Duration::from_secs(3600) }
+    }
 
     #[test]
     fn lost_lease_leaves_a_finished_delivery_to_its_pending_response() {
@@ -442,10 +458,27 @@ mod tests {
         }
 
         let asked = [(lease(1), false), (lease(2), false)];
-        let lost = deliveries.extended(0, &asked, &[2], &[], Moment::now(), Duration::from_secs(3600));
+        let lost = deliveries.extended(0, &asked, &renewed(&[2], &[], &[]));
 
         assert_eq!(lost.iter().map(|delivery| delivery.lease.id).collect::<Vec<_>>(), [1]);
         assert!(deliveries.start(0, lease(1), Instant::now()).is_none());
         assert!(deliveries.start(0, lease(2), Instant::now()).is_some());
+    }
+
+    #[test]
+    fn interrupted_or_settled_delivery_stays_only_if_it_started_before_the_renewal_returned() {
+        let mut deliveries = HeldDeliveries::new(1);
+        let lease = |id| Lease { id, read_ct: 1 };
+        let asked = [1, 2, 3, 4].map(|id| {
+            deliveries.begin(0, HeldDelivery::example(id, Phase::Waiting));
+            (lease(id), false)
+        });
+        for id in [1, 3] {
+            assert!(deliveries.start(0, lease(id), Instant::now()).is_some());
+        }
+
+        let lost = deliveries.extended(0, &asked, &renewed(&[], &[1, 2], &[3, 4]));
+
+        assert_eq!(lost.iter().map(|delivery| delivery.lease.id).collect::<Vec<_>>(), [2, 4]);
     }
 }

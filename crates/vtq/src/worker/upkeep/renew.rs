@@ -6,7 +6,7 @@ use crate::message::Lease;
 use crate::queue::settle;
 use crate::worker::connection::Session;
 use crate::worker::handler::cancel::CancelCause;
-use crate::worker::shared::held::Phase;
+use crate::worker::shared::held::{Phase, Renewed};
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::Starting;
 use crate::worker::shared::state::Shared;
@@ -62,24 +62,24 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[
     let (name, duration) = (&shared.queues[queue].name, shared.visibility_timeout(queue));
     let extended = session.run("extend leases", |client| async move {
         let asked_at = Moment::now();
-        let mut held = settle::renew(&*client, name, leases, duration, shared.holder()).await?;
-        let is_gone =
-            |(lease, has_started): &(Lease, bool)| *has_started && held.binary_search(&lease.id).is_err();
-        let gone: Vec<(Lease, bool)> = leases.iter().copied().filter(is_gone).collect();
+        let held = settle::renew(&*client, name, leases, duration, shared.holder()).await?;
+        // Any of them may have started by now. A handler in another process also starts before it is reported.
+        let gone: Vec<(Lease, bool)> =
+            leases.iter().copied().filter(|(lease, _)| held.binary_search(&lease.id).is_err()).collect();
+        let mut renewed = Renewed { held, asked_at, duration, interrupted: Vec::new(), settled: Vec::new() };
         if !gone.is_empty() {
             // An interrupted message is leased to the negated holder until its handler has stopped.
-            let interrupted = settle::renew(&*client, name, &gone, duration, -shared.holder()).await?;
-            for (lease, _) in gone.iter().filter(|(lease, _)| interrupted.contains(&lease.id)) {
-                shared.interrupt(queue, *lease);
-            }
-            held.extend(interrupted);
-            held.sort_unstable();
+            renewed.interrupted = settle::renew(&*client, name, &gone, duration, -shared.holder()).await?;
+            // A lease may be gone because the handler recorded the outcome itself. Such a handler continues.
+            let gone: Vec<Lease> = gone.into_iter().map(|(lease, _)| lease).collect();
+            let endings = settle::endings(&*client, name, &gone).await?;
+            renewed.settled = endings.into_iter().map(|(id, _)| id).collect();
         }
-        // A lease may be gone because the handler recorded the outcome itself. Such a handler continues.
-        let gone: Vec<Lease> = gone.into_iter().map(|(lease, _)| lease).collect();
-        let settled: Vec<_> =
-            settle::endings(&*client, name, &gone).await?.into_iter().map(|(id, _)| id).collect();
-        Ok(shared.deliveries().extended(queue, leases, &held, &settled, asked_at, duration))
+        let lost = shared.deliveries().extended(queue, leases, &renewed);
+        for (lease, _) in leases.iter().filter(|(lease, _)| renewed.interrupted.contains(&lease.id)) {
+            shared.interrupt(queue, *lease);
+        }
+        Ok(lost)
     });
     let Ok(lost) = extended.await else { return false };
     for delivery in &lost {
