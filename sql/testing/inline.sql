@@ -245,10 +245,10 @@ AS $$
 BEGIN
     EXECUTE format($sql$
         SELECT m.msg_id, vtq._due_at(m) FROM vtq.%I AS m
-        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND NOT vtq._is_suspended(m, $3, $1)
+        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND NOT vtq._is_suspended(m, $3, $4)
         ORDER BY 2, 1
         LIMIT 1
-    $sql$, queue) INTO msg_id, due_at USING read_at, kinds, queue;
+    $sql$, queue) INTO msg_id, due_at USING read_at, kinds, queue, clock_timestamp();
 END;
 $$;
 
