@@ -104,11 +104,13 @@ async fn handler_whose_start_is_not_reported_yet_is_interrupted() {
     let capsule = Capsule::new(["q"], handler).location(Location::Supervised);
     let worker =
         fixture.start_custom(|builder| builder.capsule(capsule).heartbeat(Duration::from_millis(100)));
-    let context = started.recv().await.unwrap();
+    until("the first attempt", async || !started.is_empty()).await;
+    let context = started.try_recv().unwrap();
 
     assert!(fixture.queue.interrupt(1, None).await.unwrap());
 
-    assert_eq!(context.until_cancelled().await, CancelCause::Interrupted);
+    until("the cancellation", async || context.cancelled().is_some()).await;
+    assert_eq!(context.cancelled(), Some(CancelCause::Interrupted));
     until("the second run", async || fixture.archived().await == 1).await;
     assert_eq!(worker.stop().await.lost, 0);
 }

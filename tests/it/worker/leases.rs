@@ -276,7 +276,7 @@ async fn handler_that_acknowledges_before_its_start_is_reported_is_not_cancelled
 
     assert_eq!(fixture.number("SELECT vtq.ack_one('q', 1, 1)::int::bigint").await, 1);
 
-    // The first renewal may precede the ack, and the third shows that the worker has applied the second.
+    // The first renewal may precede the ack. The third shows that the worker has applied the second.
     let lease_end = "SELECT vt::text FROM vtq.q WHERE msg_id = 2";
     for _ in 0..3 {
         let before = fixture.text(lease_end).await;

@@ -107,11 +107,11 @@ pub(crate) enum Begun {
 /// What a renewal has found out about the leases of one queue.
 #[derive(Debug)]
 pub(crate) struct Renewed {
-    /// The messages that are still leased, in order. Their leases last for `duration` from `asked_at`.
+    /// The messages that are still leased, sorted by ID. Their leases last for `duration` from `asked_at`.
     pub(crate) held: Vec<MessageId>,
-    /// The messages that an operator has interrupted. They stay leased for as long, unless no handler has them.
+    /// The messages that an operator has interrupted. Their leases are extended too.
     pub(crate) interrupted: Vec<MessageId>,
-    /// The messages that have an outcome. If a handler has them, it has recorded that outcome and may finish.
+    /// The messages that have an outcome or are gone. A handler that has recorded its own outcome may finish.
     pub(crate) settled: Vec<MessageId>,
     pub(crate) asked_at: Moment,
     pub(crate) duration: Duration,
@@ -327,12 +327,14 @@ impl HeldDeliveries {
         for (lease, has_started) in leases {
             let Some(delivery) = self.held(queue, *lease) else { continue };
             let has_handler = !matches!(delivery.phase, Phase::Waiting);
+            // If no start is reported before the lease ends, the message was deleted while it waited for a process.
+            let may_have_run = delivery.has_started() || has_handler && !delivery.may_have_expired();
             if renewed.held.binary_search(&lease.id).is_ok()
                 || has_handler && renewed.interrupted.contains(&lease.id)
             {
                 (delivery.leased_at, delivery.leased_for) = (renewed.asked_at, renewed.duration);
                 delivery.is_start_recorded |= has_started;
-            } else if !(has_handler && renewed.settled.contains(&lease.id)) {
+            } else if !(may_have_run && renewed.settled.contains(&lease.id)) {
                 lost.extend(self.lose(queue, *lease));
             }
         }
@@ -480,5 +482,21 @@ mod tests {
         let lost = deliveries.extended(0, &asked, &renewed(&[], &[1, 2], &[3, 4]));
 
         assert_eq!(lost.iter().map(|delivery| delivery.lease.id).collect::<Vec<_>>(), [2, 4]);
+    }
+
+    #[test]
+    fn deleted_message_is_lost_if_no_start_is_reported_before_its_lease_ends() {
+        let mut deliveries = HeldDeliveries::new(1);
+        let lease = |id| Lease { id, read_ct: 1 };
+        let asked = [1, 2].map(|id| {
+            let delivery = HeldDelivery::example(id, Phase::Running);
+            deliveries.begin(0, HeldDelivery { leased_for: Duration::ZERO, ..delivery });
+            (lease(id), false)
+        });
+        deliveries.get(0, lease(1)).unwrap().cancel.start(Instant::now());
+
+        let lost = deliveries.extended(0, &asked, &renewed(&[], &[], &[1, 2]));
+
+        assert_eq!(lost.iter().map(|delivery| delivery.lease.id).collect::<Vec<_>>(), [2]);
     }
 }

@@ -63,7 +63,7 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, leases: &[
     let extended = session.run("extend leases", |client| async move {
         let asked_at = Moment::now();
         let held = settle::renew(&*client, name, leases, duration, shared.holder()).await?;
-        // Any of them may have started by now. A handler in another process also starts before it is reported.
+        // The attempt of any missing lease may have started by now. A handler process reports its start late.
         let gone: Vec<(Lease, bool)> =
             leases.iter().copied().filter(|(lease, _)| held.binary_search(&lease.id).is_err()).collect();
         let mut renewed = Renewed { held, asked_at, duration, interrupted: Vec::new(), settled: Vec::new() };
