@@ -103,6 +103,9 @@ AS $$
 DECLARE
     -- The keys whose values can differ within one send.
     own_keys CONSTANT text[] := '{payload,kind,headers,unique_key,group_key,exclusive_key}';
+    -- As in vtq.send_batch, these are an error only if no message of the call has a unique key.
+    unique_options CONSTANT text[] := '{unique_until,unique_for,on_conflict,max_wait}';
+    has_unique_key boolean;
     description jsonb;
     position_ct bigint := 0;
     own jsonb;
@@ -143,6 +146,15 @@ BEGIN
             previous := own::text;
             fields := defaults || own;
             IF fields - own_keys <> options THEN
+                IF has_unique_key IS NULL AND (options || fields) ?| unique_options THEN
+                    has_unique_key := EXISTS (
+                        SELECT FROM jsonb_array_elements(messages) AS m (description)
+                        WHERE coalesce(m.description -> 'unique_key', defaults -> 'unique_key') <> 'null'
+                    );
+                END IF;
+                IF has_unique_key AND num_nonnulls(VARIADIC unique_keys) = 0 THEN
+                    options := options - unique_options;
+                END IF;
                 RETURN QUERY SELECT * FROM vtq._send_described(options, first_place, payloads, headers, unique_keys, group_keys, exclusive_keys);
                 first_place := position_ct;
                 options := NULL;
@@ -167,6 +179,9 @@ BEGIN
         group_keys := array_append(group_keys, vtq._described_key(description, defaults, 'group_key', position_ct));
         exclusive_keys := array_append(exclusive_keys, vtq._described_key(description, defaults, 'exclusive_key', position_ct));
     END LOOP;
+    IF has_unique_key AND num_nonnulls(VARIADIC unique_keys) = 0 THEN
+        options := options - unique_options;
+    END IF;
     -- An empty send still checks its queue and its options.
     IF position_ct > 0 OR defaults ? 'queue' THEN
         RETURN QUERY

@@ -222,3 +222,22 @@ async fn follow_up_is_a_description_or_has_the_arguments_of_a_send() {
         assert!(s.refusal(&sql).await.contains("of on_end is not known"), "{keys}");
     }
 }
+
+#[tokio::test]
+async fn options_of_unique_keys_need_one_keyed_message_in_the_call() {
+    let s = Session::with_queue("{}").await;
+    let enqueue = |messages: Value| {
+        let defaults = json!({"queue": "q", "payload": 1, "on_conflict": "replace", "unique_for": 60});
+        format!("SELECT count(*) FROM vtq.enqueue('{messages}', '{defaults}')")
+    };
+    let keyed = json!({"unique_key": "a"});
+
+    for keyless in [json!({}), json!({"delay": 5}), json!({"priority": 0, "unique_key": null})] {
+        for messages in
+            [json!([keyed, keyless]), json!([keyless, keyed]), json!([keyless, {"delay": 9}, keyed])]
+        {
+            assert!(s.value::<i64>(&enqueue(messages)).await >= 2);
+        }
+        assert!(s.refusal(&enqueue(json!([{}, keyless]))).await.ends_with("require a unique_key"));
+    }
+}
