@@ -11,19 +11,20 @@ x-vtq: &vtq
   # The image exists only locally.
   pull_policy: never
   environment:
-    DATABASE_URL: postgres://vtq:vtq@db:5432/vtq
+    DATABASE_URL: postgres://app:app@db:5432/app
 
 services:
   db:
     image: postgres:18-alpine
     environment:
-      POSTGRES_USER: vtq
-      POSTGRES_PASSWORD: vtq
+      # A role named vtq would create its tables in the schema vtq.
+      POSTGRES_USER: app
+      POSTGRES_PASSWORD: app
     # From version 18 on, the image keeps its data in a folder per version below this one.
     volumes: ["db:/var/lib/postgresql"]
     healthcheck:
       # Over TCP: while the image initialises, its server answers on the socket alone and restarts afterwards.
-      test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "vtq"]
+      test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "app"]
       interval: 1s
       timeout: 3s
       retries: 60
