@@ -61,6 +61,8 @@ BEGIN
     END IF;
     FOREACH name IN ARRAY NULL::text || queues LOOP
         is_changed := false;
+        CONTINUE WHEN vtq._missing_grants(name, role, purpose) IS NULL;
+        PERFORM vtq._lock_schema() WHERE NOT dry_run;
         FOR missing IN SELECT g.statement FROM vtq._grants(name, role, purpose) AS g WHERE NOT g.is_there LOOP
             IF NOT dry_run THEN
                 is_changed := true;
@@ -82,6 +84,19 @@ BEGIN
         END IF;
     END LOOP;
 END;
+$$;
+
+-- vtq._lock_schema: waits for the other transactions that change privileges or functions, and then excludes them.
+-- PostgreSQL takes no lock for a GRANT, so two of them on one object fail with "tuple concurrently updated". Each step
+-- of `vtq migrate` takes this lock too. Its key is "vtq_migr" in ASCII.
+CREATE OR REPLACE FUNCTION vtq._lock_schema()
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT pg_advisory_xact_lock(x'7674715f6d696772'::bigint);
+    -- Unlike an advisory lock, a lock on an object makes the session refresh its cached privileges.
+    SELECT pg_get_object_address('schema', '{vtq}', '{}');
 $$;
 
 -- vtq._grants: the privileges that a role needs on a queue for one purpose. vtq.grant and vtq.doctor share this list.
@@ -128,115 +143,45 @@ BEGIN
     SELECT format(
             'GRANT %s ON %s%s TO %I;', array_to_string(g.rights, ', '),
             CASE c.relkind WHEN 'S' THEN 'SEQUENCE ' ELSE '' END, c.oid::regclass, role
-        ), (
-            SELECT bool_and(CASE
-                WHEN c.relkind = 'S' THEN has_sequence_privilege(role, c.oid, r.verb)
-                WHEN r.columns IS NULL THEN has_table_privilege(role, c.oid, r.verb)
-                ELSE (SELECT bool_and(has_column_privilege(role, c.oid, f, r.verb)) FROM regexp_split_to_table(r.columns, ', ') AS f)
-            END)
-            FROM unnest(g.rights) AS granted
-            CROSS JOIN LATERAL (
-                SELECT split_part(granted, ' ', 1) AS verb, substring(granted, '[(](.*)[)]') AS columns
-            ) AS r
-        ), false
-    FROM (VALUES
-        -- Every purpose needs the queue's options and the version of vtq. Most also need to know which workers sleep,
-        -- to notify them.
-        (NULL::text[], '_queue', '{SELECT}'::text[]),
-        (NULL, '_default', '{SELECT}'),
-        (NULL, '_former', '{SELECT}'),
-        (NULL, '_migration', '{SELECT}'),
-        ('{send,send_unique,fire,operate,read,batch,signal}', '_sleeper', '{SELECT}'),
-        -- A sender may not read other senders' messages, and may only write the columns that a send sets.
-        ('{send,fire}', queue, ARRAY[
-            'INSERT (enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message)',
-            'SELECT (msg_id)'
-        ]),
-        -- A send with a key looks up which message has it. With on_conflict replace or unique_until started it also
-        -- changes that one.
-        ('{send_unique}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{send_unique}', queue || '_archive', '{SELECT,INSERT}'),
-        ('{send_unique}', queue || '_attempts', '{SELECT,UPDATE}'),
-        ('{send_unique}', '_taken', '{SELECT}'),
-        ('{work}', queue, '{SELECT,UPDATE,DELETE}'),
-        ('{work}', queue || '_attempts', '{SELECT,INSERT,UPDATE}'),
-        -- An ack removes a dead letter if its attempt was still running and has succeeded.
-        ('{work}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work}', queue || '_archive', '{INSERT}'),
-        ('{work}', '_' || queue || '_front', '{USAGE,UPDATE}'),
-        ('{work}', '_worker', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work}', '_sleeper', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work,operate,send_unique,signal}', '_rate', '{SELECT,INSERT,UPDATE}'),
-        ('{work}', '_low_water', '{SELECT,INSERT,DELETE}'),
-        ('{operate}', '_low_water', '{SELECT,INSERT}'),
-        ('{read}', '_low_water', '{SELECT}'),
-        ('{work,operate}', '_taken', '{SELECT,INSERT,UPDATE}'),
-        ('{send_unique,work,operate,read}', '_readable_result', '{SELECT}'),
-        ('{send_unique,work,operate}', '_writable_result', '{SELECT,UPDATE,DELETE}'),
-        ('{send_unique,work,operate}', '_insertable_result', '{INSERT}'),
-        ('{send_unique,work,operate,read,batch,signal}', '_readable_step', '{SELECT}'),
-        ('{send_unique,work,operate,signal}', '_writable_step', '{SELECT,UPDATE,DELETE}'),
-        ('{send_unique,work,operate,signal}', '_insertable_step', '{INSERT}'),
-        -- A signal locks its message, and makes it due.
-        ('{signal}', queue, '{SELECT,UPDATE}'),
-        ('{signal}', queue || '_dlq', '{SELECT,UPDATE}'),
-        ('{work}', '_figure', '{SELECT,INSERT,UPDATE}'),
-        ('{work}', '_kind_figure', '{SELECT,INSERT,UPDATE}'),
-        ('{work}', '_backlog', '{SELECT,INSERT,UPDATE}'),
-        ('{work,operate}', '_dead_letter_count', '{SELECT,INSERT}'),
-        ('{work}', '_hand_in', '{SELECT,INSERT,UPDATE,DELETE}'),
-        -- A role that moves a message to the dead letters also sends the notice of on_dead.
-        ('{work,operate}', notice_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{work,operate}', notice_queue || '_archive', '{SELECT,INSERT}'),
-        ('{work,operate}', notice_queue || '_attempts', '{SELECT,UPDATE}'),
-        ('{fire}', '_schedule', '{SELECT,UPDATE}'),
-        ('{fire}', '_tick', '{SELECT,INSERT,DELETE}'),
-        ('{plan}', '_schedule', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{plan}', '_tick', '{SELECT,DELETE}'),
-        ('{plan}', '_subscription', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{send,send_unique,operate,read}', '_subscription', '{SELECT}'),
-        ('{serve}', '_token', '{SELECT}'),
-        ('{serve}', '_token_queue', '{SELECT}'),
-        ('{serve}', '_audit', '{SELECT,INSERT,DELETE}'),
-        ('{serve}', '_idempotency_key', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{operate}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{operate}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{operate}', queue || '_attempts', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{operate}', '_' || queue || '_removed', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{operate}', '_queue', '{UPDATE}'),
-        ('{operate}', '_paced_redrive', '{SELECT,INSERT,UPDATE,DELETE}'),
-        -- The filter and the payload changes of a redrive are omitted, because they may belong to other queues.
-        ('{read}', '_paced_redrive', ARRAY[
-            'SELECT (queue, act, state, stop_reason, error, cause, trial, rate, per, max_failures, to_queue, total_ct, trial_ids, sent_ct, '
-                || 'done_ct, failed_ct, taken_ct, pending_ids, started_by, started_at, starts_at, changed_at, stepped_at)'
-        ]),
-        ('{operate,read}', queue || '_archive', '{SELECT}'),
-        ('{operate,read}', '_' || queue || '_seq', '{SELECT}'),
-        ('{operate,read}', '_worker', '{SELECT}'),
-        ('{read}', '_taken', '{SELECT}'),
-        ('{operate,read}', '_figure', '{SELECT}'),
-        ('{operate,read}', '_kind_figure', '{SELECT}'),
-        ('{operate,read}', '_backlog', '{SELECT}'),
-        ('{read}', '_dead_letter_count', '{SELECT}'),
-        ('{operate,read}', '_rate', '{SELECT}'),
-        -- The messages of the schedules are left out, because they may belong to other queues.
-        ('{operate,read}', '_schedule', ARRAY['SELECT (name, queue, next_at, due_at, paused_until, error, error_at, added_at)']),
-        ('{batch}', queue, '{SELECT,INSERT}'),
-        ('{batch}', queue || '_dlq', '{SELECT}'),
-        ('{batch}', '_batch', '{SELECT,INSERT,UPDATE,DELETE}'),
-        ('{batch}', '_batch_ids', '{USAGE,UPDATE}'),
-        ('{batch}', '_batch_count', '{SELECT,INSERT,DELETE}'),
-        ('{batch}', '_follow_up', '{SELECT,INSERT,UPDATE,DELETE}'),
-        -- A role that cancels, purges, supersedes or retries a member records that for its batch.
-        ('{send_unique,work}', '_batch_count', '{INSERT}'),
-        ('{operate}', '_batch_count', '{SELECT,INSERT}'),
-        ('{operate}', '_batch', '{SELECT,UPDATE}'),
-        ('{operate,read}', '_follow_up', ARRAY['SELECT (batch_id, event, queue, msg_id)']),
-        ('{read}', '_batch', '{SELECT}'),
-        ('{read}', '_batch_count', '{SELECT}'),
-        ('{read}', queue, '{SELECT}'),
-        ('{read}', queue || '_dlq', '{SELECT}'),
-        ('{read}', queue || '_attempts', '{SELECT}')
+        ), vtq._has_rights(role, c.oid, c.relkind = 'S', g.rights), false
+    FROM (
+        SELECT s.purposes, s.relation, s.rights FROM vtq._shared_grants() AS s
+        UNION ALL
+        VALUES
+            -- A sender may not read other senders' messages, and may only write the columns that a send sets.
+            ('{send,fire}'::text[], queue, ARRAY[
+                'INSERT (enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message)',
+                'SELECT (msg_id)'
+            ]),
+            -- A send with a key looks up which message has it. With on_conflict replace or unique_until started it also
+            -- changes that one.
+            ('{send_unique}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{send_unique}', queue || '_archive', '{SELECT,INSERT}'),
+            ('{send_unique}', queue || '_attempts', '{SELECT,UPDATE}'),
+            ('{work}', queue, '{SELECT,UPDATE,DELETE}'),
+            ('{work}', queue || '_attempts', '{SELECT,INSERT,UPDATE}'),
+            -- An ack removes a dead letter if its attempt was still running and has succeeded.
+            ('{work}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{work}', queue || '_archive', '{INSERT}'),
+            ('{work}', '_' || queue || '_front', '{USAGE,UPDATE}'),
+            -- A signal locks its message, and makes it due.
+            ('{signal}', queue, '{SELECT,UPDATE}'),
+            ('{signal}', queue || '_dlq', '{SELECT,UPDATE}'),
+            -- A role that moves a message to the dead letters also sends the notice of on_dead.
+            ('{work,operate}', notice_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{work,operate}', notice_queue || '_archive', '{SELECT,INSERT}'),
+            ('{work,operate}', notice_queue || '_attempts', '{SELECT,UPDATE}'),
+            ('{operate}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{operate}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{operate}', queue || '_attempts', '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{operate}', '_' || queue || '_removed', '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{operate,read}', queue || '_archive', '{SELECT}'),
+            ('{operate,read}', '_' || queue || '_seq', '{SELECT}'),
+            ('{batch}', queue, '{SELECT,INSERT}'),
+            ('{batch}', queue || '_dlq', '{SELECT}'),
+            ('{read}', queue, '{SELECT}'),
+            ('{read}', queue || '_dlq', '{SELECT}'),
+            ('{read}', queue || '_attempts', '{SELECT}')
     ) AS g (purposes, relation, rights)
     JOIN pg_catalog.pg_class AS c ON c.oid = to_regclass(format('vtq.%I', g.relation))
     WHERE g.purposes IS NULL OR purpose = ANY (g.purposes);
@@ -318,7 +263,7 @@ $$;
 
 -- vtq._lock_tables_as_owner: as vtq._lock_as_owner, for a caller that writes to only some of the tables.
 --   queue    queue name, checked
---   written  the names of the tables that must have no foreign triggers; null: all
+--   written  the names of the tables that must have no foreign triggers; null: all but those that only maintenance writes
 --   raises   as vtq._check_no_foreign_code; 25001 in a transaction whose snapshot may hide such code
 -- The locks keep new triggers and new owners out until the transaction ends.
 CREATE OR REPLACE FUNCTION vtq._lock_tables_as_owner(queue text, written text[])
@@ -336,12 +281,13 @@ BEGIN
         RAISE EXCEPTION 'a role that does not own queue "%" can only do this under READ COMMITTED', queue
             USING ERRCODE = '25001';
     END IF;
-    SELECT array_agg(r.relation), array_agg(r.relation) FILTER (WHERE written IS NULL OR t.name = ANY (written))
+    SELECT array_agg(r.relation), array_agg(r.relation) FILTER (WHERE coalesce(t.name = ANY (written), t.is_always))
     INTO tables, triggered
-    FROM unnest(ARRAY[
-        queue, queue || '_attempts', '_' || queue || '_removed', '_queue', '_schedule', '_taken', '_tick', '_figure', '_kind_figure',
-        '_backlog', '_dead_letter_count'
-    ]) AS t (name)
+    FROM (
+        SELECT unnest(ARRAY[queue, queue || '_attempts', '_' || queue || '_removed']), true
+        UNION ALL
+        SELECT s.name, s.owner_writes = 'always' FROM vtq._shared_tables() AS s WHERE s.owner_writes IS NOT NULL
+    ) AS t (name, is_always)
     CROSS JOIN LATERAL to_regclass(format('vtq.%I', t.name)) AS r (relation)
     WHERE r.relation IS NOT NULL;
     -- The trigger that notifies PGMQ's clients writes to one more table.

@@ -10,6 +10,7 @@
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
 -- of 10000, so that no call holds its locks for long: call it again while one of the counts is 10000.
 -- Each step is a subtransaction. A step that fails, or waits too long for a lock, does not undo the others.
+-- A logical subscriber runs only the steps for what replication does not copy: partitions, sequences and table settings.
 CREATE OR REPLACE FUNCTION vtq.maintain(queue text)
 RETURNS jsonb
 LANGUAGE plpgsql
@@ -20,6 +21,7 @@ DECLARE
     report jsonb := '{"ran": true, "partitions_dropped": 0, "attempts_removed": 0, "dead_removed": 0, "compaction": "failed"}';
     errors jsonb := '{}';
     is_owner boolean;
+    steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,tables}';
     step text;
 BEGIN
     PERFORM vtq._setting(queue);
@@ -33,8 +35,11 @@ BEGIN
         RETURN jsonb_build_object('ran', false);
     END IF;
 
+    IF vtq._is_subscriber(queue) THEN
+        steps := '{ids,archive_partitions,tables}';
+    END IF;
     -- The step "tables" is last, because it can take exclusive locks that are held until the transaction ends.
-    FOREACH step IN ARRAY '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,tables}'::text[] LOOP
+    FOREACH step IN ARRAY steps LOOP
         BEGIN
             report := report || vtq._maintenance_step(queue, step, is_owner, errors);
         EXCEPTION
@@ -113,7 +118,8 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    report jsonb := '{}';
+    is_subscriber CONSTANT boolean := vtq._is_subscriber(queue);
+    report jsonb := CASE WHEN is_subscriber THEN '{"compaction": "unsafe"}' ELSE '{}' END;
     step text;
     written text;
 BEGIN
@@ -133,6 +139,7 @@ BEGIN
         ('compaction', NULL),
         ('archive_retention', NULL)
     LOOP
+        CONTINUE WHEN is_subscriber AND step NOT IN ('vacuum_settings', 'compression', 'archive_retention');
         BEGIN
             IF is_delegated AND written IS NOT NULL THEN
                 PERFORM vtq._check_no_foreign_code(queue, '{}', ARRAY[to_regclass(format('vtq.%I', written))]);
@@ -145,7 +152,7 @@ BEGIN
     BEGIN
         UPDATE vtq._queue AS q
         SET maintained_at = clock_timestamp(), maintenance_errors = errors
-        WHERE q.queue = _maintain_tables.queue;
+        WHERE q.queue = _maintain_tables.queue AND NOT is_subscriber;
     EXCEPTION
         WHEN insufficient_privilege OR read_only_sql_transaction THEN
             RAISE;
@@ -177,17 +184,19 @@ BEGIN
         WHEN 'unique_keys' THEN
             PERFORM vtq._remove_taken(queue);
         WHEN 'statistics' THEN
-            PERFORM vtq._remove_stats(queue);
+            PERFORM vtq._expire_stats(queue);
         WHEN 'kind_statistics' THEN
-            PERFORM vtq._remove_kind_stats(queue);
+            PERFORM vtq._expire_kind_stats(queue);
         WHEN 'backlog_retention' THEN
-            PERFORM vtq._remove_backlog_samples(queue);
+            PERFORM vtq._expire_backlog_samples(queue);
         WHEN 'dead_letter_counts' THEN
             PERFORM vtq._merge_dead_letter_counts(queue);
         WHEN 'undo_retention' THEN
             PERFORM vtq._expire_undo(queue);
         WHEN 'steps' THEN
-            PERFORM vtq._check_no_foreign_code(queue, '{}', ARRAY[to_regclass(format('vtq.%I', '_' || queue || '_removed'))]) WHERE is_delegated;
+            PERFORM vtq._check_no_foreign_code(
+                queue, '{}', ARRAY[to_regclass(format('vtq.%I', '_' || queue || '_removed')), 'vtq._step_cursor']
+            ) WHERE is_delegated;
             PERFORM vtq._expire_steps(queue);
         WHEN 'archive_rows' THEN
             PERFORM vtq._trim_archive(setting, is_delegated) WHERE setting.auto_ddl;

@@ -45,12 +45,6 @@ BEGIN
     IF is_new THEN
         PERFORM vtq._continue_ids(queue);
     ELSE
-        BEGIN
-            PERFORM vtq._repair_batches(queue);
-        EXCEPTION WHEN lock_not_available THEN
-            -- Applications call this function at every start, so it must not fail. `vtq migrate` tries again.
-            NULL;
-        END;
         -- Repeating the same call is fine, but an option that differs must not be silently ignored.
         SELECT format('%s is %s, but %s was requested', o.key, vtq.queue_options(queue) -> o.key, o.value)
         INTO different
@@ -108,28 +102,17 @@ BEGIN
     PERFORM vtq._call_pgmq_hook('_detach', queue);
     -- This locks the tables. Until then, other transactions may still add the rows that are deleted below.
     batch_ids := vtq._detach_batches(queue);
-    PERFORM vtq._require_visible_rows(queue, '{_result,_step,_subscription,_taken,_token_queue,_paced_redrive}');
-    DELETE FROM vtq._rate AS r WHERE r.queue = drop_queue.queue;
-    DELETE FROM vtq._sleeper AS s WHERE s.queue = drop_queue.queue;
-    DELETE FROM vtq._taken AS t WHERE t.queue = drop_queue.queue;
-    DELETE FROM vtq._idempotency_key AS k WHERE k.queue = drop_queue.queue;
-    DELETE FROM vtq._token_queue AS t WHERE t.queue = drop_queue.queue;
-    DELETE FROM vtq._subscription AS s WHERE s.queue = drop_queue.queue;
-    PERFORM vtq._remove_stats(queue, is_gone => true);
-    PERFORM vtq._remove_kind_stats(queue, is_gone => true);
-    PERFORM vtq._remove_backlog_samples(queue, is_gone => true);
-    PERFORM vtq._drop_queue_steps(queue) WHERE vtq._may_have_steps();
+    PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_drop = 'delete'));
+    PERFORM vtq._drop_forwarding(queue) WHERE vtq._may_have_steps();
     -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);
     END IF;
+    PERFORM vtq._delete_shared_rows(queue);
     EXECUTE format(
         'DROP TABLE IF EXISTS vtq.%I, vtq.%I, vtq.%I, vtq.%I, vtq.%I',
         queue, queue || '_dlq', queue || '_archive', queue || '_attempts', '_' || queue || '_removed'
     );
-    -- Only now has the last read ended.
-    DELETE FROM vtq._low_water AS w WHERE w.queue = drop_queue.queue;
-    DELETE FROM vtq._paced_redrive AS r WHERE r.queue = drop_queue.queue;
     -- A function that another role added during an upgrade may have to stay. It is harmless without the tables.
     FOR function IN
         SELECT f.function FROM vtq._installed_functions(queue) AS f
@@ -143,6 +126,31 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.drop_queue(text) IS 'Drops a queue and all of its messages. Returns false if it does not exist.';
+
+-- vtq._delete_shared_rows: deletes the rows of a queue that is being dropped from the shared tables.
+--   queue    queue name; the caller has locked its tables
+--   index    primary keys, so that rows are locked in the order in which workers lock them
+-- A role whose privileges were granted by hand may lack some. That matters only for rows that are not disposable.
+CREATE OR REPLACE FUNCTION vtq._delete_shared_rows(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+DECLARE
+    shared record;
+BEGIN
+    FOR shared IN
+        SELECT coalesce(t.view, t.name) AS relation, t.queue_column FROM vtq._shared_tables() AS t
+        WHERE t.on_drop = 'delete' AND pg_relation_size(to_regclass('vtq.' || t.name)) > 0
+            AND (t.subject IS NOT NULL OR has_table_privilege(to_regclass('vtq.' || t.name), 'DELETE'))
+    LOOP
+        EXECUTE format('DELETE FROM vtq.%I AS t WHERE t.%I = $1', shared.relation, shared.queue_column) USING queue;
+    END LOOP;
+END;
+$$;
 
 -- vtq._create_missing: creates the missing tables of a queue, its functions, its front sequence and its trigger.
 --   queue    queue name; its row is in the catalog and the caller holds the queue's lock
@@ -182,7 +190,8 @@ BEGIN
     END IF;
     IF to_regclass(format('vtq.%I', queue || '_archive')) IS NULL THEN
         PERFORM vtq._create_archive(queue);
-        UPDATE vtq._queue AS q SET archive_until = '-infinity' WHERE q.queue = _create_missing.queue;
+        UPDATE vtq._queue AS q SET archive_until = '-infinity'
+        WHERE q.queue = _create_missing.queue AND NOT vtq._is_subscriber(q.queue);
         PERFORM vtq._prepare_archive(queue);
     END IF;
     PERFORM vtq._create_undo_table(queue);

@@ -46,7 +46,7 @@ BEGIN
         RAISE EXCEPTION 'queue "%" cannot be renamed now: another transaction has locked one of its tables for over 3 s', queue
             USING ERRCODE = '55P03', HINT = 'Try again. To find the transaction, run: SELECT * FROM vtq.doctor();';
     END;
-    PERFORM vtq._require_visible_rows(queue, '{_batch_count,_result,_step,_subscription,_taken,_token_queue,_paced_redrive,_follow_up,_schedule}');
+    PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_rename = 'follow'));
     -- Batches may still count on a lost queue that had the new name.
     PERFORM vtq._drop_lost_members(new_name);
     PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));
@@ -55,7 +55,7 @@ BEGIN
     END LOOP;
     PERFORM vtq._continue_ids(new_name);
     IF is_own_name THEN
-        UPDATE vtq._taken AS t SET is_final = false WHERE t.queue = '' AND t.unique_key = new_name;
+        UPDATE vtq._released_name AS r SET last_awaited_id = NULL WHERE r.name = new_name;
     END IF;
     PERFORM vtq._rename_in_catalogue(queue, new_name);
     PERFORM vtq._rename_forwarding(queue, new_name) WHERE vtq._may_have_steps();
@@ -116,7 +116,7 @@ $$;
 
 -- vtq._rename_in_catalogue: replaces a queue's name throughout the catalog.
 --   queue, new_name   as in vtq.rename_queue, checked
---   writes   every table of the catalog that has a column queue
+--   writes   the shared tables that follow a rename
 CREATE OR REPLACE FUNCTION vtq._rename_in_catalogue(queue text, new_name text)
 RETURNS void
 LANGUAGE plpgsql
@@ -124,23 +124,24 @@ SET search_path = pg_catalog
 AS $$
 #variable_conflict use_variable
 DECLARE
-    known regclass;
-    is_key boolean;
+    shared record;
 BEGIN
-    FOR known, is_key IN
-        SELECT c.oid::regclass, EXISTS (
-            SELECT FROM pg_catalog.pg_constraint AS k WHERE k.conrelid = c.oid AND k.contype = 'p' AND a.attnum = ANY (k.conkey)
-        )
-        FROM pg_catalog.pg_class AS c
-        JOIN pg_catalog.pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'queue' AND NOT a.attisdropped
-        WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind = 'r' AND starts_with(c.relname, '_')
-        ORDER BY c.relname
+    FOR shared IN
+        SELECT a.attrelid::regclass AS relation, t.queue_column, EXISTS (
+            SELECT FROM pg_catalog.pg_constraint AS k
+            WHERE k.conrelid = a.attrelid AND k.contype = 'p' AND a.attnum = ANY (k.conkey)
+        ) AS is_key
+        FROM vtq._shared_tables() AS t
+        JOIN pg_catalog.pg_attribute AS a ON a.attrelid = to_regclass('vtq.' || t.name) AND a.attname = t.queue_column
+        WHERE t.on_rename = 'follow'
+        ORDER BY t.name
     LOOP
-        IF is_key THEN
+        IF shared.is_key THEN
             -- Removes the rows that a dropped queue with the new name has left behind.
-            EXECUTE format('DELETE FROM %s AS t WHERE t.queue = $1', known) USING new_name;
+            EXECUTE format('DELETE FROM %s AS t WHERE t.%I = $1', shared.relation, shared.queue_column) USING new_name;
         END IF;
-        EXECUTE format('UPDATE %s AS t SET queue = $2 WHERE t.queue = $1', known) USING queue, new_name;
+        EXECUTE format('UPDATE %1$s AS t SET %2$I = $2 WHERE t.%2$I = $1', shared.relation, shared.queue_column)
+        USING queue, new_name;
     END LOOP;
     UPDATE vtq._paced_redrive AS r SET to_queue = new_name WHERE r.to_queue = queue;
     DELETE FROM vtq._former AS f WHERE f.name = new_name;
@@ -210,8 +211,8 @@ $$;
 
 -- vtq._release_name: records the last ID that a queue has issued under its name, before it is renamed or dropped.
 --   queue        queue name; the caller has locked its tables
---   has_results  whether senders may be waiting for its messages. It is stored as is_final: see vtq._last_foreign_id
---   writes   vtq._taken. The row has an empty queue, and the name as its key. It is kept for 365 days, the longest keep of a result
+--   has_results  whether senders may be waiting for its messages: see vtq._last_foreign_id
+--   writes   vtq._released_name. The row is kept for 365 days, the longest keep of a result
 -- A waiter knows only a name and an ID. If the next queue of this name issued that ID again, it would get a stranger's result.
 CREATE OR REPLACE FUNCTION vtq._release_name(queue text, has_results boolean)
 RETURNS void
@@ -222,18 +223,18 @@ DECLARE
     at CONSTANT timestamptz := clock_timestamp();
     last_id CONSTANT bigint := vtq._last_issued_id(queue);
 BEGIN
-    IF last_id IS NULL OR NOT has_table_privilege('vtq._taken', 'INSERT') OR NOT has_table_privilege('vtq._taken', 'UPDATE') THEN
+    IF last_id IS NULL OR NOT has_table_privilege('vtq._released_name', 'INSERT') THEN
         RETURN;
     END IF;
-    DELETE FROM vtq._taken AS t
-    WHERE t.ctid = ANY (ARRAY(
-        SELECT o.ctid FROM vtq._taken AS o WHERE o.queue = '' AND greatest(o.until, o.saved_until) < at LIMIT 1000 FOR UPDATE SKIP LOCKED
+    DELETE FROM vtq._released_name AS r
+    WHERE r.ctid = ANY (ARRAY(
+        SELECT o.ctid FROM vtq._released_name AS o WHERE o.kept_until < at LIMIT 1000 FOR UPDATE SKIP LOCKED
     ));
-    DELETE FROM vtq._taken AS t
-    WHERE t.queue = '' AND t.unique_key = _release_name.queue AND t.msg_id < last_id AND (has_results OR NOT t.is_final);
-    INSERT INTO vtq._taken AS t (queue, unique_key, msg_id, until, is_final, saved_until)
-    VALUES ('', _release_name.queue, last_id, 'epoch', has_results, at + interval '365 days')
-    ON CONFLICT ON CONSTRAINT _taken_pk DO UPDATE SET is_final = t.is_final OR excluded.is_final, saved_until = excluded.saved_until;
+    INSERT INTO vtq._released_name AS r (name, last_id, last_awaited_id, kept_until)
+    VALUES (queue, last_id, CASE WHEN has_results THEN last_id END, at + interval '365 days')
+    ON CONFLICT ON CONSTRAINT _released_name_pk DO UPDATE
+    SET last_id = greatest(r.last_id, excluded.last_id), kept_until = excluded.kept_until,
+        last_awaited_id = greatest(r.last_awaited_id, excluded.last_awaited_id);
 END;
 $$;
 
@@ -249,12 +250,12 @@ AS $$
 DECLARE
     last_id bigint;
 BEGIN
-    IF has_table_privilege('vtq._taken', 'SELECT') THEN
-        IF vtq._may_hide_rows('vtq._taken', $sql$vtq._taken WHERE queue = '' AND unique_key = $1$sql$, queue) THEN
+    IF has_table_privilege('vtq._released_name', 'SELECT') THEN
+        IF vtq._may_hide_rows('vtq._released_name', 'vtq._released_name WHERE name = $1', queue) THEN
             RAISE EXCEPTION 'queue name "%" may have been in use since this transaction began', queue
                 USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
         END IF;
-        SELECT max(t.msg_id) INTO last_id FROM vtq._taken AS t WHERE t.queue = '' AND t.unique_key = _continue_ids.queue;
+        SELECT r.last_id INTO last_id FROM vtq._released_name AS r WHERE r.name = queue;
     END IF;
     IF last_id IS NULL AND has_table_privilege('vtq._former', 'SELECT') THEN
         -- Release 0.1.0 recorded no ID at a rename.

@@ -3,7 +3,7 @@
 -- Each returns a sentence for every repair, and for every failed repair with its remedy. A failed repair does not roll
 -- back the others. Only a lock timeout is raised, so that `vtq migrate` tries again.
 
--- vtq._repair: runs all of these steps in one transaction.
+-- vtq._repair: runs all of these steps in one transaction. Only release 0.1.0 calls it.
 --   is_rebuilt   whether the shared functions were just installed
 --   writes   as vtq.create_queue
 CREATE OR REPLACE FUNCTION vtq._repair(is_rebuilt boolean)
@@ -16,79 +16,154 @@ DECLARE
     name text;
 BEGIN
     RETURN QUERY SELECT r FROM vtq._repair_catalog() AS r;
-    IF is_rebuilt THEN
-        RETURN QUERY SELECT r FROM vtq._rebuild_queues() AS r;
-    END IF;
     FOR name IN SELECT q.queue FROM vtq._queue AS q ORDER BY q.queue COLLATE "C" LOOP
+        IF is_rebuilt THEN
+            RETURN QUERY SELECT r FROM vtq._rebuild_queue(name) AS r;
+        END IF;
         RETURN QUERY SELECT r FROM vtq._repair_queue(name, is_rebuilt) AS r;
     END LOOP;
 END;
 $$;
 
--- vtq._repair_catalog: restores the queues that the catalog has lost, advances its sequences, and repairs the batches of queues that are gone.
+-- vtq._repair_catalog: repairs the shared tables and their sequences, and reports what only an operator can repair.
 --   writes   as vtq.create_queue
+-- `vtq migrate` has already restored each lost queue in a separate transaction, unless it is an older program.
 CREATE OR REPLACE FUNCTION vtq._repair_catalog()
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
-DECLARE
-    name text;
 BEGIN
-    FOR name IN SELECT l FROM vtq._lost_queues() AS l LOOP
-        BEGIN
-            PERFORM vtq.create_queue(name, CASE
-                WHEN (SELECT c.relpersistence FROM pg_catalog.pg_class AS c WHERE c.oid = to_regclass(format('vtq.%I', name))) = 'u'
-                    THEN '{"unlogged": true}'::jsonb
-                ELSE '{}'
-            END);
-            RETURN NEXT format('queue "%s" was missing from the catalog and was restored with the default options', name);
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            RAISE;
-        WHEN OTHERS THEN
-            RETURN NEXT format(
-                'queue "%s" is missing from the catalog (%s). To restore it, run: SELECT vtq.create_queue(%L)', name, SQLERRM, name
-            );
-        END;
-    END LOOP;
+    RETURN QUERY SELECT r FROM vtq._lost_queues() AS l CROSS JOIN LATERAL vtq._restore_queue(l) AS r;
     RETURN QUERY SELECT r FROM vtq._advance_sequences(NULL) AS r;
+    RETURN QUERY SELECT format('%s: %s. To fix it, run: %s', d.object, d.says, d.remedy) FROM vtq._doctor_search_path() AS d;
+    PERFORM vtq._move_old_rows(), vtq._convert_old_batches()
+    FROM pg_catalog.pg_class AS c WHERE c.oid = 'vtq._queue'::regclass AND pg_has_role(c.relowner, 'USAGE');
     IF has_table_privilege('vtq._batch_count', 'SELECT') THEN
         RETURN QUERY
         SELECT r
         FROM (SELECT c.queue FROM vtq._batch_count AS c WHERE c.queue <> '' EXCEPT SELECT q.queue FROM vtq._queue AS q) AS gone
         CROSS JOIN LATERAL vtq._repair_batches(gone.queue) AS r;
+        RETURN QUERY SELECT format('%s: %s. Run vtq doctor', d.object, d.says) FROM vtq._doctor_members(NULL) AS d;
     END IF;
 END;
 $$;
 
--- vtq._rebuild_queues: rebuilds the functions of all queues, in the transaction that installs the shared functions.
---   writes   pg_proc; the tables of queues that were created since `vtq migrate` changed the others
--- Only the changes to those tables take a lock that a send needs, so they come last.
-CREATE OR REPLACE FUNCTION vtq._rebuild_queues()
+-- vtq._restore_queue: adds one of vtq._lost_queues to the catalog.
+--   writes   as vtq.create_queue
+CREATE OR REPLACE FUNCTION vtq._restore_queue(name text)
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
 DECLARE
-    name text;
+    live CONSTANT regclass := to_regclass(format('vtq.%I', name));
+BEGIN
+    -- A subscriber gets the row from its publisher.
+    IF live IS NULL OR vtq._is_subscriber(name) THEN
+        RETURN;
+    END IF;
+    IF vtq.create_queue(name, CASE
+        WHEN (SELECT c.relpersistence FROM pg_catalog.pg_class AS c WHERE c.oid = live) = 'u' THEN '{"unlogged": true}'::jsonb
+        ELSE '{}'
+    END) THEN
+        RETURN NEXT format('queue "%s" was missing from the catalog and was restored with the default options', name);
+    END IF;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RAISE;
+WHEN OTHERS THEN
+    RETURN NEXT format(
+        'queue "%s" is missing from the catalog (%s). To restore it, run: SELECT vtq.create_queue(%L)', name, SQLERRM, name
+    );
+END;
+$$;
+
+-- vtq._prepare_queues: gives all queues what the new shared functions need, in the transaction that installs those.
+--   writes   pg_proc; the tables of queues that were created since `vtq migrate` changed the others; as vtq._move_old_rows
+-- It adds only the missing per-queue functions, because a new function takes no lock. vtq._rebuild_queue replaces the
+-- others later. Only the last two calls take locks that other sessions need.
+CREATE OR REPLACE FUNCTION vtq._prepare_queues()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET client_min_messages = warning
+AS $$
+DECLARE
+    missing record;
 BEGIN
     -- vtq.create_queue shares this lock. Until the commit, it would create a queue with the old functions.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
-    FOR name IN
-        SELECT q.queue FROM vtq._queue AS q WHERE to_regclass(format('vtq.%I', q.queue)) IS NOT NULL ORDER BY q.queue COLLATE "C"
+    FOR missing IN
+        SELECT q.queue, o.operation
+        FROM vtq._queue AS q CROSS JOIN unnest(vtq._per_queue_operations()) AS o (operation)
+        WHERE to_regclass(format('vtq.%I', q.queue)) IS NOT NULL
+            AND to_regproc(vtq._per_queue_function(q.queue, o.operation)) IS NULL
+        -- This excludes a rename and a drop. A row lock needs no space in the server's lock table.
+        FOR KEY SHARE OF q
     LOOP
-        PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || name, 0));
-        BEGIN
-            PERFORM vtq._create_functions(name);
-        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-            RAISE;
-        WHEN OTHERS THEN
-            RETURN NEXT format('the functions of queue "%s" could not be rebuilt (%s). To try again, run: SELECT vtq._create_functions(%L)', name, SQLERRM, name);
-        END;
+        PERFORM vtq._create_function(
+            vtq._per_queue_function(missing.queue, missing.operation),
+            vtq._for_queue(vtq._per_queue_sql(missing.operation), missing.queue)
+        );
     END LOOP;
     PERFORM vtq._add_columns();
+    PERFORM vtq._move_old_rows();
+END;
+$$;
+
+-- vtq._rebuild_queue: replaces the outdated functions of a queue, also in schema pgmq.
+--   name     queue name; nothing happens if the queue does not exist
+--   writes   pg_proc
+CREATE OR REPLACE FUNCTION vtq._rebuild_queue(name text)
+RETURNS SETOF text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET client_min_messages = warning
+AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || name, 0));
+    IF NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = name AND to_regclass(format('vtq.%I', name)) IS NOT NULL) THEN
+        RETURN;
+    END IF;
+    PERFORM vtq._create_functions(name);
+    PERFORM vtq._transfer_functions(name);
+    IF vtq._is_known_to_pgmq(name) THEN
+        RETURN QUERY EXECUTE 'SELECT pgmq._repair($1)' USING name;
+    END IF;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RAISE;
+WHEN OTHERS THEN
+    RETURN NEXT format(
+        'the functions of queue "%s" could not be rebuilt (%s). To try again, run: SELECT vtq._create_functions(%L)',
+        name, SQLERRM, name
+    );
+END;
+$$;
+
+-- vtq._transfer_functions: gives the functions of a queue to the owner of its table, who must be able to rebuild them.
+--   writes   pg_proc
+-- Since PostgreSQL 16, a transfer needs the SET option of the membership.
+CREATE OR REPLACE FUNCTION vtq._transfer_functions(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    keeper CONSTANT oid := (SELECT c.relowner FROM pg_catalog.pg_class AS c WHERE c.oid = to_regclass(format('vtq.%I', queue)));
+    membership CONSTANT text := CASE WHEN current_setting('server_version_num')::integer >= 160000 THEN 'SET' ELSE 'MEMBER' END;
+    function regprocedure;
+BEGIN
+    IF (has_schema_privilege(keeper, 'vtq', 'CREATE') AND pg_has_role(keeper, membership)) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    FOR function IN
+        SELECT f.function FROM vtq._installed_functions(queue) AS f
+        WHERE f.is_owned AND (SELECT p.proowner FROM pg_catalog.pg_proc AS p WHERE p.oid = f.function) <> keeper
+    LOOP
+        EXECUTE format('ALTER FUNCTION %s OWNER TO %s', function, keeper::regrole);
+    END LOOP;
 END;
 $$;
 
@@ -146,7 +221,7 @@ BEGIN
     PERFORM vtq._disable_vacuum_truncation(name) WHERE NOT has_many_queues;
     PERFORM vtq._confine_ids(name);
     RETURN QUERY SELECT r FROM vtq._advance_sequences(name) AS r;
-    RETURN QUERY SELECT r FROM vtq._repair_batches(name) AS r;
+    PERFORM vtq._transfer_functions(name);
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RAISE;
 WHEN OTHERS THEN

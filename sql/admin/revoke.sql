@@ -38,6 +38,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
         RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = '22023';
     END IF;
+    PERFORM vtq._lock_schema() WHERE NOT dry_run;
     FOR granted IN SELECT r FROM vtq._revokes(queues, role) AS r LOOP
         IF NOT dry_run THEN
             EXECUTE granted;

@@ -1,8 +1,10 @@
--- What an upgrade needs besides its migrations: removing old private functions, and keeping a logical subscriber running.
+-- What an upgrade needs besides its migrations: removing old private functions and privileges, and keeping a logical
+-- subscriber running.
 
 -- vtq._drop_unused_functions: drops the private functions that the previous release no longer defined and that nothing calls.
 --   names, digests   the functions of this release: qualified name and SHA-256 of the body, as parallel arrays
---   is_installed     whether this transaction has installed them
+--   is_installed     whether this transaction has installed them. Queues still have their old functions then, so only
+--                    ambiguous overloads are dropped
 --   writes   pg_proc
 -- Only a function with vtq's comment for private functions is dropped, never an application's own. A function that a
 -- supported program calls remains part of the release, so it is in `names`.
@@ -26,6 +28,8 @@ DECLARE
     unused regprocedure;
     expired_oids oid[] := '{}';
     shadowed_oids oid[] := '{}';
+    -- The per-queue functions with these prefixes call only current functions.
+    current_prefixes text[];
     has_dropped boolean := true;
 BEGIN
     FOR unused IN
@@ -38,15 +42,26 @@ BEGIN
     LOOP
         IF vtq._is_shadowed(unused, current_oids) THEN
             shadowed_oids := shadowed_oids || unused::oid;
-        ELSIF vtq._retire(unused) THEN
+        ELSIF vtq._retire(unused) AND NOT is_installed THEN
             expired_oids := expired_oids || unused::oid;
         END IF;
     END LOOP;
+    IF expired_oids <> '{}' THEN
+        current_prefixes := ARRAY(SELECT '_' || q.queue FROM vtq._queue AS q WHERE vtq._has_current_functions(q.queue));
+    END IF;
     -- Dropping a function can leave the functions that it called unused.
     WHILE has_dropped LOOP
         has_dropped := false;
         FOR unused IN
-            WITH retired AS MATERIALIZED (
+            WITH callers AS MATERIALIZED (
+                SELECT c.oid, lower(c.prosrc) AS body
+                FROM pg_catalog.pg_proc AS c
+                WHERE c.oid <> ALL (current_oids) AND NOT (
+                    split_part(c.proname, '.', 2) = ANY (vtq._per_queue_operations())
+                    AND split_part(c.proname, '.', 1) IN (SELECT unnest(current_prefixes))
+                )
+            ),
+            retired AS MATERIALIZED (
                 SELECT p.oid, p.proname
                 FROM pg_catalog.pg_proc AS p
                 WHERE p.oid = ANY (expired_oids || shadowed_oids)
@@ -54,11 +69,8 @@ BEGIN
             SELECT r.oid
             FROM retired AS r
             WHERE r.oid = ANY (shadowed_oids) OR NOT EXISTS (
-                SELECT FROM pg_catalog.pg_proc AS caller
-                WHERE caller.oid <> ALL (current_oids || r.oid)
-                    -- Per-queue functions that this transaction has rebuilt call only current functions.
-                    AND NOT (strpos(caller.proname, '.') > 0 AND age(caller.xmin) <= 0)
-                    AND caller.prosrc ~* ('\m' || r.proname || '"?\s*\(')
+                SELECT FROM callers AS c
+                WHERE c.oid <> r.oid AND CASE WHEN strpos(c.body, r.proname) > 0 THEN c.body ~ ('\m' || r.proname || '"?\s*\(') END
             )
         LOOP
             BEGIN
@@ -85,6 +97,27 @@ AS $$
         WHERE o.oid = $1 AND n.oid = ANY ($2) AND n.pronargs - n.pronargdefaults <= o.pronargs
             AND ARRAY(SELECT unnest(n.proargtypes) LIMIT o.pronargs) = ARRAY(SELECT unnest(o.proargtypes))
     )
+$$;
+
+-- vtq._revoke_retired_privileges: revokes the privileges that only the functions of release 0.1.0 need.
+--   writes   the privileges on vtq._writable_result
+-- Like a function, a privilege stays for one release, because a call that began before the upgrade may still need it.
+CREATE OR REPLACE FUNCTION vtq._revoke_retired_privileges()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    role text;
+BEGIN
+    FOR role IN
+        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+        FROM pg_catalog.pg_class AS c CROSS JOIN LATERAL aclexplode(c.relacl) AS a
+        WHERE c.oid = to_regclass('vtq._writable_result') AND a.privilege_type = 'INSERT' AND a.grantee <> c.relowner
+    LOOP
+        EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);
+    END LOOP;
+END;
 $$;
 
 -- vtq._replace_migration_record: the trigger that lets a replicated row of vtq._migration replace the subscriber's own.

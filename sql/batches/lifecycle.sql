@@ -1,4 +1,4 @@
--- Creating, sealing and cancelling batches. sql/core/members.sql adds members, and sql/core/finisher.sql ends a batch.
+-- Creating, sealing, cancelling and resolving batches. sql/core/members.sql adds members, and sql/core/finisher.sql ends a batch.
 
 -- vtq.fan_out: creates a batch, sends messages as its members, and seals it.
 --   queue, messages, headers   as in vtq.send_batch
@@ -172,6 +172,49 @@ $$;
 
 COMMENT ON FUNCTION vtq.batch_cancel(bigint, integer, bigint)
     IS 'Cancels a batch and removes its queued members. Returns how many were removed. The batch sends on_end, but never on_success.';
+
+-- vtq.batch_resolve: decides the outcome of the members that are missing after an incomplete restore or a TRUNCATE.
+--   batch_id  the batch
+--   outcome   dropped, or succeeded if you know that they were completed
+--   returns  how many members were missing
+--   writes   vtq._batch_count or vtq._batch_success, and as vtq.batch_finish
+--   raises   VT009, 22023, VT004, 40001
+CREATE OR REPLACE FUNCTION vtq.batch_resolve(batch_id bigint, outcome text)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    state text;
+    missing_table text;
+    missing_ct bigint;
+BEGIN
+    IF (outcome IN ('dropped', 'succeeded')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'outcome % is not known: it must be dropped or succeeded',
+            coalesce('"' || left(outcome, 80) || '"', 'null') USING ERRCODE = '22023';
+    END IF;
+    -- The update excludes the finisher, and other calls of this function.
+    UPDATE vtq._batch AS b SET error = NULL WHERE b.batch_id = batch_resolve.batch_id RETURNING b.state INTO state;
+    IF NOT FOUND THEN
+        PERFORM vtq._no_batch(batch_id);
+    ELSIF state = 'succeeded' THEN
+        RETURN 0;
+    END IF;
+    missing_table := vtq._missing_member_table(vtq._lock_batch_queues(batch_id));
+    IF missing_table IS NOT NULL THEN
+        RAISE EXCEPTION 'the members of batch % cannot be counted: table % is missing', batch_id, missing_table
+            USING ERRCODE = 'VT004', HINT = 'Restore the table, or run vtq migrate to recreate it.';
+    END IF;
+    missing_ct := vtq._resolve_missing_members(batch_id, outcome);
+    -- A batch that has ended is checked again only if it is pending.
+    PERFORM vtq._mark_pending(batch_id, '') WHERE missing_ct > 0 AND state = 'ended';
+    PERFORM vtq.batch_finish(ARRAY[batch_id]);
+    RETURN missing_ct;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.batch_resolve(bigint, text)
+    IS 'Counts the members that are missing after an incomplete restore as `dropped` or as `succeeded`. Returns their number.';
 
 -- vtq._cancel_members: removes the queued members of a batch that no other transaction has locked.
 --   batch_id, qty, act   as in vtq.batch_cancel

@@ -19,6 +19,7 @@ BEGIN
     PERFORM vtq.batch_finish(ids);
     IF ids <> '{}' THEN
         PERFORM vtq._merge_batch_counts(queue, ids);
+        PERFORM vtq._merge_successes(ids) WHERE has_table_privilege('vtq._batch_success', 'DELETE');
     END IF;
     PERFORM vtq._expire_batches();
 END;
@@ -46,15 +47,45 @@ BEGIN
         ))
         RETURNING c.*
     )
-    INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at)
-    SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), bool_or(r.is_pending), max(r.counted_at)
+    INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at, storage)
+    SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), bool_or(r.is_pending), max(r.counted_at),
+        vtq._merged_storage(min(r.storage), max(r.storage))
     FROM removed AS r
     GROUP BY r.batch_id, r.queue;
 END;
 $$;
 
+-- vtq._merge_successes: merges the recorded successes of batches, where there are more than 100 rows.
+--   writes   vtq._batch_success, up to 100000 rows of each batch
+-- The maintenance of another queue may be merging the same batch, so locked rows are skipped.
+CREATE OR REPLACE FUNCTION vtq._merge_successes(batch_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    WITH removed AS (
+        DELETE FROM vtq._batch_success AS s
+        WHERE s.ctid = ANY (ARRAY(
+            SELECT r.ctid FROM unnest(batch_ids) AS b (batch_id) CROSS JOIN LATERAL (
+                SELECT l.ctid FROM vtq._batch_success AS l
+                WHERE l.batch_id = b.batch_id
+                    AND EXISTS (SELECT FROM vtq._batch_success AS o WHERE o.batch_id = b.batch_id OFFSET 100)
+                LIMIT 100000
+                FOR UPDATE SKIP LOCKED
+            ) AS r
+        ))
+        RETURNING s.*
+    )
+    INSERT INTO vtq._batch_success (batch_id, member_ct)
+    SELECT r.batch_id, sum(r.member_ct) FROM removed AS r GROUP BY r.batch_id;
+END;
+$$;
+
 -- vtq._expire_batches: deletes batches that have no queued or dead members, and have not changed for 7 days.
---   writes   vtq._batch, vtq._batch_count, vtq._follow_up, for up to 10000 batches
+--   writes   vtq._batch, vtq._batch_count, vtq._batch_success, vtq._follow_up, for up to 10000 batches
 --   index    _batch_expiry
 -- A member that can still be restored was dropped within the last day, which counts as a change.
 CREATE OR REPLACE FUNCTION vtq._expire_batches()
@@ -86,6 +117,7 @@ BEGIN
             UPDATE vtq._batch AS b SET kept_until = at + interval '24 hours' WHERE b.batch_id = expired_id;
         ELSE
             DELETE FROM vtq._batch_count AS c WHERE c.batch_id = expired_id;
+            PERFORM vtq._forget_successes(expired_id);
             DELETE FROM vtq._follow_up AS f WHERE f.batch_id = expired_id;
             DELETE FROM vtq._batch AS b WHERE b.batch_id = expired_id;
         END IF;
@@ -93,8 +125,8 @@ BEGIN
 END;
 $$;
 
--- vtq._repair_batches: counts the members that a queue has lost as dropped.
---   queue    queue name; it may no longer be in the catalog
+-- vtq._repair_batches: counts the members of a queue that is gone as dropped.
+--   queue    queue name
 --   returns  a sentence if a batch was affected
 --   writes   vtq._batch_count
 --   raises   55P03
@@ -108,15 +140,13 @@ AS $$
 DECLARE
     ids bigint[];
 BEGIN
-    IF current_setting('transaction_read_only')::boolean
-        OR vtq._missing_member_table(ARRAY[queue]) IS NOT NULL AND NOT vtq._may_have_lost_members(queue)
-    THEN
+    IF NOT vtq._is_gone(queue) THEN
         RETURN;
     END IF;
     ids := vtq._drop_lost_members(queue);
     IF ids <> '{}' THEN
         RETURN NEXT format(
-            'queue "%s" may have lost members of %s. They count as dropped, unless its archive shows their success',
+            'queue "%s" no longer exists, so its unfinished members of %s count as dropped',
             queue, CASE cardinality(ids) WHEN 1 THEN 'batch ' || ids[1] ELSE cardinality(ids) || ' batches' END
         );
     END IF;
@@ -165,7 +195,10 @@ BEGIN
         SELECT g.batch_id, '', g.member_ct, false FROM unnest(batch_ids, member_cts) AS g (batch_id, member_ct);
     END LOOP;
     WITH detached AS (
-        UPDATE vtq._batch_count AS c SET queue = '' WHERE c.queue = _detach_batches.queue RETURNING c.batch_id, c.is_pending
+        -- Only the record of a replaced storage stays, because members may be missing from that one.
+        UPDATE vtq._batch_count AS c SET queue = '', storage = nullif(c.storage, (SELECT vtq._member_storage(_detach_batches.queue)))
+        WHERE c.queue = _detach_batches.queue
+        RETURNING c.batch_id, c.is_pending
     )
     SELECT ARRAY(SELECT DISTINCT d.batch_id FROM detached AS d WHERE d.is_pending) INTO batch_ids;
     RETURN batch_ids || damaged_ids;

@@ -8,7 +8,7 @@
 --            the follow-ups, once they are sent · error: why a follow-up could not be sent · why: the state as a sentence
 --   index    _<queue>_members, _<queue>_dlq_members
 --   raises   VT009, 22023, 40001
--- While one of its queues lacks a table, error says so, and the members that cannot be found are shown as dropped.
+-- While a table or some members are missing, error says so, and the members that cannot be found are shown as dropped.
 CREATE OR REPLACE FUNCTION vtq.batch_status(id bigint)
 RETURNS TABLE (
     batch_id bigint,
@@ -41,10 +41,18 @@ DECLARE
     damage CONSTANT text := 'table ' || vtq._missing_member_table(vtq._lock_batch_queues(id)) || ' is missing';
 BEGIN
     RETURN QUERY
-    SELECT b.batch_id, b.name, b.state, c.total, c.queued, c.succeeded, c.dead, c.dropped, c.queues, b.created_at, b.sealed_at,
-        b.cancelled_at, b.ended_at, b.succeeded_at, e.queue, e.msg_id, s.queue, s.msg_id, coalesce(damage, b.error),
-        coalesce(damage || ', so its members cannot be counted. To repair it, run vtq migrate', vtq._explain_batch(b, c.queued, c.dead, c.dropped))
+    SELECT b.batch_id, b.name, b.state, c.total, c.queued, c.succeeded - m.missing_ct, c.dead, c.dropped + m.missing_ct,
+        c.queues, b.created_at, b.sealed_at, b.cancelled_at, b.ended_at, b.succeeded_at, e.queue, e.msg_id, s.queue,
+        s.msg_id, coalesce(damage, l.loss, b.error),
+        coalesce(
+            damage || ', so its members cannot be counted. To repair it, run vtq migrate',
+            l.loss || '. Run vtq doctor', vtq._explain_batch(b, c.queued, c.dead, c.dropped)
+        )
     FROM vtq._batch AS b
+    CROSS JOIN LATERAL (
+        SELECT CASE WHEN damage IS NULL AND b.state <> 'succeeded' THEN vtq._missing_members(id) ELSE 0 END OFFSET 0
+    ) AS m (missing_ct)
+    CROSS JOIN LATERAL (SELECT CASE WHEN m.missing_ct > 0 THEN vtq._explain_missing_members(m.missing_ct) END) AS l (loss)
     CROSS JOIN (
         SELECT * FROM vtq._count_members(id) WHERE damage IS NULL
         UNION ALL
@@ -152,23 +160,10 @@ LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
-DECLARE
-    stored record;
-    member_ct bigint;
 BEGIN
     SELECT coalesce(sum(c.added_ct), 0) INTO total FROM vtq._batch_count AS c WHERE c.batch_id = _count_surviving_members.batch_id;
     queues := vtq._batch_queues(batch_id);
-    queued := 0;
-    dead := 0;
-    FOR stored IN
-        SELECT s.suffix, to_regclass(format('vtq.%I', q.name || s.suffix)) AS relation
-        FROM unnest(queues) AS q (name) CROSS JOIN unnest('{"",_dlq}'::text[]) AS s (suffix)
-    LOOP
-        CONTINUE WHEN stored.relation IS NULL;
-        EXECUTE format('SELECT count(*) FROM %s AS m WHERE m.batch_id = $1', stored.relation) INTO member_ct USING batch_id;
-        queued := queued + CASE stored.suffix WHEN '' THEN member_ct ELSE 0 END;
-        dead := dead + CASE stored.suffix WHEN '' THEN 0 ELSE member_ct END;
-    END LOOP;
+    SELECT s.queued, s.dead INTO queued, dead FROM vtq._count_stored_members(batch_id) AS s;
     SELECT CASE b.state WHEN 'succeeded' THEN total ELSE 0 END INTO succeeded FROM vtq._batch AS b WHERE b.batch_id = _count_surviving_members.batch_id;
     dropped := total - queued - succeeded - dead;
 END;

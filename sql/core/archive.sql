@@ -84,7 +84,10 @@ BEGIN
             end_day := last_day + 1;
         END LOOP;
     END IF;
-    UPDATE vtq._queue AS q SET archive_until = end_day WHERE q.queue = _archive_ahead.queue AND q.archive_until <> end_day;
+    -- A running subscriber receives the publisher's value.
+    UPDATE vtq._queue AS q SET archive_until = end_day
+    WHERE q.queue = _archive_ahead.queue AND q.archive_until <> end_day
+        AND NOT EXISTS (SELECT FROM vtq._subscriptions(q.queue) AS s WHERE s.is_enabled);
 END;
 $$;
 

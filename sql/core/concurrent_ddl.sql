@@ -130,7 +130,7 @@ $$;
 
 -- vtq._require_visible_rows: rejects an operation on a whole queue if the snapshot may hide catalog rows that it must change.
 --   queue    queue name; the caller has locked its tables
---   tables   the catalog's tables that the operation changes
+--   tables   the shared tables that the operation changes. Those with disposable rows are not checked
 --   raises   40001
 -- A row that the snapshot shows, but that has changed since, makes the caller's UPDATE or DELETE fail with 40001.
 CREATE OR REPLACE FUNCTION vtq._require_visible_rows(queue text, tables text[])
@@ -142,19 +142,10 @@ DECLARE
     searched record;
 BEGIN
     FOR searched IN
-        SELECT s.* FROM (VALUES
-            ('_batch_count', 'batches', 'vtq._batch_count WHERE queue = $1'),
-            ('_result', 'results', 'vtq._writable_result WHERE queue = $1'),
-            ('_step', 'steps', 'vtq._writable_step WHERE queue = $1'),
-            ('_subscription', 'subscriptions', 'vtq._subscription WHERE queue = $1'),
-            ('_taken', 'unique keys', 'vtq._taken WHERE queue = $1'),
-            ('_token_queue', 'tokens', 'vtq._token_queue WHERE queue = $1'),
-            ('_paced_redrive', 'paced redrives', $sql$vtq._paced_redrive WHERE queue > ''$sql$),
-            -- No index of these has the queue, so new rows of any queue count.
-            ('_follow_up', 'follow-ups', 'vtq._follow_up WHERE batch_id > 0'),
-            ('_schedule', 'schedules', $sql$vtq._schedule WHERE name > ''$sql$)
-        ) AS s (relation, subject, search)
-        WHERE s.relation = ANY (tables)
+        SELECT t.name AS relation, t.subject,
+            coalesce(t.search, format('vtq.%I WHERE %I = $1', coalesce(t.view, t.name), t.queue_column)) AS search
+        FROM vtq._shared_tables() AS t
+        WHERE t.name = ANY (tables) AND t.subject IS NOT NULL
     LOOP
         IF vtq._may_hide_rows(to_regclass('vtq.' || searched.relation), searched.search, queue) THEN
             RAISE EXCEPTION 'the % of queue "%" may have changed since this transaction began', searched.subject, queue

@@ -6,7 +6,7 @@
 -- vtq.batch_finish: ends the sealed batches that have no queued members, and sends their follow-ups.
 --   batch_ids  the batches to check; null: all
 --   returns  the batches that have ended or succeeded in this call, in order
---   writes   vtq._batch, vtq._batch_count, vtq._follow_up, and the queues of the follow-ups; vtq._step for child jobs
+--   writes   the tables of batches, and the queues of the follow-ups; vtq._step for child jobs
 --   index    _<queue>_members, _<queue>_dlq_members
 -- It skips a batch that is locked, or whose queues the caller has no privileges on. A later sweep checks it again.
 CREATE OR REPLACE FUNCTION vtq.batch_finish(batch_ids bigint[] DEFAULT NULL)
@@ -170,7 +170,7 @@ EXCEPTION
     WHEN insufficient_privilege OR lock_not_available THEN
         RETURN batch_ids;
     WHEN undefined_table THEN
-        RETURN CASE WHEN vtq._may_have_lost_members(queue) THEN '{}' ELSE batch_ids END;
+        RETURN CASE WHEN vtq._is_gone(queue) THEN '{}' ELSE batch_ids END;
 END;
 $$;
 
@@ -221,6 +221,7 @@ DECLARE
     batch vtq._batch;
     locked_queues text[];
     name text;
+    missing_ct bigint;
     counts record;
     has_succeeded boolean;
     summary jsonb;
@@ -234,15 +235,26 @@ BEGIN
         RETURN false;
     END IF;
     FOREACH name IN ARRAY locked_queues LOOP
-        CONTINUE WHEN NOT vtq._may_have_lost_members(name);
+        CONTINUE WHEN NOT vtq._is_gone(name);
         BEGIN
             PERFORM vtq._drop_lost_members(name, batch_id);
         EXCEPTION WHEN insufficient_privilege THEN
-            RAISE EXCEPTION 'queue "%" may have lost members in a restore, and role "%" may not check that. Run vtq migrate', name, current_user
+            RAISE EXCEPTION 'queue "%" no longer exists, and role "%" may not count its members. Run vtq migrate', name, current_user
                 USING ERRCODE = '42501';
         END;
         locked_queues := vtq._lock_batch_queues(batch_id);
     END LOOP;
+    IF batch.cancelled_at IS NOT NULL AND batch.state <> 'succeeded' THEN
+        PERFORM vtq._resolve_missing_members(batch_id, 'dropped');
+    ELSIF NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = batch.batch_id) THEN
+        -- A seal adds a row, so the counts were lost. The batch would look empty, and succeed.
+        RETURN false;
+    ELSIF batch.state <> 'succeeded' THEN
+        missing_ct := vtq._missing_members(batch_id);
+        IF missing_ct > 0 THEN
+            RAISE EXCEPTION '%. Run vtq doctor', vtq._explain_missing_members(missing_ct) USING ERRCODE = 'VT005';
+        END IF;
+    END IF;
     -- One statement counts the members and clears the pending rows, so a concurrent redrive keeps its row.
     WITH counted AS MATERIALIZED (
         SELECT c.*, c.queued = 0 AND c.queues = locked_queues AS is_drained FROM vtq._count_members(batch.batch_id) AS c
@@ -251,8 +263,10 @@ BEGIN
         DELETE FROM vtq._batch_count AS c WHERE c.batch_id = batch.batch_id AND (SELECT n.is_drained FROM counted AS n) RETURNING c.*
     ),
     merged AS (
-        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at)
-        SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), false, max(r.counted_at) FROM removed AS r GROUP BY r.batch_id, r.queue
+        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at, storage)
+        SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), false, max(r.counted_at),
+            vtq._merged_storage(min(r.storage), max(r.storage))
+        FROM removed AS r GROUP BY r.batch_id, r.queue
     )
     SELECT n.*, EXISTS (SELECT FROM removed AS r WHERE r.is_pending) AS was_pending INTO counts FROM counted AS n;
     IF NOT counts.is_drained OR batch.state = 'succeeded' THEN
@@ -266,6 +280,7 @@ BEGIN
     PERFORM vtq._send_follow_up(batch_id, 'on_end', summary);
     IF has_succeeded THEN
         PERFORM vtq._send_follow_up(batch_id, 'on_success', summary);
+        PERFORM vtq._forget_successes(batch_id);
     END IF;
     -- Dead letters that were lost have not succeeded.
     PERFORM vtq._end_children(batch_id, counts.dead, counts.dropped) WHERE batch.state = 'sealed' OR counts.was_pending;

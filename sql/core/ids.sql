@@ -3,7 +3,7 @@
 -- A cutover by logical replication copies rows but no sequences. The usual script sets each sequence to the highest ID of
 -- its own table. That is not enough, because a queue's table is usually empty while other tables still have its IDs.
 
--- vtq._id_columns: the columns that store values of a sequence. This is the only list of them.
+-- vtq._id_columns: the columns that store values of a sequence, in a queue's tables and in vtq._shared_tables.
 --   queue    queue name; null for the columns that belong to no queue
 --   returns  sequence, relation: qualified names · column_name · source: the FROM clause of the rows · is_required:
 --            whether a missing privilege is an error, instead of a reason to omit the column
@@ -13,6 +13,13 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
+    WITH shared AS (
+        SELECT t.name, i."column" AS column_name, i.sequence, coalesce(i.rows, '%s WHERE queue = %L') || coalesce(
+            ' AND ' || i.issued_at || ' >= (SELECT q.created_at FROM vtq._queue AS q WHERE q.queue = %2$L)', ''
+        ) AS rows
+        FROM vtq._shared_tables() AS t
+        CROSS JOIN LATERAL jsonb_to_recordset(t.ids) AS i ("column" text, sequence text, rows text, issued_at text)
+    )
     SELECT format('vtq.%I', c.sequence), t.relation, c.column_name, format(c.source, t.relation, $1), c.is_required
     FROM (
         SELECT '_' || $1 || '_seq' AS sequence, 'vtq' AS schema, $1 || s.suffix AS name, 'msg_id' AS column_name, '%s' AS source, true AS is_required
@@ -21,24 +28,15 @@ AS $$
         SELECT '_' || $1 || '_seq', 'vtq', o.*, false
         FROM (VALUES
             ('_' || $1 || '_removed', 'msg_id', '%s'),
-            ($1 || '_archive', 'superseded_by', '(SELECT a.superseded_by FROM %s AS a ORDER BY a.msg_id DESC LIMIT 1000) AS a'),
-            ('_taken', 'msg_id', '%s WHERE queue = %L'),
-            -- The IDs of earlier queues of this name: see vtq._release_name.
-            ('_taken', 'msg_id', '%s WHERE queue = '''' AND unique_key = %L'),
-            ('_result', 'msg_id', '%s WHERE queue = %L'),
-            ('_step', 'msg_id', '%s WHERE queue = %L'),
-            -- These rows outlast a dropped queue, and the next queue of its name starts again at 1.
-            ('_follow_up', 'msg_id', '(
-                SELECT f.msg_id FROM %s AS f JOIN vtq._batch AS b USING (batch_id) JOIN vtq._queue AS q USING (queue)
-                WHERE q.queue = %L AND greatest(b.ended_at, b.succeeded_at) >= q.created_at
-            ) AS f'),
-            ('_tick', 'msg_id', '(SELECT t.msg_id FROM %s AS t JOIN vtq._queue AS q USING (queue) WHERE q.queue = %L AND t.sent_at >= q.created_at) AS t'),
-            ('_low_water', 'settled_id', '%s WHERE queue = %L'),
-            ('_low_water', 'pending_id', '%s WHERE queue = %L'),
-            ('_rate', 'leased_ids', '(SELECT unnest(leased_ids) AS leased_ids FROM %s WHERE queue = %L) AS r'),
-            ('_paced_redrive', 'trial_ids', '(SELECT unnest(trial_ids) AS trial_ids FROM %s WHERE coalesce(to_queue, queue) = %L) AS r'),
-            ('_paced_redrive', 'pending_ids', '(SELECT unnest(pending_ids) AS pending_ids FROM %s WHERE coalesce(to_queue, queue) = %L) AS r')
+            ($1 || '_archive', 'superseded_by', '(SELECT a.superseded_by FROM %s AS a ORDER BY a.msg_id DESC LIMIT 1000) AS a')
         ) AS o
+        UNION ALL
+        SELECT '_' || $1 || '_seq', 'vtq', s.name, s.column_name, CASE
+            WHEN s.column_name ~ '_ids$' THEN format('(SELECT unnest(%1$I) FROM %2$s) AS r (%1$I)', s.column_name, s.rows)
+            ELSE s.rows
+        END, false
+        FROM shared AS s
+        WHERE s.sequence IS NULL
         UNION ALL
         -- The table of a PGMQ queue inherits from pgmq.q_<name>, and has the archive pgmq.a_<name>.
         SELECT '_' || $1 || '_seq', 'pgmq', 'a' || substr(p.relname, 2), 'msg_id', '%s', false
@@ -52,16 +50,8 @@ AS $$
     WHERE $1 IS NOT NULL
     UNION ALL
     SELECT 'vtq.' || c.sequence, 'vtq.' || c.name, c.column_name, 'vtq.' || c.name, false
-    FROM (VALUES
-        ('_batch_ids', '_batch', 'batch_id'),
-        ('_batch_ids', '_batch_count', 'batch_id'),
-        ('_batch_ids', '_follow_up', 'batch_id'),
-        ('_batch_ids', '_step', 'batch_id'),
-        ('_audit_ids', '_audit', 'id'),
-        ('_schedule_revision_seq', '_schedule', 'revision'),
-        ('_worker_worker_no_seq', '_worker', 'worker_no')
-    ) AS c (sequence, name, column_name)
-    WHERE $1 IS NULL
+    FROM shared AS c
+    WHERE $1 IS NULL AND c.sequence IS NOT NULL
 $$;
 
 -- vtq._sequence_state: the next value of a sequence, and its highest value in the columns of vtq._id_columns.

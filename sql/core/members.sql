@@ -1,8 +1,8 @@
 -- The members of a batch: how messages join and leave it, and how they are counted.
 --
 -- A member has its batch's ID in the column batch_id, and in the header vtq_batch_id for its handler. Queued and dead members
--- are counted in their tables. vtq._batch_count has the number that were added and dropped. All others have succeeded, so
--- an acknowledgement records nothing.
+-- are counted in their tables. vtq._batch_count has the number that were added and dropped. All others have succeeded, unless
+-- they are lost: see sql/core/lost_members.sql.
 
 -- vtq._requested_batch_ids: the batches that the messages of a send ask to join.
 --   headers  as given to vtq.send_batch
@@ -81,10 +81,10 @@ BEGIN
             PERFORM vtq._lock_for_members(entered.batch_id);
         END IF;
         CONTINUE WHEN entered.member_ct = 0;
-        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending)
+        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, storage)
         VALUES (
             entered.batch_id, _members_entered.queue, CASE origin WHEN 'new' THEN entered.member_ct ELSE 0 END,
-            CASE origin WHEN 'restored' THEN -entered.member_ct ELSE 0 END, true
+            CASE origin WHEN 'restored' THEN -entered.member_ct ELSE 0 END, true, vtq._member_storage(queue)
         );
     END LOOP;
 END;

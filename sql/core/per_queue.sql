@@ -14,6 +14,7 @@
 -- PUBLIC may execute them, so they need no separate grants. The caller's privileges on the tables control access.
 -- A function that belongs to another role is left unchanged, with a WARNING if it is outdated. Missing ones are added even
 -- then, so a function whose arguments change needs a new name.
+-- PostgreSQL locks a replaced function until the commit. So functions that are current stay as they are.
 CREATE OR REPLACE FUNCTION vtq._create_functions(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -44,6 +45,9 @@ BEGIN
             END IF;
         END LOOP;
         PERFORM vtq._create_front(queue);
+        IF vtq._has_current_functions(queue) THEN
+            RETURN;
+        END IF;
         FOR expected IN
             SELECT vtq._per_queue_function(queue, o.operation) AS name, f.is_owned, f.body,
                 vtq._for_queue(vtq._per_queue_sql(o.operation), queue) AS statement
@@ -54,11 +58,7 @@ BEGIN
                 is_outdated := is_outdated OR strpos(expected.statement, expected.body) = 0;
                 CONTINUE;
             END IF;
-            EXECUTE expected.statement;
-            -- From PostgreSQL 18, GRANT locks the function until the commit. With many queues that would fill the lock table.
-            IF NOT has_function_privilege('public', to_regproc(expected.name), 'EXECUTE') THEN
-                EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC', expected.name);
-            END IF;
+            PERFORM vtq._create_function(expected.name, expected.statement);
             IF expected.is_owned IS NULL AND owner_name <> current_user THEN
                 BEGIN
                     EXECUTE format('ALTER FUNCTION %s OWNER TO %I', expected.name, owner_name);
@@ -66,6 +66,11 @@ BEGIN
                 END;
             END IF;
         END LOOP;
+        IF (SELECT bool_and(f.is_owned) FROM vtq._installed_functions(queue) AS f) THEN
+            EXECUTE format(
+                'COMMENT ON FUNCTION %s IS %L', vtq._per_queue_function(queue, 'read'), vtq._functions_comment(queue)
+            );
+        END IF;
     EXCEPTION WHEN insufficient_privilege THEN
         is_outdated := true;
     END;
@@ -73,6 +78,61 @@ BEGIN
         RAISE WARNING 'the functions of queue "%" were not rebuilt: they belong to another role', queue
             USING HINT = format('Rebuild them as their owner: SELECT vtq._create_functions(%L);', queue);
     END IF;
+END;
+$$;
+
+-- vtq._create_function: creates or replaces one per-queue function, which PUBLIC may execute.
+--   name       as vtq._per_queue_function returns it
+--   statement  as vtq._for_queue returns it
+CREATE OR REPLACE FUNCTION vtq._create_function(name text, statement text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    EXECUTE statement;
+    -- From PostgreSQL 18, GRANT locks the function until the commit.
+    IF NOT has_function_privilege('public', to_regproc(name), 'EXECUTE') THEN
+        EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC', name);
+    END IF;
+END;
+$$;
+
+-- vtq._functions_comment: the comment that records which files a queue's functions were built from.
+-- Its digest also covers the functions as they are now, so that a manual change makes them outdated.
+CREATE OR REPLACE FUNCTION vtq._functions_comment(queue text)
+RETURNS text
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN (
+        SELECT 'Private: build ' || encode(sha256(convert_to(queue || string_agg(concat(
+            vtq._per_queue_sql(o.operation), p.prosrc, p.proconfig, p.prosecdef, p.provolatile,
+            has_function_privilege('public', p.oid, 'EXECUTE')
+        ), '' ORDER BY o.position), 'UTF8')), 'hex') || '.'
+        FROM unnest(vtq._per_queue_operations()) WITH ORDINALITY AS o (operation, position)
+        LEFT JOIN LATERAL (
+            SELECT f.* FROM pg_catalog.pg_proc AS f
+            WHERE f.oid = to_regproc(vtq._per_queue_function(queue, o.operation))
+            OFFSET 0
+        ) AS p ON true
+    );
+END;
+$$;
+
+-- vtq._has_current_functions: whether a queue's functions were built from the installed files, and are unchanged.
+CREATE OR REPLACE FUNCTION vtq._has_current_functions(queue text)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    comment CONSTANT text := obj_description(to_regproc(vtq._per_queue_function(queue, 'read')), 'pg_proc');
+BEGIN
+    RETURN CASE WHEN comment IS NULL THEN false ELSE comment = vtq._functions_comment(queue) END;
 END;
 $$;
 

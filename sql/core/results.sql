@@ -183,7 +183,7 @@ COMMENT ON FUNCTION vtq.watch_results(text, bigint[], interval)
     IS 'Like vtq.results, but for the given time the end of a pending message also notifies the channel `vtq_result`.';
 
 -- vtq._last_foreign_id: the last ID that earlier queues with results have issued under this name; null if there is none.
---   index    _taken_pk
+--   index    _released_name_pk
 -- A new queue continues after that ID: see vtq._release_name. A queue that is renamed to this name may already have lower
 -- ones. Their senders still use its former name.
 CREATE OR REPLACE FUNCTION vtq._last_foreign_id(queue text)
@@ -194,10 +194,10 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     -- A role whose privileges were granted by hand may lack this one.
-    IF NOT has_table_privilege('vtq._taken', 'SELECT') THEN
+    IF NOT has_table_privilege('vtq._released_name', 'SELECT') THEN
         RETURN NULL;
     END IF;
-    RETURN (SELECT max(t.msg_id) FROM vtq._taken AS t WHERE t.queue = '' AND t.unique_key = _last_foreign_id.queue AND t.is_final);
+    RETURN (SELECT r.last_awaited_id FROM vtq._released_name AS r WHERE r.name = queue);
 END;
 $$;
 

@@ -74,12 +74,11 @@ BEGIN
 END;
 $$;
 
--- vtq._remove_backlog_samples: removes a queue's expired samples, or all of them if the queue is being dropped.
+-- vtq._expire_backlog_samples: removes a queue's expired samples.
 --   queue    queue name
---   is_gone  whether the queue is being dropped
 --   writes   vtq._backlog
 --   index    _backlog_pk
-CREATE OR REPLACE FUNCTION vtq._remove_backlog_samples(queue text, is_gone boolean DEFAULT false)
+CREATE OR REPLACE FUNCTION vtq._expire_backlog_samples(queue text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -94,7 +93,7 @@ BEGIN
     END IF;
     DELETE FROM vtq._backlog AS b
     USING (VALUES (1, interval '25 h'), (60, '193 h')) AS t (minutes, retention)
-    WHERE b.queue = _remove_backlog_samples.queue AND b.minutes = t.minutes
-        AND b.began_at < CASE WHEN is_gone THEN 'infinity' ELSE at - t.retention END;
+    WHERE b.queue = _expire_backlog_samples.queue AND b.minutes = t.minutes
+        AND b.began_at < at - t.retention;
 END;
 $$;

@@ -151,13 +151,12 @@ AS $$
     SELECT count(*) >= vtq._max_kinds() FROM vtq._kind_figure AS f WHERE f.queue = $1 AND f.minutes = 0 AND f.kind <> ''
 $$;
 
--- vtq._remove_kind_stats: removes a queue's expired statistics for each kind, or all of them if the queue is being dropped.
+-- vtq._expire_kind_stats: removes a queue's expired statistics for each kind.
 --   queue    queue name
---   is_gone  whether the queue is being dropped
 --   writes   vtq._kind_figure
 --   index    _kind_figure_pk
 -- The totals of an unused kind are removed only if its place is needed, because monitoring takes that for a counter reset.
-CREATE OR REPLACE FUNCTION vtq._remove_kind_stats(queue text, is_gone boolean DEFAULT false)
+CREATE OR REPLACE FUNCTION vtq._expire_kind_stats(queue text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -169,21 +168,18 @@ DECLARE
 BEGIN
     IF NOT has_table_privilege('vtq._kind_figure', 'DELETE') THEN
         RETURN;
-    ELSIF is_gone THEN
-        DELETE FROM vtq._kind_figure AS f WHERE f.queue = _remove_kind_stats.queue;
-        RETURN;
     END IF;
     DELETE FROM vtq._kind_figure AS f
     USING (VALUES (1, interval '2 h 5 min'), (60, '193 h')) AS t (minutes, retention)
-    WHERE f.queue = _remove_kind_stats.queue AND f.minutes = t.minutes AND f.began_at < at - t.retention;
+    WHERE f.queue = _expire_kind_stats.queue AND f.minutes = t.minutes AND f.began_at < at - t.retention;
     IF NOT vtq._has_max_kinds(queue) THEN
         RETURN;
     END IF;
     DELETE FROM vtq._kind_figure AS f
     WHERE f.ctid = ANY (ARRAY(
         SELECT t.ctid FROM vtq._kind_figure AS t
-        WHERE t.queue = _remove_kind_stats.queue AND t.minutes = 0 AND t.kind <> ''
-            AND t.kind NOT IN (SELECT h.kind FROM vtq._kind_figure AS h WHERE h.queue = _remove_kind_stats.queue AND h.minutes = 60)
+        WHERE t.queue = _expire_kind_stats.queue AND t.minutes = 0 AND t.kind <> ''
+            AND t.kind NOT IN (SELECT h.kind FROM vtq._kind_figure AS h WHERE h.queue = _expire_kind_stats.queue AND h.minutes = 60)
         FOR UPDATE SKIP LOCKED
     ));
 END;

@@ -72,7 +72,7 @@ $$;
 
 -- vtq._has_pgmq_reader: whether a PGMQ client without a name has read a queue in the last two minutes.
 --   queue    queue name
---   index    primary key of vtq._sleeper
+--   index    primary key of vtq._pgmq_reader
 -- sql/pgmq/presence.sql writes the row.
 CREATE OR REPLACE FUNCTION vtq._has_pgmq_reader(queue text)
 RETURNS boolean
@@ -82,11 +82,11 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     -- A standby cannot read an unlogged table.
-    IF has_table_privilege(to_regclass('vtq._sleeper'), 'SELECT') IS NOT TRUE OR pg_is_in_recovery() THEN
+    IF has_table_privilege(to_regclass('vtq._pgmq_reader'), 'SELECT') IS NOT TRUE OR pg_is_in_recovery() THEN
         RETURN false;
     END IF;
     RETURN EXISTS (
-        SELECT FROM vtq._sleeper AS s WHERE s.queue = '_pgmq' AND s.worker_id = _has_pgmq_reader.queue AND s.until > clock_timestamp()
+        SELECT FROM vtq._pgmq_reader AS r WHERE r.queue = _has_pgmq_reader.queue AND r.until > clock_timestamp()
     );
 END;
 $$;

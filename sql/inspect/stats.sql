@@ -287,13 +287,12 @@ BEGIN
 END;
 $$;
 
--- vtq._remove_stats: removes a queue's expired statistics, or all of them if the queue is being dropped.
+-- vtq._expire_stats: removes a queue's expired statistics.
 --   queue    queue name
---   is_gone  whether the queue is being dropped
---   writes   vtq._figure, vtq._dead_letter_count
+--   writes   vtq._figure
 --   index    _figure_pk
 -- Rows are locked in the order in which workers lock them.
-CREATE OR REPLACE FUNCTION vtq._remove_stats(queue text, is_gone boolean DEFAULT false)
+CREATE OR REPLACE FUNCTION vtq._expire_stats(queue text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -306,19 +305,14 @@ BEGIN
     DELETE FROM vtq._figure AS f
     WHERE f.ctid = ANY (ARRAY(
         SELECT o.ctid FROM vtq._figure AS o
-        WHERE o.queue = _remove_stats.queue
+        WHERE o.queue = _expire_stats.queue
             AND (
-                is_gone
-                OR (o.minutes = 1 AND o.began_at < at - interval '25 h')
+                (o.minutes = 1 AND o.began_at < at - interval '25 h')
                 OR (o.minutes = 60 AND o.began_at < at - interval '8 days 1 h')
             )
         ORDER BY o.minutes, o.began_at
         FOR UPDATE
     ));
-    -- A role with manually granted privileges may lack this one.
-    IF is_gone AND has_table_privilege('vtq._dead_letter_count', 'DELETE') THEN
-        DELETE FROM vtq._dead_letter_count AS c WHERE c.queue = _remove_stats.queue;
-    END IF;
 END;
 $$;
 

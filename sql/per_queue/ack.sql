@@ -22,6 +22,7 @@ DECLARE
     done record;
     late record;
     settled_ids bigint[];
+    batch_ids bigint[];
 BEGIN
     SELECT q.on_ack, q.archive_until, q.max_in_flight INTO setting FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
     IF NOT FOUND THEN
@@ -49,14 +50,16 @@ BEGIN
             WITH removed AS (
                 DELETE FROM vtq."QUEUE" AS m
                 WHERE m.msg_id = ANY (first_deliveries) AND vtq._is_plain_delivery(m, reader, called_at)
-                RETURNING m.msg_id
+                RETURNING m.msg_id, m.batch_id
             )
-            SELECT array_agg(r.msg_id) INTO settled_ids FROM removed AS r;
+            SELECT array_agg(r.msg_id), array_agg(r.batch_id) FILTER (WHERE r.batch_id IS NOT NULL)
+            INTO settled_ids, batch_ids FROM removed AS r;
         ELSE
             WITH removed AS (
                 DELETE FROM vtq."QUEUE" AS m
                 WHERE m.msg_id = ANY (first_deliveries) AND vtq._is_plain_delivery(m, reader, called_at)
-                RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.read_ct, m.refunded_ct, m.priority, m.headers, m.message
+                RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.read_ct, m.refunded_ct, m.priority, m.headers, m.message,
+                    m.batch_id
             ),
             archived AS (
                 INSERT INTO vtq."QUEUE_archive" (
@@ -66,7 +69,11 @@ BEGIN
                     coalesce(r.message, 'null'), worker_name
                 FROM removed AS r
             )
-            SELECT array_agg(r.msg_id) INTO settled_ids FROM removed AS r;
+            SELECT array_agg(r.msg_id), array_agg(r.batch_id) FILTER (WHERE r.batch_id IS NOT NULL)
+            INTO settled_ids, batch_ids FROM removed AS r;
+        END IF;
+        IF batch_ids IS NOT NULL THEN
+            PERFORM vtq._count_successes(batch_ids);
         END IF;
     END IF;
 

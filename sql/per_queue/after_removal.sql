@@ -24,12 +24,16 @@ DECLARE
     -- Lanes that may have been waiting for a removed arrival or dead letter.
     blocked_lanes text[];
     awaited_ids bigint[];
+    batch_ids bigint[];
     changed_ct bigint := 0;
 BEGIN
     FOREACH r IN ARRAY removed LOOP
         IF r.unique_key IS NOT NULL THEN
             has_unique_keys := true;
             has_unique_for := has_unique_for OR r.unique_for IS NOT NULL;
+        END IF;
+        IF r.batch_id IS NOT NULL THEN
+            batch_ids := batch_ids || r.batch_id;
         END IF;
         IF r.is_awaited THEN
             awaited_ids := awaited_ids || r.msg_id;
@@ -98,9 +102,13 @@ BEGIN
         changed_ct := changed_ct + vtq._restart_lanes('QUEUE', blocked_lanes);
     END IF;
 
-    -- 3. Count the members that can no longer succeed.
-    IF reason IN ('cancelled', 'purged', 'superseded') THEN
-        PERFORM vtq._count_dropped('QUEUE', ARRAY(SELECT n.batch_id FROM unnest(removed) AS n WHERE n.batch_id IS NOT NULL), 1);
+    -- 3. Count the members that have succeeded, or no longer can.
+    IF batch_ids IS NOT NULL THEN
+        IF reason = 'done' THEN
+            PERFORM vtq._count_successes(batch_ids);
+        ELSIF reason IN ('cancelled', 'purged', 'superseded') THEN
+            PERFORM vtq._count_dropped('QUEUE', batch_ids, 1);
+        END IF;
     END IF;
 
     -- 4. Record how the awaited messages have ended.

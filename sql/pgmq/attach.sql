@@ -101,7 +101,7 @@ $$;
 
 -- pgmq._detach: drops a queue's objects in schema pgmq.
 --   queue    the queue's name in vtq; no error if it is not a PGMQ queue
---   writes   pgmq.meta, vtq._subscription, vtq._sleeper, pgmq.notify_insert_throttle; the objects of pgmq._attach
+--   writes   pgmq.meta, vtq._subscription, pgmq.notify_insert_throttle; the objects of pgmq._attach
 -- vtq.drop_queue calls it, because PostgreSQL does not drop a table that a rule refers to.
 CREATE OR REPLACE FUNCTION pgmq._detach(queue text)
 RETURNS void
@@ -133,15 +133,13 @@ BEGIN
         SELECT string_agg(format('DROP FUNCTION IF EXISTS %s;', pgmq._per_queue_function(queue, v.operation)), ' ')
         FROM unnest(pgmq._per_queue_operations()) AS v (operation)
     );
-    -- This comes last, because a reader locks the row after the tables.
-    DELETE FROM vtq._sleeper AS s WHERE s.queue = '_pgmq' AND s.worker_id = _detach.queue;
 END;
 $$;
 
 -- pgmq._repair: creates the missing objects of queues in schema pgmq, and rebuilds their functions.
---   queue    the queue's name in vtq; null: all PGMQ queues
+--   queue    the queue's name in vtq; null: all PGMQ queues, which takes locks for each
 --   returns  a sentence for each queue that could not be repaired
--- `vtq migrate` calls it when the layer has changed, and vtq.create_queue when it has recreated a table.
+-- `vtq migrate` calls it for each queue when the layer has changed, and vtq.create_queue when it has recreated a table.
 CREATE OR REPLACE FUNCTION pgmq._repair(queue text)
 RETURNS SETOF text
 LANGUAGE plpgsql

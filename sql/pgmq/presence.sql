@@ -23,9 +23,9 @@ $$;
 -- pgmq._record_read: records that a queue has a reader. It waits for no other reader, and skips what the role may not write.
 --   queue_name   the name as given
 --   in_flight    how many messages the read has leased
---   writes   vtq._worker for a session with a name; otherwise vtq._sleeper, and the session setting pgmq.recorded
+--   writes   vtq._worker for a session with a name; otherwise vtq._pgmq_reader, and the session setting pgmq.recorded
 -- Readers without a name are not workers: nothing would remove them, and each would later count as lost. They share one row
--- that expires. Its queue is `_pgmq`, so that no sender finds it and notifies.
+-- that expires.
 -- The setting only saves repeated writes, so it does not matter which client of a pooler has set it.
 CREATE OR REPLACE FUNCTION pgmq._record_read(queue_name text, in_flight integer)
 RETURNS void
@@ -44,11 +44,11 @@ BEGIN
     -- At a higher isolation level, the write could make the reader's transaction fail.
     IF current_setting('transaction_isolation') <> 'read committed' OR NOT has_schema_privilege('vtq', 'USAGE') THEN
         RETURN;
-    ELSIF (SELECT bool_and(has_table_privilege(to_regclass('vtq._sleeper'), p)) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) AS p)
+    ELSIF (SELECT bool_and(has_table_privilege(to_regclass('vtq._pgmq_reader'), p)) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) AS p)
         AND pg_try_advisory_xact_lock(hashtextextended('pgmq.reader.' || lower(queue_name), 0))
     THEN
-        INSERT INTO vtq._sleeper (queue, worker_id, until) VALUES ('_pgmq', pgmq._queue(queue_name), clock_timestamp() + interval '2 min')
-        ON CONFLICT ON CONSTRAINT _sleeper_pk DO UPDATE SET until = excluded.until;
+        INSERT INTO vtq._pgmq_reader (queue, until) VALUES (pgmq._queue(queue_name), clock_timestamp() + interval '2 min')
+        ON CONFLICT ON CONSTRAINT _pgmq_reader_pk DO UPDATE SET until = excluded.until;
     END IF;
 END;
 $$;

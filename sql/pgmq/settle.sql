@@ -140,7 +140,9 @@ BEGIN
     IF is_truncated THEN
         EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', table_name);
         -- TRUNCATE also removes the rows that a snapshot hides.
-        PERFORM vtq._require_visible_rows(vtq_name, '{_batch_count,_result}');
+        PERFORM vtq._require_visible_rows(
+            vtq_name, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_purge <> 'keep')
+        );
     END IF;
     IF NOT pgmq._is_bound(relation) THEN
         may_cancel := has_table_privilege(to_regclass(format('vtq.%I', vtq_name)), 'DELETE');

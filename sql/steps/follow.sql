@@ -97,10 +97,9 @@ $$;
 
 -- vtq._expire_steps: deletes the steps of messages that are not queued, dead or restorable, and unneeded results of children.
 --   returns  how many were deleted
---   writes   vtq._step; it needs the owner's privileges
+--   writes   vtq._step, vtq._step_cursor; it needs the owner's privileges
 --   index    _step_pk, _step_children, primary keys
 -- It checks the steps of 2000 messages, and continues only while that deletes many. So waiting jobs do not make it slower.
--- A row with the msg_id 0 records where the next call continues.
 CREATE OR REPLACE FUNCTION vtq._expire_steps(queue text)
 RETURNS bigint
 LANGUAGE plpgsql
@@ -128,7 +127,7 @@ BEGIN
     IF NOT vtq._sees_all() THEN
         RETURN 0;
     END IF;
-    DELETE FROM vtq._step AS s WHERE s.queue = _expire_steps.queue AND s.msg_id = 0 RETURNING s.value::bigint INTO after_id;
+    DELETE FROM vtq._step_cursor AS c WHERE c.queue = _expire_steps.queue RETURNING c.after_id INTO after_id;
     LOOP
         ids := ARRAY(
             SELECT DISTINCT s.msg_id FROM vtq._step AS s WHERE s.queue = _expire_steps.queue AND s.msg_id > coalesce(after_id, 0)
@@ -173,7 +172,7 @@ BEGIN
         EXIT WHEN after_id IS NULL OR page_ct < page_size / 10 OR removed_ct >= 500000;
     END LOOP;
     IF after_id IS NOT NULL THEN
-        INSERT INTO vtq._step (queue, msg_id, run, name, kind, state, value) VALUES (queue, 0, 0, '', 'position', 'open', to_jsonb(after_id));
+        INSERT INTO vtq._step_cursor (queue, after_id) VALUES (queue, after_id);
     END IF;
     RETURN removed_ct;
 END;
@@ -190,13 +189,13 @@ AS $$
     WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
 $$;
 
--- vtq._drop_queue_steps: deletes the steps of a queue that is being dropped, and stops forwarding signals from it.
+-- vtq._drop_forwarding: stops forwarding signals from a queue that is being dropped.
 --   writes   vtq._step
-CREATE OR REPLACE FUNCTION vtq._drop_queue_steps(queue text)
+CREATE OR REPLACE FUNCTION vtq._drop_forwarding(queue text)
 RETURNS void
 LANGUAGE sql
 SET search_path = pg_catalog, pg_temp
 AS $$
-    DELETE FROM vtq._writable_step AS s WHERE s.queue = $1;
-    UPDATE vtq._writable_step AS s SET moved_from = NULL WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
+    UPDATE vtq._writable_step AS s SET moved_from = NULL
+    WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
 $$;

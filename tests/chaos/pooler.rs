@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio_postgres::SimpleQueryMessage;
 use vtq::{
     Capsule, Context, Failure, Message, Outgoing, QueueOptions, SendOptions, Vtq, WakeUp, Worker, WorkerEvent,
 };
@@ -280,4 +281,40 @@ async fn worker_listens_through_a_pooler_in_session_mode() {
     wait_until(RECOVERY, "it to listen", async || !client.query(listening, &[]).await.unwrap().is_empty())
         .await;
     stage.workers.remove(0).stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn index_build_behind_a_pooler_outlasts_the_limits_of_the_role() {
+    let stage = Stage::new("pooled index build", QueueOptions::new()).await;
+    let client = connect(&stage.cluster.url()).await;
+    let outdate = "SELECT vtq.send_batch('q', array_fill(to_jsonb(repeat('x', 500)), '{3000}')); DROP INDEX vtq._q_members;
+        UPDATE vtq._migration SET checksum = 'older' WHERE version = 0";
+    client.batch_execute(outdate).await.unwrap();
+    let sender = connect(&stage.cluster.url()).await;
+    client
+        .batch_execute(
+            "ALTER ROLE postgres SET statement_timeout = '1s'; ALTER ROLE postgres SET lock_timeout = '1s'",
+        )
+        .await
+        .unwrap();
+    let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
+    sender.batch_execute("BEGIN; SELECT vtq.send('q', '1')").await.unwrap();
+    let vtq = Vtq::connect(&pooler.url()).await.unwrap();
+
+    let migration = tokio::spawn(async move { vtq.migrate().await });
+
+    let building = "SELECT FROM pg_stat_activity WHERE query ~ '^CREATE INDEX CONC' AND state = 'active' AND query_start < now() - interval '2 s'";
+    wait_until(RECOVERY, "a long build", async || !client.query(building, &[]).await.unwrap().is_empty())
+        .await;
+    sender.batch_execute("COMMIT").await.unwrap();
+    migration.await.unwrap().unwrap();
+    let mut sessions = Vec::new();
+    for _ in 0..3 {
+        let session = connect(&pooler.url()).await;
+        let shown = session.simple_query("BEGIN; SHOW statement_timeout").await.unwrap();
+        let is_restored =
+            |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("1s"));
+        assert!(shown.into_iter().any(is_restored));
+        sessions.push(session);
+    }
 }

@@ -14,6 +14,8 @@ mod step;
 mod tables;
 mod waits;
 
+use std::time::Duration;
+
 use self::file::checksum;
 pub use self::history::SchemaState;
 use self::history::{FUNCTIONS_VERSION, PGMQ_VERSION, record_sql};
@@ -27,6 +29,15 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller};
 use crate::sql::{self, MIGRATIONS, Migration, SCHEMA_FILE, install};
+
+/// The server ends a migration's transaction if its client is silent for this long.
+const ABANDON_AFTER: Duration = Duration::from_secs(3);
+
+/// Returns the settings that apply [`ABANDON_AFTER`]. The second one covers a client that stops reading a result.
+fn abandon_sql() -> String {
+    let limit = ABANDON_AFTER.as_millis();
+    format!("SET LOCAL idle_in_transaction_session_timeout = {limit}; SET LOCAL tcp_user_timeout = {limit}")
+}
 
 impl Vtq {
     /// Installs or upgrades the vtq schema, while the queues stay in use.
@@ -74,19 +85,13 @@ impl Vtq {
     }
 
     async fn migrate_one(&self, options: &MigrateOptions) -> Result<MigrateReport> {
-        // Use a connection outside the pool: waiting for another migrator or a lock may exceed the statement limit.
-        let mut client = self.session().await?;
-        let work = client.begin();
-        let answer = match Runner::new(self, &mut client, options).run().await {
+        let mut runner = Runner::connect(self, options).await?;
+        match runner.run().await {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                Err(name_missing_privilege(&client, error).await)
+                Err(name_missing_privilege(runner.client(), error).await)
             }
-            // An index build may still be waiting. Dropping the connection cancels it.
-            Err(error) if error.kind() == ErrorKind::Timeout => return Err(error),
             answer => answer,
-        };
-        work.end();
-        answer
+        }
     }
 
     /// Returns whether the database's schema supports this library. With shards, all of them must.
@@ -106,6 +111,8 @@ impl Vtq {
     }
 
     /// Returns all of the SQL that [`migrate`](Self::migrate) runs on an empty database, to read or to run by hand.
+    ///
+    /// The script begins and commits a transaction, so do not run it inside another one.
     pub fn schema_sql() -> String {
         let files = MIGRATIONS.iter().flat_map(Migration::files_for_new_database).chain(sql::FUNCTIONS);
         let mut text = String::from("BEGIN;\nSET LOCAL check_function_bodies = off;\n\n");

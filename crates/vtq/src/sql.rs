@@ -191,6 +191,19 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: "true",
         oldest_revision: 1,
     },
+    Migration {
+        version: 13,
+        name: "separate_tables",
+        files: files!(
+            "schema/vtq._released_name",
+            "schema/vtq._pgmq_reader",
+            "schema/vtq._step_cursor",
+            "schema/vtq._batch_success",
+            "migrations/0013_record_member_storage"
+        ),
+        is_there: install::HAS_MEMBER_STORAGE,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -199,6 +212,9 @@ pub(crate) const BASELINE_VERSION: i32 = 7;
 /// The last migration that must commit together with the functions. Each file of a later one runs in a separate
 /// transaction, while the previous release's functions are in use.
 pub(crate) const LAST_OFFLINE_VERSION: i32 = 9;
+
+/// The last migration whose files grant privileges on their tables. Later tables get them from `core/shared_tables`.
+pub(crate) const LAST_GRANTING_VERSION: i32 = 12;
 
 /// The file that creates the schema.
 pub(crate) static SCHEMA_FILE: &File = &MIGRATIONS[0].files[0];
@@ -236,7 +252,9 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/row",
     "core/send",
     "core/send_keyed",
+    "core/shared_tables",
     "core/steps",
+    "core/subscriber",
     "core/suspects",
     "core/sweep",
     "core/tables",
@@ -248,6 +266,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/idempotency",
     "admin/bulk",
     "admin/compaction",
+    "admin/convert",
     "admin/defaults",
     "admin/export",
     "admin/grant",
@@ -313,6 +332,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "steps/values",
     "steps/waits",
     "steps/worker",
+    "testing/flush",
     "testing/inline",
     "topics/publish",
     "topics/subscribe",

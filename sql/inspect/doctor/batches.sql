@@ -49,6 +49,8 @@ BEGIN
         )
     ) AS t (is_found, code, severity, says, remedy)
     WHERE t.is_found AND (u.queues = '{}' OR u.queues && _doctor_batches.queues)
+        -- vtq._doctor_members reports the cause.
+        AND CASE WHEN t.is_found AND b.state <> 'open' THEN vtq._peek_missing_members(b.batch_id) = 0 ELSE true END
     ORDER BY t.code, b.batch_id;
     RETURN QUERY
     SELECT 'batch.stalled', CASE WHEN s.since < at - interval '1 hour' THEN 'warning' ELSE 'note' END,
@@ -62,6 +64,77 @@ BEGIN
     FROM vtq._stalled_batches(queues, at - interval '5 min') AS s
     ORDER BY s.since, s.batch_id
     LIMIT 1;
+END;
+$$;
+
+-- vtq._doctor_members: reports batches that lack members or counts after an incomplete restore or a TRUNCATE.
+--   queues   names of queues; batches that use only other queues are ignored. Null: all
+--   returns  as vtq._diagnose; one row per problem, however many batches have it
+--   index    _batch_states, _batch_count_pending; the 1000 oldest batches of each state, and those that failed to end
+CREATE OR REPLACE FUNCTION vtq._doctor_members(queues text[])
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+BEGIN
+    IF has_table_privilege(to_regclass('vtq._batch'), 'SELECT') IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    WITH checked AS MATERIALIZED (
+        SELECT b.batch_id, b.state, vtq._peek_missing_members(b.batch_id) AS missing_ct,
+            EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = b.batch_id OFFSET 0) AS has_counts
+        FROM (
+            SELECT o.batch_id, s.state FROM unnest('{open,sealed,ended}'::text[]) AS s (state)
+            CROSS JOIN LATERAL (SELECT l.batch_id FROM vtq._batch AS l WHERE l.state = s.state ORDER BY 1 LIMIT 1000) AS o
+            UNION
+            SELECT f.batch_id, f.state FROM vtq._batch AS f
+            WHERE f.batch_id = ANY (ARRAY(SELECT DISTINCT c.batch_id FROM vtq._batch_count AS c WHERE c.is_pending LIMIT 10000))
+                AND f.error IS NOT NULL AND f.state <> 'succeeded'
+        ) AS b
+    )
+    SELECT DISTINCT ON (t.code) t.code, 'error',
+        format('batch %s', b.batch_id) || coalesce(' and ' || nullif(count(*) OVER (PARTITION BY t.code) - 1, 0) || ' more', ''),
+        t.says, t.remedy
+    FROM checked AS b
+    CROSS JOIN LATERAL (VALUES
+        (
+            b.missing_ct > 0, 'batch.members_missing',
+            vtq._explain_missing_members(b.missing_ct) || '. The batch sends no further follow-up until you decide',
+            format(
+                'Restore the missing rows. Otherwise run this, with succeeded in place of dropped if you know that they were '
+                    || 'completed: SELECT vtq.batch_resolve(%s, ''dropped'');', b.batch_id
+            )
+        ),
+        (
+            -- A seal adds a row if there is none.
+            b.state = 'sealed' AND NOT b.has_counts, 'batch.counts_missing',
+            'its counts are missing, because the tables of vtq were restored incompletely. It cannot end',
+            format('Restore all tables of the schema vtq, or cancel the batch: SELECT vtq.batch_cancel(%s);', b.batch_id)
+        )
+    ) AS t (is_found, code, says, remedy)
+    WHERE CASE WHEN t.is_found THEN (vtq._batch_queues(b.batch_id) = '{}' OR vtq._batch_queues(b.batch_id) && queues) IS NOT FALSE END
+    ORDER BY t.code, b.batch_id;
+END;
+$$;
+
+-- vtq._peek_missing_members: vtq._missing_members, without keeping locks.
+--   returns  0 if a table is missing, locked or unreadable, which other checks report
+CREATE OR REPLACE FUNCTION vtq._peek_missing_members(batch_id bigint)
+RETURNS bigint
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    missing_ct bigint := 0;
+BEGIN
+    missing_ct := vtq._missing_members(batch_id);
+    RAISE EXCEPTION USING ERRCODE = 'VT999';
+EXCEPTION WHEN SQLSTATE 'VT999' OR undefined_table OR lock_not_available OR insufficient_privilege THEN
+    RETURN missing_ct;
 END;
 $$;
 

@@ -52,7 +52,10 @@ BEGIN
         SELECT s.queue, s.position, s.part_position, f.*
         FROM (
             SELECT 0 AS position, p.position AS part_position, p.part, NULL AS queue
-            FROM unnest('{server,lock_table,replication,sequences,changes,isolation,locks,vacuum,workers,schedules,batches,grants}'::text[]) WITH ORDINALITY AS p (part, position)
+            FROM unnest(
+                '{server,lock_table,replication,sequences,search_path,changes,isolation,locks,vacuum,shared_storage}'::text[]
+                    || '{workers,schedules,members,batches,grants}'
+            ) WITH ORDINALITY AS p (part, position)
             UNION ALL
             SELECT q.position, p.position, p.part, q.queue
             FROM unnest(known) WITH ORDINALITY AS q (queue, position)
@@ -93,7 +96,11 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    argument text := CASE WHEN queue IS NOT NULL THEN '$2' WHEN part IN ('server', 'lock_table', 'replication', 'sequences') THEN '' ELSE '$1' END;
+    argument text := CASE
+        WHEN queue IS NOT NULL THEN '$2'
+        WHEN part IN ('server', 'lock_table', 'replication', 'sequences', 'search_path', 'shared_storage') THEN ''
+        ELSE '$1'
+    END;
     found jsonb;
 BEGIN
     EXECUTE format('SELECT jsonb_agg(f) FROM vtq.%I(%s) AS f', '_doctor_' || part, argument) INTO found USING queues, queue;
@@ -388,7 +395,7 @@ BEGIN
             SELECT q.queue || s.suffix
             FROM unnest(queues) AS q (queue) CROSS JOIN unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
             UNION ALL
-            SELECT unnest('{_queue,_default,_former,_worker,_sleeper,_rate,_taken,_figure,_kind_figure,_backlog,_schedule,_tick}'::text[])
+            SELECT t.name FROM vtq._shared_tables() AS t
         ) AS n (name)
     ),
     held AS MATERIALIZED (

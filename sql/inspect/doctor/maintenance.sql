@@ -48,15 +48,10 @@ BEGIN
 
     RETURN QUERY SELECT f.* FROM vtq._doctor_maintenance(queue) AS f;
 
-    -- A busy queue has many dead rows between vacuums, which run once per minute.
     RETURN QUERY
-    SELECT 'table.not_vacuumed', 'warning', format('table %s', live),
-        format(
-            'it has %s dead rows and %s live rows in %s, and has not been vacuumed for %s. This slows down reads', dead_ct, live_ct,
-            pg_size_pretty(pg_relation_size(live)), vtq._span(at - coalesce(vacuumed_at, setting.created_at))
-        ),
-        format('VACUUM %s;', live)
-    WHERE dead_ct >= 5 * row_threshold AND dead_ct > 10 * live_ct AND coalesce(vacuumed_at, setting.created_at) < at - interval '10 min';
+    SELECT f.*
+    FROM unnest(ARRAY[queue, queue || '_dlq', queue || '_attempts', '_' || queue || '_removed']) AS t (name)
+    CROSS JOIN LATERAL vtq._unvacuumed(to_regclass(format('vtq.%I', t.name)), setting.created_at) AS f;
 
     -- Every row is on one page, so a table with twice as many pages as rows is at least half empty.
     RETURN QUERY
@@ -69,6 +64,49 @@ BEGIN
     FROM pg_catalog.pg_class AS c
     WHERE c.oid = live AND vacuumed_at IS NOT NULL AND c.relpages >= 64 * 1024 * 1024 / current_setting('block_size')::integer
         AND c.relpages > 2 * (greatest(live_ct, c.reltuples) + dead_ct);
+END;
+$$;
+
+-- vtq._doctor_shared_storage: the shared tables that grow because they are not vacuumed.
+--   returns  as vtq._diagnose
+CREATE OR REPLACE FUNCTION vtq._doctor_shared_storage()
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT f.*
+    FROM vtq._shared_tables() AS t
+    CROSS JOIN LATERAL vtq._unvacuumed(to_regclass('vtq.' || t.name), (SELECT min(q.created_at) FROM vtq._queue AS q)) AS f
+$$;
+
+-- vtq._unvacuumed: the finding for a table that has many dead rows, and has not been vacuumed recently.
+--   used_since  when the table was first used
+--   returns  as vtq._diagnose; at most one row
+-- A busy table has many dead rows between vacuums, which run once per minute.
+CREATE OR REPLACE FUNCTION vtq._unvacuumed(relation regclass, used_since timestamptz)
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+ROWS 1
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    live_ct CONSTANT bigint := pg_stat_get_live_tuples(relation);
+    dead_ct CONSTANT bigint := pg_stat_get_dead_tuples(relation);
+    unvacuumed_for CONSTANT interval := clock_timestamp() - coalesce(
+        greatest(pg_stat_get_last_vacuum_time(relation), pg_stat_get_last_autovacuum_time(relation)), used_since
+    );
+BEGIN
+    IF dead_ct >= 50000 AND dead_ct > 10 * live_ct AND unvacuumed_for > interval '10 min' THEN
+        RETURN QUERY
+        SELECT 'table.not_vacuumed', 'warning', format('table %s', relation),
+            format(
+                'it has %s dead rows and %s live rows in %s, and has not been vacuumed for %s. This slows down reads',
+                dead_ct, live_ct, pg_size_pretty(pg_relation_size(relation)), vtq._span(unvacuumed_for)
+            ),
+            format('VACUUM %s;', relation);
+    END IF;
 END;
 $$;
 
@@ -87,6 +125,7 @@ DECLARE
     live regclass := to_regclass(format('vtq.%I', queue));
     maintained_at timestamptz := coalesce(setting.maintained_at, setting.created_at);
     maintain text := format('SELECT vtq.maintain(%L);', queue);
+    subscription CONSTANT text := (SELECT min(quote_ident(s.name)) FROM vtq._subscriptions(queue) AS s);
     obstacle text := CASE WHEN setting.compaction THEN vtq._compaction_obstacle(live) END;
     is_overdue boolean := maintained_at < at - interval '1 day' AND pg_relation_size(live) > 0;
 BEGIN
@@ -106,7 +145,15 @@ BEGIN
     SELECT f.code, f.severity, format('queue %s', queue), f.says, f.remedy
     FROM (VALUES
         (
-            is_overdue, 'maintenance.overdue', 'warning',
+            is_overdue AND subscription IS NOT NULL, 'maintenance.subscribed', 'warning',
+            format(
+                'retention has not been applied for %s. Maintenance leaves that to the publisher while the subscription %s exists',
+                vtq._span(at - maintained_at), subscription
+            ),
+            format('Check the publisher. If this database has replaced it: DROP SUBSCRIPTION %s;', subscription)
+        ),
+        (
+            is_overdue AND subscription IS NULL, 'maintenance.overdue', 'warning',
             format(
                 'maintenance has not run for %s, so retention is not applied. If the queue has workers, their log has the reason. Otherwise run maintenance every minute as the owner',
                 vtq._span(at - maintained_at)
@@ -176,7 +223,7 @@ AS $$
     WHERE d.lock_ct > t.size
 $$;
 
--- vtq._doctor_vacuum: the queues that grow because vacuum cannot remove their dead rows, and the cause.
+-- vtq._doctor_vacuum: the tables that grow because vacuum cannot remove their dead rows, and the cause.
 --   queues   names of queues
 --   returns  as vtq._diagnose; the oldest cause first
 CREATE OR REPLACE FUNCTION vtq._doctor_vacuum(queues text[])
@@ -191,12 +238,17 @@ DECLARE
     row_threshold CONSTANT integer := 10000;
     bloated text;
 BEGIN
-    SELECT string_agg(format('vtq.%I has %s dead rows in %s', q.queue, q.dead, pg_size_pretty(pg_total_relation_size(q.live))), ', ')
+    SELECT string_agg(format('vtq.%I has %s dead rows in %s', q.name, q.dead, pg_size_pretty(pg_total_relation_size(q.live))), ', ')
     INTO bloated
     FROM (
-        SELECT n.queue, r.live, d.dead
-        FROM unnest(queues) AS n (queue)
-        CROSS JOIN LATERAL to_regclass(format('vtq.%I', n.queue)) AS r (live)
+        SELECT n.name, r.live, d.dead
+        FROM (
+            SELECT format(p.pattern, u.queue)
+            FROM unnest(queues) AS u (queue) CROSS JOIN unnest('{%s,%s_dlq,%s_attempts,_%s_removed}'::text[]) AS p (pattern)
+            UNION ALL
+            SELECT t.name FROM vtq._shared_tables() AS t
+        ) AS n (name)
+        CROSS JOIN LATERAL to_regclass(format('vtq.%I', n.name)) AS r (live)
         CROSS JOIN LATERAL pg_stat_get_dead_tuples(r.live) AS d (dead)
         WHERE CASE
             WHEN d.dead >= row_threshold THEN true

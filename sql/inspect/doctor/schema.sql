@@ -21,7 +21,10 @@ AS $$
             SELECT CASE WHEN c.relname !~ '^_' THEN regexp_replace(c.relname, '_(dlq|archive|attempts)$', '') END AS queue
         ) AS q
         WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'p')
-            AND (c.relname ~ '^_[a-z]+$' OR q.queue = ANY (queues) OR cardinality(queues) = 0 AND q.queue IS NOT NULL)
+            AND (
+                c.relname IN (SELECT t.name FROM vtq._shared_tables() AS t)
+                OR q.queue = ANY (queues) OR cardinality(queues) = 0 AND q.queue IS NOT NULL
+            )
     ),
     row_security AS (
         SELECT 1 AS position, 'error' AS severity, o.name,
@@ -327,6 +330,37 @@ AS $$
     FROM (SELECT DISTINCT c.sequence FROM vtq._id_columns(NULL) AS c WHERE has_sequence_privilege(c.sequence, 'SELECT') ORDER BY 1) AS s
     CROSS JOIN LATERAL vtq._sequence_state(s.sequence, NULL) AS i
     WHERE i.next_id <= i.highest_id
+$$;
+
+-- vtq._doctor_search_path: reports a role named vtq, whose default schema is the schema vtq.
+--   returns  as vtq._diagnose
+-- PostgreSQL's default search_path begins with "$user", the schema that has the role's name.
+CREATE OR REPLACE FUNCTION vtq._doctor_search_path()
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT 'role.default_schema', 'warning', 'role vtq',
+        'it has the name of the schema vtq, so its new tables are created in that schema. A migration tool that connects '
+            || 'as this role can propose to drop the tables of vtq. Move any tables of your application to another schema',
+        format('ALTER ROLE vtq IN DATABASE %I SET search_path = public;', current_database())
+    FROM pg_catalog.pg_roles AS r
+    WHERE r.rolname = 'vtq' AND has_schema_privilege(r.oid, 'vtq', 'CREATE') AND coalesce(
+        (
+            SELECT split_part(c.setting, '=', 2)
+            FROM pg_catalog.pg_db_role_setting AS o CROSS JOIN LATERAL unnest(o.setconfig) AS c (setting)
+            WHERE o.setrole IN (0, r.oid) AND starts_with(c.setting, 'search_path=')
+                AND o.setdatabase IN (0, (SELECT d.oid FROM pg_catalog.pg_database AS d WHERE d.datname = current_database()))
+            ORDER BY o.setrole = 0, o.setdatabase = 0
+            LIMIT 1
+        ),
+        -- The value of another role's session says nothing about this role.
+        (
+            SELECT CASE WHEN session_user = r.rolname THEN s.reset_val ELSE s.boot_val END
+            FROM pg_catalog.pg_settings AS s WHERE s.name = 'search_path'
+        )
+    ) ~ '^\s*"?[$]user\M'
 $$;
 
 -- vtq._doctor_settings: reports the errors and warnings of vtq.lint, each with a value that resolves it.

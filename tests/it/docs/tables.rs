@@ -91,7 +91,16 @@ const GROUPS: [(&str, &[&str]); 13] = [
     ),
     (
         "Batches",
-        &["fan_out", "batch_create", "batch_seal", "batch_cancel", "batch_status", "batches", "batch_finish"],
+        &[
+            "fan_out",
+            "batch_create",
+            "batch_seal",
+            "batch_cancel",
+            "batch_resolve",
+            "batch_status",
+            "batches",
+            "batch_finish",
+        ],
     ),
     (
         "Schedules",

@@ -151,6 +151,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (8, "add_safeguards"),
             (9, "record_key_history"),
             (10, "record_stuck_handlers"),
+            (13, "separate_tables"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -227,6 +228,7 @@ async fn second_migration_changes_nothing() {
         "record_stuck_handlers",
         "observe_jobs",
         "add_steps",
+        "separate_tables",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

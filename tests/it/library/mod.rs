@@ -1,7 +1,9 @@
 //! The library's public face: migrating, the verbs, and the verbs on a transaction of the caller's.
 
+pub(crate) mod backup;
 mod calls;
 mod copy;
+mod deployment;
 mod doctor;
 mod dumps;
 mod error_fields;

@@ -11,7 +11,7 @@ use vtq_tests::wait_until;
 use super::dumps::{Dump, FORMAT_2, FORMAT_3, restore};
 use crate::sql::session::Session;
 
-const LIMIT: Duration = Duration::from_secs(90);
+pub(super) const LIMIT: Duration = Duration::from_secs(90);
 
 struct Upgrade {
     task: JoinHandle<vtq::Result<MigrateReport>>,
@@ -39,11 +39,11 @@ impl Upgrade {
     }
 }
 
-async fn state(s: &Session) -> SchemaState {
+pub(super) async fn state(s: &Session) -> SchemaState {
     Vtq::connect(s.url()).await.unwrap().schema_state().await.unwrap()
 }
 
-async fn restored(dump: Dump) -> Session {
+pub(super) async fn restored(dump: Dump) -> Session {
     let s = Session::empty().await;
     restore(&vtq_tests::connect(s.url()).await, dump).await;
     s
@@ -94,22 +94,14 @@ async fn upgrade_fails_after_its_timeout_and_continues_later() {
 async fn repair_that_meets_a_lock_is_not_skipped() {
     let s = Session::empty().await;
     Upgrade::start(&s, LIMIT).await.finish(&s).await;
-    // The ID and the member remain after the queue's table and its sequence were restored without their data.
-    s.run(
-        "SELECT vtq.create_queue('q'), vtq.create_queue('ids'), vtq.batch_create(), vtq.send('ids', '1');
-        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending) VALUES (1, 'q', 1, 0, true);
-        ALTER SEQUENCE vtq._ids_seq RESTART",
-    )
-    .await;
-    let (holder, pid) = holding(&s, "LOCK vtq.ids_attempts; SELECT FROM vtq._batch FOR KEY SHARE").await;
+    s.run("SELECT vtq.create_queue('ids'), vtq.send('ids', '1'); ALTER SEQUENCE vtq._ids_seq RESTART").await;
+    let (holder, pid) = holding(&s, "LOCK vtq.ids_attempts").await;
 
     let upgrade = Upgrade::start(&s, LIMIT).await;
 
-    upgrade.is_blocked("repair queue q", pid).await;
+    upgrade.is_blocked("repair queue ids", pid).await;
     holder.run("COMMIT").await;
-    let remarks = upgrade.task.await.unwrap().unwrap().remarks.join("\n");
-    assert!(remarks.contains(r#"queue "q" may have lost members of batch 1"#), "{remarks}");
-    assert_eq!(s.value::<i64>("SELECT dropped FROM vtq.batch_status(1)").await, 1);
+    upgrade.finish(&s).await;
     assert_eq!(s.value::<i64>("SELECT vtq.send('ids', '1')").await, 2);
 }
 

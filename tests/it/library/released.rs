@@ -4,12 +4,18 @@ use tokio_postgres::Client;
 use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
-use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMATS, restore};
+use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMATS, RELEASE_0_2_0, restore};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
-/// row. `archive_until` is omitted, because a migration creates the partitions of the next days.
+/// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows that it moves to
+/// other tables, and those that it adds to `vtq._batch_count`, which change no count.
 const ROW_QUERIES: &str = "\
-SELECT format('SELECT %L || ROW(%s)::text FROM %s ORDER BY 1', c.relname, string_agg(quote_ident(a.attname), ', '), c.oid::regclass)
+SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.relname, string_agg(quote_ident(a.attname), ', '), c.oid::regclass,
+    CASE
+        WHEN c.relname IN ('_taken', '_sleeper') THEN 'queue NOT IN ('''', ''_pgmq'')'
+        WHEN c.relname = '_batch_count' THEN '(added_ct, dropped_ct, is_pending) <> (0, 0, false)'
+        ELSE 'true'
+    END)
 FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 WHERE c.relnamespace IN ('vtq'::regnamespace, to_regnamespace('pgmq')) AND c.relkind = 'r' AND c.relname <> '_migration'
     AND a.attname <> 'archive_until'
@@ -126,6 +132,39 @@ async fn data_of_format_4_is_usable() {
             r#"shipments 3 charge "new""#,
         ]
     );
+}
+
+#[tokio::test]
+async fn data_of_release_0_2_0_is_usable() {
+    let (_db, client, report) = opened_from(RELEASE_0_2_0).await;
+
+    assert_eq!(report.remarks, [""; 0]);
+    let finish = r#"SELECT vtq.ack_with_result('bookings', msg_id, read_ct, '"seat 9"') FROM vtq.read('bookings');
+        SELECT vtq.batch_finish(), vtq.create_queue('drafts')"#;
+    client.batch_execute(finish).await.unwrap();
+    let results = "SELECT value::text FROM vtq.steps('trips', 1) WHERE name = 'book'";
+    assert_eq!(values(&client, results).await, [r#"["room 7", "seat 9"]"#]);
+    assert_eq!(values(&client, "SELECT vtq.send('drafts', '1')::text").await, ["4"]);
+}
+
+#[tokio::test]
+async fn rows_that_shared_a_table_with_others_move_to_their_own() {
+    let db = TestDb::empty().await;
+    restore(&db.client().await, RELEASE_0_2_0).await;
+    let client = db.client().await;
+    let old_rows = "SELECT vtq.request_result('letters', 3), vtq.rename_queue('letters', 'sent'); SELECT pgmq.read('polled', 30, 1);
+        INSERT INTO vtq._step (queue, msg_id, run, name, kind, state, value) VALUES ('trips', 0, 0, '', 'position', 'open', '7')";
+    client.batch_execute(old_rows).await.unwrap();
+
+    Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
+
+    let left = "SELECT unique_key FROM vtq._taken WHERE queue = '' UNION ALL SELECT worker_id FROM vtq._sleeper WHERE queue = '_pgmq'
+        UNION ALL SELECT queue FROM vtq._step WHERE msg_id = 0";
+    assert_eq!(values(&client, left).await, [""; 0]);
+    let names = "SELECT concat_ws(' ', name, last_id, last_awaited_id) FROM vtq._released_name ORDER BY name";
+    assert_eq!(values(&client, names).await, ["drafts 3", "letters 3 3"]);
+    let others = "SELECT concat_ws(' ', vtq._has_pgmq_reader('polled'), c) FROM vtq._step_cursor AS c";
+    assert_eq!(values(&client, others).await, ["t (trips,7)"]);
 }
 
 #[tokio::test]
@@ -278,9 +317,15 @@ async fn migrated_tables_equal_those_of_a_new_database() {
 
 /// A call that began before the upgrade finds the functions that it needs. A driver infers the same types as before.
 #[tokio::test]
-async fn functions_of_the_previous_release_are_neither_dropped_nor_overloaded() {
+async fn functions_of_earlier_releases_are_neither_dropped_nor_overloaded() {
+    for dump in [FORMAT_3, RELEASE_0_2_0] {
+        check_functions_of(dump).await;
+    }
+}
+
+async fn check_functions_of(dump: Dump) {
     let db = TestDb::empty().await;
-    restore(&db.client().await, FORMAT_3).await;
+    restore(&db.client().await, dump).await;
     let client = db.client().await;
     let ours = "FROM pg_proc WHERE pronamespace IN ('vtq'::regnamespace, 'pgmq'::regnamespace)";
     client

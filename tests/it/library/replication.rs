@@ -1,6 +1,5 @@
 //! The manual's procedures for logical replication: an upgrade of both sides, and a cutover.
 
-use std::process::Command;
 use std::time::Duration;
 
 use tokio_postgres::Client;
@@ -8,7 +7,9 @@ use vtq::{Severity, Vtq};
 use vtq_dev::Cluster;
 use vtq_tests::{connect, own_cluster, wait_until};
 
-use super::dumps::{FORMAT_3, restore};
+use super::backup::shell;
+use super::dumps::{FORMAT_3, FORMAT_4, restore};
+use crate::sql::internals::shared_tables;
 
 const DEPLOYMENT: &str = include_str!("../../../docs/manual/deployment.md");
 
@@ -65,18 +66,8 @@ impl Pair {
 
     /// Runs a command line with the server's programs, and with the URLs in `OLD_URL` and `NEW_URL`.
     fn shell(&self, line: &str) {
-        let path = format!(
-            "{}:{}",
-            self.cluster.program("psql").parent().unwrap().display(),
-            std::env::var("PATH").unwrap()
-        );
-        let variables = [
-            ("PATH", path),
-            ("OLD_URL", self.cluster.url_for("old")),
-            ("NEW_URL", self.cluster.url_for("new")),
-        ];
-        let output = Command::new("sh").args(["-c", line]).envs(variables).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        let urls = [("OLD_URL", self.cluster.url_for("old")), ("NEW_URL", self.cluster.url_for("new"))];
+        shell(&self.cluster, &urls, line);
     }
 }
 
@@ -122,6 +113,57 @@ async fn migrating_a_subscriber_does_not_take_an_empty_table_for_a_loss() {
     pair.vtq("new").await.migrate().await.unwrap();
 
     assert_eq!(number(&pair.new, "SELECT succeeded FROM vtq.batch_status(1)").await, 1);
+}
+
+/// The rows of all tables that a subscriber may not write.
+const REPLICATED_ROWS: &str = "
+    SELECT string_agg(query_to_xml(format('SELECT xmin::text, t::text FROM %s AS t', c.oid::regclass), false, true, '')::text, '' ORDER BY c.relname)
+    FROM pg_class AS c
+    WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind = 'r'
+        AND c.relname NOT IN (SELECT name FROM vtq._shared_tables() WHERE on_subscriber = 'write')";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn maintenance_and_migration_of_a_subscriber_write_no_replicated_row() {
+    let pair = Pair::start().await;
+    for name in ["old", "new"] {
+        restore(&connect(&pair.cluster.url_for(name)).await, FORMAT_4).await;
+    }
+    run(
+        &pair.new,
+        "SELECT vtq.create_queue('drafts'), vtq.send('drafts', '1'); SELECT vtq.rename_queue('drafts', 'q')",
+    )
+    .await;
+    pair.subscribe().await;
+    let vtq = pair.vtq("new").await;
+    vtq.migrate().await.unwrap();
+    // The publisher's upgrade moves this row. Its own copy would stop the first synchronization of the new table.
+    assert_eq!(number(&pair.new, "SELECT count(*) FROM vtq._released_name").await, 0);
+    run(&pair.new, &shared_tables::fill()).await;
+    run(&pair.new, r#"SELECT vtq.set_queue(queue, '{"dlq_retention": "1 s", "attempts_retention": "1 s"}') FROM vtq._queue"#).await;
+    let rows = async || pair.new.query_one(REPLICATED_ROWS, &[]).await.unwrap().get::<_, String>(0);
+    let (before, partitions) =
+        (rows().await, "SELECT count(*) FROM pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass");
+    let maintain = "SELECT count(*) FROM vtq._queue WHERE vtq.maintain(queue) ? 'errors'";
+
+    assert_eq!(number(&pair.new, maintain).await, 0);
+    vtq.migrate().await.unwrap();
+
+    assert_eq!(rows().await, before);
+    assert!(number(&pair.new, partitions).await >= 2);
+
+    // A disabled subscription can continue, so only dropping it completes a cutover.
+    run(&pair.new, "ALTER SUBSCRIPTION copy DISABLE; UPDATE vtq._queue SET maintained_at = '2020-01-01'")
+        .await;
+    run(&pair.new, maintain).await;
+    let finding =
+        async || vtq.doctor(&[]).await.unwrap().into_iter().find(|one| one.code == "maintenance.subscribed");
+    let remedy = finding().await.unwrap().remedy.unwrap();
+    run(&pair.new, "ALTER SUBSCRIPTION copy SET (slot_name = NONE)").await;
+    run(&pair.new, remedy.split_once(": ").unwrap().1).await;
+    vtq.migrate().await.unwrap();
+    run(&pair.new, maintain).await;
+    assert!(finding().await.is_none());
+    assert_eq!(number(&pair.new, "SELECT last_id FROM vtq._released_name WHERE name = 'drafts'").await, 1);
 }
 
 /// Each queue's highest ID is stored in a different way.

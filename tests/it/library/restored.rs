@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 12] = [
+const ALL: [(i32, &str); 13] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -41,6 +41,7 @@ const ALL: [(i32, &str); 12] = [
     (10, "record_stuck_handlers"),
     (11, "observe_jobs"),
     (12, "add_steps"),
+    (13, "separate_tables"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -82,6 +83,8 @@ async fn missing_catalog_tables_are_recreated() {
     for table in [
         "_audit",
         "_backlog",
+        "_batch_count",
+        "_batch_success",
         "_default",
         "_figure",
         "_former",
@@ -105,7 +108,8 @@ async fn missing_catalog_tables_are_recreated() {
     ] {
         let (_db, client, report) = fixed_after(&format!("DROP TABLE vtq.{table} CASCADE")).await;
 
-        client.batch_execute("SELECT open_breakers FROM vtq._worker").await.expect("a column of migration 8");
+        let added = "SELECT open_breakers, storage FROM vtq._worker, vtq._batch_count";
+        client.batch_execute(added).await.expect("the columns of later migrations");
         let expected = format!("vtq.{table} was missing and has been recreated empty");
         assert_eq!(report.remarks.first(), Some(&expected));
     }

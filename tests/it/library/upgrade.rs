@@ -1,5 +1,7 @@
 //! Rolling upgrades and rollbacks: older programs on a newer schema, and the cleanup of older functions.
 
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use vtq::{ConnectOptions, ErrorKind, QueueOptions, SchemaState, Severity, Vtq, handler_fn};
@@ -330,4 +332,31 @@ fn every_private_function_that_this_program_calls_is_listed() {
         }
     }
     assert!(called > 20, "{called}");
+}
+
+#[tokio::test]
+async fn packages_name_no_private_table_and_only_listed_private_functions() {
+    let tables: Vec<String> = Session::new().await.values("SELECT name FROM vtq._shared_tables()").await;
+    let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients");
+    let mut paths = vec![clients.join("python/src"), clients.join("typescript/src")];
+    let mut file_ct = 0;
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            paths.extend(entries.map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "py" || extension == "ts") {
+            file_ct += 1;
+            let text = fs::read_to_string(&path).unwrap();
+            // Python's own modules have such names too, after `from` or `import`.
+            for line in text.lines().filter(|line| !line.trim_start().starts_with("from ")) {
+                for rest in line.split("vtq._").skip(1) {
+                    let name: String =
+                        rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
+                    let is_listed = !rest[name.len()..].starts_with('(')
+                        || CLIENT_CALLS.contains(&format!(" vtq._{name}("));
+                    assert!(is_listed && !tables.contains(&format!("_{name}")), "{}: {line}", path.display());
+                }
+            }
+        }
+    }
+    assert!(file_ct > 20, "{file_ct}");
 }

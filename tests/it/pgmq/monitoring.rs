@@ -31,7 +31,7 @@ async fn consumer_without_a_name_counts_until_it_stops_reading_and_is_never_lost
         s.another().await.run(consume).await;
 
         assert_eq!(state(&s).await, "healthy", "{consume}");
-        s.run("UPDATE vtq._sleeper SET until = until - interval '2 min'").await;
+        s.run("UPDATE vtq._pgmq_reader SET until = until - interval '2 min'").await;
     }
     assert_eq!(s.count("vtq.workers()").await, 0);
 }
@@ -43,7 +43,7 @@ async fn session_records_each_queue_once_per_period() {
     let read_in = async |period: u32| {
         s.run(&format!(
             "CREATE OR REPLACE FUNCTION pgmq._period() RETURNS text LANGUAGE sql AS $$ SELECT '{period}:' $$;
-            DELETE FROM vtq._sleeper; SELECT pgmq.read('q', 30, 1), pgmq.read('Other.Queue', 30, 1)"
+            DELETE FROM vtq._pgmq_reader; SELECT pgmq.read('q', 30, 1), pgmq.read('Other.Queue', 30, 1)"
         ))
         .await;
         s.count("vtq._queue WHERE vtq._has_pgmq_reader(queue)").await
@@ -51,7 +51,7 @@ async fn session_records_each_queue_once_per_period() {
 
     assert_eq!([read_in(1).await, read_in(1).await, read_in(2).await], [2, 0, 2]);
     s.run("SELECT pgmq.drop_queue('q'), pgmq.drop_queue('Other.Queue')").await;
-    assert_eq!(s.count("vtq._sleeper").await, 0);
+    assert_eq!(s.count("vtq._pgmq_reader").await, 0);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 mod findings;
 mod history;
-mod internals;
+pub(crate) mod internals;
 mod promises;
 pub(crate) mod role;
 pub(crate) mod session;

@@ -5,7 +5,6 @@ use tokio_postgres::error::SqlState;
 
 use super::file::{checksum, hex_digest, run_file};
 use super::history::{FUNCTIONS_VERSION, History, record};
-use super::report::MigrateReport;
 use super::revision::REVISION;
 use crate::error::{Error, Result};
 use crate::sql::call::{self, Caller};
@@ -87,8 +86,17 @@ pub(super) async fn grant<C: GenericClient + Caller>(client: &C, roles: &[String
     client.batch_execute(&grant).await.map_err(|error| Error::db(what, &error))
 }
 
-/// Drops the private functions of earlier releases that nothing calls any more.
-pub(super) async fn drop_unused<C: Caller>(client: &C, report: &MigrateReport) -> Result<()> {
+/// Marks the private functions that this release no longer defines. Call it in the transaction that installs the others.
+pub(super) async fn retire_unused<C: Caller>(client: &C) -> Result<()> {
+    clean_up(client, true).await
+}
+
+/// Drops the private functions that an earlier release has retired, and that nothing calls any more.
+pub(super) async fn drop_unused<C: Caller>(client: &C) -> Result<()> {
+    clean_up(client, false).await
+}
+
+async fn clean_up<C: Caller>(client: &C, is_installed: bool) -> Result<()> {
     let definitions = sql::FUNCTIONS.iter().chain(sql::PGMQ).flat_map(Definition::all);
     let (names, digests): (Vec<String>, Vec<String>) = definitions
         .map(|function| (format!("{}.{}", function.schema, function.name), hex_digest(&[function.body])))
@@ -98,10 +106,18 @@ pub(super) async fn drop_unused<C: Caller>(client: &C, report: &MigrateReport) -
         client,
         "drop unused functions",
         install::DROP_UNUSED_FUNCTIONS,
-        &[&names, &digests, &report.installed_functions],
+        &[&names, &digests, &is_installed],
     )
     .await
     .map(drop)
+}
+
+/// Installs one file ahead of the others, so that a query can use it. The caller rolls that back.
+pub(super) async fn install_ahead<C: GenericClient + Caller>(client: &C, name: &str) -> Result<()> {
+    for file in sql::FUNCTIONS.iter().filter(|file| file.name == name) {
+        install(client, file).await?;
+    }
+    Ok(())
 }
 
 /// Installs the functions of a file, in place of those that are there.

@@ -9,7 +9,7 @@ use crate::sql::{self, MIGRATIONS, install};
 
 /// The version of this library, recorded with everything that it installs.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Key of the advisory lock that migrators take in turn: "vtq_migr" in ASCII.
+/// Key of the advisory lock that migrators and `vtq._lock_schema` take in turn: "vtq_migr" in ASCII.
 pub(super) const LOCK: i64 = 0x7674_715f_6d69_6772;
 
 /// The version under which the checksum of vtq's functions is recorded.
@@ -17,6 +17,9 @@ pub(super) const FUNCTIONS_VERSION: i32 = 0;
 
 /// The version under which the checksum of the PGMQ functions is recorded. Older releases ignore this row.
 pub(super) const PGMQ_VERSION: i32 = -1;
+
+/// A row with this version exists from the installation of the shared functions until all queues have their new ones.
+pub(super) const REBUILD_VERSION: i32 = -2;
 
 /// Whether a database's schema is up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,12 +51,17 @@ pub(super) async fn record<C: Caller>(client: &C, version: i32, name: &str, chec
     call::rows(client, "record a migration", install::RECORD_MIGRATION, params).await.map(drop)
 }
 
+pub(super) async fn forget<C: Caller>(client: &C, version: i32) -> Result<()> {
+    call::rows(client, "record a migration", install::FORGET_MIGRATION, &[&version]).await.map(drop)
+}
+
 pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {
     let history = History::load(client).await?;
     history.check()?;
     let has_all = MIGRATIONS.iter().all(|migration| history.has(migration.version));
     let has_pgmq = history.checksum_of(PGMQ_VERSION).is_none_or(|known| known == checksum(sql::PGMQ));
-    let is_usable = has_all && (history.is_newer() || history.has_our_functions() && has_pgmq);
+    let is_installed = history.has_our_functions() && has_pgmq && !history.has(REBUILD_VERSION);
+    let is_usable = has_all && (history.is_newer() || is_installed);
     Ok(if is_usable { SchemaState::Current } else { SchemaState::Behind })
 }
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 use tokio_postgres::GenericClient;
 
 use super::file::run_file;
-use super::history::{LOCK, is_schema_newer, needs_newer_program};
-use super::pgmq;
+use super::history::{LOCK, PGMQ_VERSION, forget, is_schema_newer, needs_newer_program};
+use super::{abandon_sql, pgmq};
 use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
-use crate::sql::{self, import, install};
+use crate::sql::{self, import};
 
 const WHAT: &str = "import from PGMQ";
 /// The SQLSTATEs of a lock timeout and a deadlock, which mean that a client is using a queue.
@@ -194,7 +194,7 @@ async fn prepare(client: &mut CachingClient, progress: &mut impl FnMut(u64)) -> 
         let mut is_prepared = false;
         loop {
             let tx = client.start_transaction().await.map_err(db)?;
-            run(&tx, SETTINGS).await?;
+            run(&tx, &format!("{SETTINGS}; {}", abandon_sql())).await?;
             install_tools(&tx).await?;
             if !is_prepared {
                 call::rows(&tx, WHAT, import::PREPARE_QUEUE, &[name]).await?;
@@ -241,6 +241,7 @@ async fn switch(
 ) -> Result<ImportReport> {
     let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
     let tx = client.start_transaction().await.map_err(db)?;
+    tx.batch_execute(&abandon_sql()).await.map_err(db)?;
     call::rows(&tx, WHAT, "SELECT pg_advisory_xact_lock($1)", &[&LOCK]).await?;
     if direction.is_done(PgmqSchema::load(&tx).await?)? {
         return Ok(ImportReport::default());
@@ -280,7 +281,7 @@ async fn restore<C: GenericClient>(tx: &C, progress: &mut impl FnMut(u64)) -> Re
     let queues = move_all(tx, listed, import::RESTORE_QUEUE, progress).await?;
     run(tx, import::RESTORE_SETTINGS).await?;
     run(tx, import::DROP_IMPORTED).await?;
-    run(tx, install::FORGET_PGMQ).await?;
+    forget(tx, PGMQ_VERSION).await?;
     Ok(ImportReport { queues, remarks: Vec::new() })
 }
 

@@ -4,7 +4,7 @@ use tokio_postgres::GenericClient;
 
 use super::file::{checksum, run_file};
 use super::functions;
-use super::history::{History, PGMQ_VERSION, record};
+use super::history::{History, PGMQ_VERSION, forget, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
@@ -44,19 +44,18 @@ impl Layer {
     }
 }
 
-/// Installs the functions, if they or vtq's functions have changed, and updates the report.
+/// Installs the shared functions, if they or vtq's functions have changed, and updates the report.
 pub(super) async fn install<C: GenericClient + Caller>(
     client: &C,
     history: &History,
     layer: Layer,
     report: &mut MigrateReport,
 ) -> Result<()> {
-    let what = "migrate";
     let functions = checksum(sql::PGMQ);
     match layer {
         Layer::Unwanted if history.has(PGMQ_VERSION) => {
             // The schema was dropped.
-            return call::rows(client, what, install::FORGET_PGMQ, &[]).await.map(drop);
+            return forget(client, PGMQ_VERSION).await;
         }
         Layer::Unwanted => return Ok(()),
         Layer::Ours
@@ -68,7 +67,6 @@ pub(super) async fn install<C: GenericClient + Caller>(
         Layer::Missing { .. } | Layer::Ours => {}
     }
     install_files(client).await?;
-    report.remarks.extend(call::values::<_, String>(client, what, install::REPAIR_PGMQ, &[]).await?);
     report.installed_pgmq = true;
     Ok(())
 }

@@ -3,18 +3,25 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join3;
 use tokio::time::sleep;
+use vtq_connect::is_direct;
 
 use super::history::{LOCK, newest_known};
 use super::options::MigrateOptions;
 use super::report::MigrateReport;
 use super::step::{self, LONG_WAIT, Next, SHORT_WAIT, Step, WHAT};
 use super::waits::Waits;
+use super::{ABANDON_AFTER, abandon_sql};
 use crate::client::{CachingClient, Vtq};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call;
 
 const DEADLOCK_DETECTED: &str = "40P01";
+const ADMIN_SHUTDOWN: &str = "57P01";
+/// The limits of a role that would stop an index build. A null value restores the role's default.
+const SET_LIMITS: &str = "SELECT pg_catalog.set_config(name, {value}, false) FROM pg_catalog.pg_settings \
+    WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'default_transaction_read_only')";
 const SETTINGS: &str = "SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
 /// The pause after a lock timeout, in which the sends that have waited catch up. It doubles up to the maximum.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
@@ -23,18 +30,25 @@ const MAX_PLANS: usize = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Runner<'a> {
-    client: &'a mut CachingClient,
+    vtq: &'a Vtq,
+    client: CachingClient,
     options: &'a MigrateOptions,
     waits: Waits<'a>,
     report: MigrateReport,
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn new(vtq: &'a Vtq, client: &'a mut CachingClient, options: &'a MigrateOptions) -> Self {
-        Self { client, options, waits: Waits::new(vtq, options), report: MigrateReport::new(newest_known()) }
+    /// Uses a connection outside the pool: waiting for another migrator or a lock may exceed the statement limit.
+    pub(super) async fn connect(vtq: &'a Vtq, options: &'a MigrateOptions) -> Result<Self> {
+        let (waits, report) = (Waits::new(vtq, options), MigrateReport::new(newest_known()));
+        Ok(Self { vtq, client: vtq.session().await?, options, waits, report })
     }
 
-    pub(super) async fn run(mut self) -> Result<MigrateReport> {
+    pub(super) fn client(&self) -> &CachingClient {
+        &self.client
+    }
+
+    pub(super) async fn run(&mut self) -> Result<MigrateReport> {
         for _ in 0..MAX_PLANS {
             let Next::Plan { tables, migrations } = self.finish(&Step::Plan).await? else { break };
             for step in &migrations {
@@ -46,12 +60,12 @@ impl<'a> Runner<'a> {
             (self.options.on_progress)(&format!("changing the tables of queues in {} steps", tables.len()));
             self.finish_all(tables).await?;
         }
-        self.finish(&Step::Install).await?;
-        if let Next::Steps(repairs) = self.finish(&Step::RepairCatalog).await? {
-            self.finish_all(repairs).await?;
+        for step in [Step::Install, Step::CleanUp, Step::RepairCatalog] {
+            if let Next::Steps(per_queue) = self.finish(&step).await? {
+                self.finish_all(per_queue).await?;
+            }
         }
-        self.finish(&Step::TransferOwnership).await?;
-        Ok(self.report)
+        Ok(self.report.clone())
     }
 
     /// Repeats a step until it succeeds.
@@ -83,9 +97,7 @@ impl<'a> Runner<'a> {
             pause = PAUSES.0;
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 reported_at = Instant::now();
-                let what =
-                    if step.table().is_some() { "table changes are done" } else { "queues are checked" };
-                (self.options.on_progress)(&format!("{} of {total} {what}", total - left.len()));
+                (self.options.on_progress)(&format!("{} of {total} {}", total - left.len(), step.progress()));
             }
         }
         Ok(())
@@ -101,18 +113,43 @@ impl<'a> Runner<'a> {
     /// Returns `None` if another session has blocked the step.
     async fn attempt(&mut self, step: &Step) -> Result<Option<Next>> {
         loop {
+            let (work, began) = (self.client.begin(), Instant::now());
             let done = match self.in_transaction(step).await {
-                Ok((Next::Concurrently(statement), pid)) => match self.build(step, &statement, pid).await {
-                    Ok(()) => continue,
-                    Err(error) => Err(error),
-                },
-                done => done,
+                Ok((Next::Concurrently(statement), pid)) => {
+                    self.build(step, &statement, pid).await.map(|()| None)
+                }
+                done => done.map(|(next, _)| Some(next)),
             };
-            return match done {
-                Err(error) if error.is_lock_timeout() || error.code() == Some(DEADLOCK_DETECTED) => Ok(None),
-                done => done.inspect(|_| self.waits.end()).map(|(next, _)| Some(next)),
-            };
+            // After a timeout, an index build may still be waiting. Dropping the connection then cancels it.
+            if !done.as_ref().is_err_and(|error| error.kind() == ErrorKind::Timeout && error.code().is_none())
+            {
+                work.end();
+            }
+            match done {
+                Ok(None) => {}
+                Ok(next) => {
+                    self.waits.end();
+                    return Ok(next);
+                }
+                Err(error) if error.is_lock_timeout() || error.code() == Some(DEADLOCK_DETECTED) => {
+                    return Ok(None);
+                }
+                Err(error) if began.elapsed() >= ABANDON_AFTER && self.is_abandoned(&error).await => {
+                    (self.options.on_progress)(
+                        "the server has closed the connection; continuing on a new one",
+                    );
+                    self.client = self.vtq.session().await?;
+                }
+                Err(error) => return Err(error),
+            }
         }
+    }
+
+    /// Returns whether the server may have ended the session because this process stopped responding.
+    async fn is_abandoned(&self, error: &Error) -> bool {
+        error.code() != Some(ADMIN_SHUTDOWN)
+            && error.kind() != ErrorKind::Timeout
+            && self.client.batch_execute("").await.is_err()
     }
 
     /// Also returns the session's process ID. A pooler may use another session for each transaction.
@@ -125,7 +162,10 @@ impl<'a> Runner<'a> {
             // Concurrent migrations take turns.
             step::run(
                 &tx,
-                &format!("{SETTINGS}; {LONG_WAIT}; SELECT pg_advisory_xact_lock({LOCK}); {SHORT_WAIT}"),
+                &format!(
+                    "{SETTINGS}; {}; {LONG_WAIT}; SELECT pg_advisory_xact_lock({LOCK}); {SHORT_WAIT}",
+                    abandon_sql()
+                ),
             )
             .await?;
             step.run(&tx, self.options.is_pgmq_wanted, &mut report).await
@@ -148,7 +188,7 @@ impl<'a> Runner<'a> {
         let what = step.describe();
         (self.options.on_progress)(&format!("starting to {what} without blocking writes"));
         tokio::select! {
-            built = self.client.batch_execute(statement) => match built.map_err(|error| Error::db(&what, &error)) {
+            built = without_limits(&self.client, statement) => match built.map_err(|error| Error::db(&what, &error)) {
                 // The queue was dropped, which the next attempt finds.
                 Err(error) if error.is_missing_relation() => Ok(()),
                 built => built,
@@ -156,4 +196,20 @@ impl<'a> Runner<'a> {
             error = self.waits.supervise(pid, &what) => Err(error),
         }
     }
+}
+
+/// Runs a statement that allows no transaction, and therefore no SET LOCAL, without the limits of the role.
+///
+/// A direct connection has none. Behind a pooler, the statement is sent between the two that lift and restore them.
+/// PgBouncer keeps a session for its client until all three are answered. The pause lets the others arrive in time.
+async fn without_limits(client: &CachingClient, statement: &str) -> Result<(), tokio_postgres::Error> {
+    if is_direct(client).await? {
+        return client.batch_execute(statement).await;
+    }
+    let lift = format!("{}; SELECT pg_catalog.pg_sleep(0.1)", SET_LIMITS.replace("{value}", "'0'"));
+    let restore = SET_LIMITS.replace("{value}", "NULL");
+    let (lifted, answer, restored) =
+        join3(client.batch_execute(&lift), client.batch_execute(statement), client.batch_execute(&restore))
+            .await;
+    lifted.and(answer).and(restored)
 }

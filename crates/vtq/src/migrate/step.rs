@@ -1,24 +1,29 @@
 //! The steps of a migration. Each is one transaction, which is safe to repeat.
 //!
-//! A step waits only for its first lock that a send needs. If another one is taken, the step is rolled back.
+//! A step waits only for its first lock that a send needs. If another one is taken, the step is rolled back. It takes
+//! such locks in its last statement, with [`and_commit`]. No step takes locks for each of the queues.
 
+use futures_util::future::join;
 use tokio_postgres::Transaction;
 
 use super::file::{checksum, run_file};
-use super::history::{FUNCTIONS_VERSION, History, needs_newer_program, record};
+use super::history::{FUNCTIONS_VERSION, History, REBUILD_VERSION, forget, needs_newer_program, record};
 use super::report::MigrateReport;
 use super::revision::REVISION;
 use super::tables::{self, Schema};
 use super::{functions, pgmq};
 use crate::error::{Error, Result};
 use crate::sql::call;
-use crate::sql::{self, File, LAST_OFFLINE_VERSION, MIGRATIONS, Migration, install};
+use crate::sql::param::Params;
+use crate::sql::{File, MIGRATIONS, Migration, install};
 
 /// The name of the operation in error messages.
 pub(super) const WHAT: &str = "migrate";
 const RESTORE_RECORD: &str = "restore the record of migrations";
 /// The file with `vtq._table_changes`.
 const TABLES_FILE: &str = "core/tables";
+/// From this revision, the functions need none of the privileges that `vtq._revoke_retired_privileges` revokes.
+const RETIRING_REVISION: i32 = 6;
 
 /// Sends wait behind a request for an exclusive lock for at most this long.
 pub(super) const SHORT_WAIT: &str = "SET LOCAL lock_timeout = '200ms'";
@@ -41,12 +46,16 @@ pub(super) enum Step {
     },
     RunFile(&'static Migration, &'static File),
     Record(&'static Migration),
-    /// Replaces all functions at once, so that callers see a single release. It also runs the other migrations.
+    /// Replaces all shared functions at once, so that callers see a single release. It also runs the other migrations, and
+    /// lists the queues whose functions are left to rebuild.
     Install,
+    RebuildQueue(String),
+    /// Completes the installation, and lists the queues that the catalog has lost.
+    CleanUp,
+    RestoreQueue(String),
     /// Also lists the queues.
     RepairCatalog,
     RepairQueue(String),
-    TransferOwnership,
 }
 
 /// What a step has left to do.
@@ -73,8 +82,19 @@ impl Step {
                 format!("apply migration {}", migration.version)
             }
             Self::Install => "install the migrations and functions".to_owned(),
-            Self::RepairCatalog | Self::TransferOwnership => "repair the catalog".to_owned(),
-            Self::RepairQueue(queue) => format!("repair queue {queue}"),
+            Self::RebuildQueue(queue) => format!("replace the functions of queue {queue}"),
+            Self::CleanUp => "drop unused functions".to_owned(),
+            Self::RepairCatalog => "repair the catalog".to_owned(),
+            Self::RestoreQueue(queue) | Self::RepairQueue(queue) => format!("repair queue {queue}"),
+        }
+    }
+
+    /// Completes the sentence "3 of 7 …".
+    pub(super) fn progress(&self) -> &'static str {
+        match self {
+            Self::AddColumns { .. } | Self::AddIndex { .. } => "table changes are done",
+            Self::RebuildQueue(_) => "queues have their new functions",
+            _ => "queues are checked",
         }
     }
 
@@ -95,43 +115,76 @@ impl Step {
             Self::Plan => return plan(tx, is_pgmq_wanted).await,
             Self::AddColumns { table, statement } => {
                 if lock_for_change(tx, table).await? {
-                    run(tx, &format!("LOCK ONLY {table}; {NO_WAIT}; {statement}")).await?;
+                    and_commit(tx, run(tx, &format!("LOCK ONLY {table}; {NO_WAIT}; {statement}"))).await?;
                 }
             }
             Self::AddIndex { table, index, statement } => {
                 return add_index(tx, table, index, statement).await;
             }
-            Self::RunFile(_, file) => {
-                if !tables::is_present(tx, file).await? {
-                    run_file(tx, file.name, file.text).await?;
-                }
+            Self::RunFile(migration, file) if file.table().is_some() => {
+                tables::create_online(tx, migration, file).await?;
             }
+            Self::RunFile(_, file) => and_commit(tx, run_file(tx, file.name, file.text)).await?,
             Self::Record(migration) => {
                 if !History::load(tx).await?.has(migration.version) {
                     record(tx, migration.version, migration.name, &checksum(migration.files)).await?;
                 }
                 report.applied.push((migration.version, migration.name));
             }
-            Self::Install => install(tx, is_pgmq_wanted, report).await?,
+            Self::Install => return install(tx, is_pgmq_wanted, report).await,
+            Self::RebuildQueue(queue) => repair(tx, install::REBUILD_QUEUE, &[queue], report).await?,
+            Self::CleanUp => {
+                if !report.is_newer {
+                    // A role that does not own the schema may run a migration that has nothing to do.
+                    if History::load(tx).await?.has(REBUILD_VERSION) {
+                        forget(tx, REBUILD_VERSION).await?;
+                    }
+                    functions::drop_unused(tx).await?;
+                }
+                return step_per_queue(tx, install::LOST_QUEUES, Self::RestoreQueue).await;
+            }
+            Self::RestoreQueue(queue) => repair(tx, install::RESTORE_QUEUE, &[queue], report).await?,
             Self::RepairCatalog => {
-                report
-                    .remarks
-                    .extend(call::values::<_, String>(tx, WHAT, install::REPAIR_CATALOG, &[]).await?);
-                let queues: Vec<String> = call::values(tx, WHAT, install::QUEUES, &[]).await?;
-                return Ok(Next::Steps(queues.into_iter().map(Self::RepairQueue).collect()));
+                repair(tx, install::REPAIR_CATALOG, &[], report).await?;
+                return step_per_queue(tx, install::QUEUES, Self::RepairQueue).await;
             }
             Self::RepairQueue(queue) => {
-                let params: sql::param::Params<'_> = &[queue, &report.installed_functions];
-                let remarks = call::values::<_, String>(tx, WHAT, install::REPAIR_QUEUE, params).await?;
-                // `Install` may have tried this repair too.
-                let new: Vec<_> =
-                    remarks.into_iter().filter(|remark| !report.remarks.contains(remark)).collect();
-                report.remarks.extend(new);
+                let is_rebuilt = report.installed_functions;
+                repair(tx, install::REPAIR_QUEUE, &[queue, &is_rebuilt], report).await?;
             }
-            Self::TransferOwnership => run(tx, install::TRANSFER_OWNERSHIP).await?,
         }
         Ok(Next::Nothing)
     }
+}
+
+/// Sends a statement together with the COMMIT, so that its locks end even if this process freezes or loses its network.
+///
+/// The statement must send its request on its first poll. After an error, COMMIT rolls back. The chained transaction
+/// holds no locks, and the runner ends it.
+async fn and_commit<T>(tx: &Transaction<'_>, statement: impl Future<Output = Result<T>>) -> Result<T> {
+    let (answer, committed) = join(statement, run(tx, "COMMIT AND CHAIN")).await;
+    let answer = answer?;
+    committed.map(|()| answer)
+}
+
+/// Runs a statement that returns remarks. An earlier step may have reported the same failure.
+async fn repair(
+    tx: &Transaction<'_>,
+    statement: &str,
+    params: Params<'_>,
+    report: &mut MigrateReport,
+) -> Result<()> {
+    for remark in and_commit(tx, call::values::<_, String>(tx, WHAT, statement, params)).await? {
+        if !report.remarks.contains(&remark) {
+            report.remarks.push(remark);
+        }
+    }
+    Ok(())
+}
+
+async fn step_per_queue(tx: &Transaction<'_>, queues: &str, step: fn(String) -> Step) -> Result<Next> {
+    let queues: Vec<String> = call::values(tx, WHAT, queues, &[]).await?;
+    Ok(Next::Steps(queues.into_iter().map(step).collect()))
 }
 
 async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
@@ -158,9 +211,7 @@ async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
 }
 
 async fn table_changes(tx: &Transaction<'_>) -> Result<Vec<Step>> {
-    for file in sql::FUNCTIONS.iter().filter(|file| file.name == TABLES_FILE) {
-        functions::install(tx, file).await?;
-    }
+    functions::install_ahead(tx, TABLES_FILE).await?;
     let rows = call::rows(tx, WHAT, install::TABLE_CHANGES, &[]).await?;
     let steps = rows.iter().map(|row| {
         let (table, statement) =
@@ -188,43 +239,51 @@ async fn add_index(tx: &Transaction<'_>, table: &str, index: &str, statement: &s
         return Ok(Next::Nothing);
     }
     let row = call::row(tx, WHAT, install::INDEX_STATE, &[&table, &index]).await?;
-    match call::column(&row, 0, WHAT)? {
+    let drop = match call::column(&row, 0, WHAT)? {
         Some(true) => return Ok(Next::Nothing),
         // A build was interrupted.
-        Some(false) => run(tx, &format!("DROP INDEX {index}")).await?,
-        None => {}
+        Some(false) => format!("DROP INDEX {index};"),
+        None => String::new(),
+    };
+    if call::column(&row, 1, WHAT)? {
+        return and_commit(tx, run(tx, &format!("{drop}{statement}"))).await.map(|()| Next::Nothing);
     }
-    match call::column(&row, 1, WHAT)? {
-        true => run(tx, statement).await.map(|()| Next::Nothing),
-        false => Ok(Next::Concurrently(statement.replacen("INDEX", "INDEX CONCURRENTLY IF NOT EXISTS", 1))),
-    }
+    and_commit(tx, run(tx, &drop)).await?;
+    Ok(Next::Concurrently(statement.replacen("INDEX", "INDEX CONCURRENTLY IF NOT EXISTS", 1)))
 }
 
-async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut MigrateReport) -> Result<()> {
+async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut MigrateReport) -> Result<Next> {
     let history = History::load(tx).await?;
     history.check()?;
     let schema = Schema::load(tx).await?;
     let layer = pgmq::Layer::load(tx, is_pgmq_wanted).await?;
     if history.is_newer() {
-        return keep_newer_schema(&history, layer, report);
+        return keep_newer_schema(&history, layer, report).map(|()| Next::Nothing);
     }
+    let previous_revision = functions::installed_revision(tx).await?;
     // The record of migrations may be lost while newer functions are still installed.
-    if !history.has(FUNCTIONS_VERSION) && functions::installed_revision(tx).await? > *REVISION {
+    if !history.has(FUNCTIONS_VERSION) && previous_revision > *REVISION {
         return Err(needs_newer_program(RESTORE_RECORD));
     }
     let grantees = functions::grantees(tx).await?;
     tables::run_migrations(tx, &history, schema, report).await?;
     report.installed_functions = functions::install_if_changed(tx, &history).await?;
+    pgmq::install(tx, &history, layer, report).await?;
+    let is_installed = report.installed_functions || report.installed_pgmq;
+    if is_installed {
+        record(tx, REBUILD_VERSION, "per-queue functions", "").await?;
+    } else if !history.has(REBUILD_VERSION) {
+        return Ok(Next::Nothing);
+    }
     if report.installed_functions {
         functions::grant(tx, &grantees).await?;
-        // After an offline migration, a queue may lack a table that the new functions need.
-        let is_online = (1..=LAST_OFFLINE_VERSION).all(|version| history.has(version));
-        let rebuild = if is_online { install::REBUILD_QUEUES } else { install::REBUILD_AND_REPAIR };
-        report.remarks.extend(call::values::<_, String>(tx, WHAT, rebuild, &[]).await?);
-        run(tx, install::TRANSFER_OWNERSHIP).await?;
+        functions::retire_unused(tx).await?;
+        if (RETIRING_REVISION..*REVISION).contains(&previous_revision) {
+            run(tx, install::REVOKE_RETIRED_PRIVILEGES).await?;
+        }
+        and_commit(tx, run(tx, install::PREPARE_QUEUES)).await?;
     }
-    pgmq::install(tx, &history, layer, report).await?;
-    functions::drop_unused(tx, report).await
+    step_per_queue(tx, install::QUEUES, Step::RebuildQueue).await
 }
 
 /// Installs nothing. The queues are repaired by the newer functions in the database, from their newer templates.

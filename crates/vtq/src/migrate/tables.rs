@@ -3,13 +3,19 @@
 use tokio_postgres::GenericClient;
 
 use super::file::{checksum, run_file};
+use super::functions;
 use super::history::{History, record};
 use super::report::MigrateReport;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
-use crate::sql::{BASELINE_VERSION, File, LAST_OFFLINE_VERSION, MIGRATIONS, Migration, SCHEMA_FILE, install};
+use crate::sql::{
+    BASELINE_VERSION, File, LAST_GRANTING_VERSION, LAST_OFFLINE_VERSION, MIGRATIONS, Migration, SCHEMA_FILE,
+    install,
+};
 
 const WHAT: &str = "look up the schema";
+/// The file with `vtq._access_statements`.
+const SHARED_TABLES_FILE: &str = "core/shared_tables";
 
 /// Brings the tables of the catalogue up to date, and records each migration.
 pub(super) async fn run_migrations<C: GenericClient + Caller>(
@@ -27,13 +33,15 @@ pub(super) async fn run_migrations<C: GenericClient + Caller>(
             .await
             .map_err(|error| Error::db("migrate", &error))?;
     }
-    let is_table_missing = is_baseline_table_missing(client).await?;
+    let mut is_table_missing = lacks_table_up_to(client, BASELINE_VERSION).await?;
     for migration in MIGRATIONS {
         let Migration { version, name, .. } = *migration;
-        // A recreated table has only its baseline columns. Later migrations are idempotent, and add the others again.
+        // A recreated table has only its first columns. Later migrations are idempotent, and add the others again.
         let must_repeat = is_table_missing && version > BASELINE_VERSION;
         if history.has(version) {
-            report.remarks.extend(restore_tables(client, migration).await?);
+            let restored = restore_tables(client, migration).await?;
+            is_table_missing |= restored.is_some();
+            report.remarks.extend(restored);
             if must_repeat {
                 catch_up(client, migration, "false").await?;
             }
@@ -64,10 +72,14 @@ pub(super) async fn online_migrations<C: Caller>(
     let (offline, online) = MIGRATIONS.split_at(LAST_OFFLINE_VERSION as usize);
     let mut missing = Vec::new();
     if offline.iter().all(|migration| history.has(migration.version))
-        && !is_baseline_table_missing(client).await?
+        && !lacks_table_up_to(client, LAST_OFFLINE_VERSION).await?
     {
         for migration in online {
-            if !call::value::<_, bool>(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await? {
+            // `run_migrations` restores the tables of a recorded migration, and reports that.
+            let lacks_table = !history.has(migration.version) && lacks_table(client, migration).await?;
+            let is_there: bool =
+                call::value(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await?;
+            if lacks_table || !is_there {
                 missing.push(migration);
             }
         }
@@ -75,12 +87,42 @@ pub(super) async fn online_migrations<C: Caller>(
     Ok(missing)
 }
 
-/// Returns whether a file creates a table that exists.
-pub(super) async fn is_present<C: Caller>(client: &C, file: &File) -> Result<bool> {
-    match file.table() {
-        Some(table) => has_table(client, table).await,
-        None => Ok(false),
+/// Creates the table of a file of `sql/schema/` if it is missing.
+///
+/// The previous release's functions may be in use, so no privilege is revoked.
+pub(super) async fn create_online<C: GenericClient + Caller>(
+    client: &C,
+    migration: &Migration,
+    file: &File,
+) -> Result<()> {
+    create_if_missing(client, migration, file, &file.text.replace(install::EARLY_REVOKE, "")).await.map(drop)
+}
+
+/// Returns whether the file creates a table that was missing. `text` is run in place of the file's own.
+async fn create_if_missing<C: GenericClient + Caller>(
+    client: &C,
+    migration: &Migration,
+    file: &File,
+    text: &str,
+) -> Result<bool> {
+    let Some(table) = file.table() else { return Ok(false) };
+    if has_table(client, table).await? {
+        return Ok(false);
     }
+    run_file(client, file.name, text).await?;
+    if migration.version > LAST_GRANTING_VERSION {
+        run_file(client, file.name, "SAVEPOINT access").await?;
+        functions::install_ahead(client, SHARED_TABLES_FILE).await?;
+        let statements: Vec<String> =
+            call::values(client, WHAT, install::ACCESS_STATEMENTS, &[&table]).await?;
+        run_file(
+            client,
+            file.name,
+            &format!("ROLLBACK TO access; RELEASE access; {}", statements.join("; ")),
+        )
+        .await?;
+    }
+    Ok(true)
 }
 
 /// Creates the schema and the record of migrations, as far as they are missing.
@@ -104,12 +146,13 @@ async fn catch_up<C: GenericClient + Caller>(
     // The condition is evaluated only once, because running the first file makes it true.
     let mut was_there = None;
     for file in migration.files {
-        let is_there = match (file.table(), was_there) {
-            (Some(table), _) => has_table(client, table).await?,
-            (None, Some(was_there)) => was_there,
-            (None, None) => {
-                *was_there.insert(call::value(client, WHAT, &format!("SELECT {is_there}"), &[]).await?)
-            }
+        if file.table().is_some() {
+            has_run |= create_if_missing(client, migration, file, file.text).await?;
+            continue;
+        }
+        let is_there: bool = match was_there {
+            Some(was_there) => was_there,
+            None => *was_there.insert(call::value(client, WHAT, &format!("SELECT {is_there}"), &[]).await?),
         };
         if !is_there {
             run_file(client, file.name, file.text).await?;
@@ -126,21 +169,25 @@ async fn restore_tables<C: GenericClient + Caller>(
 ) -> Result<Option<String>> {
     let mut restored = Vec::new();
     for file in migration.files {
-        if let Some(table) = file.table()
-            && !has_table(client, table).await?
-        {
-            run_file(client, file.name, file.text).await?;
-            restored.push(table);
+        if create_if_missing(client, migration, file, file.text).await? {
+            restored.extend(file.table());
         }
     }
     let tables = restored.join(", ");
     Ok((!restored.is_empty()).then(|| format!("{tables} was missing and has been recreated empty")))
 }
 
-async fn is_baseline_table_missing<C: Caller>(client: &C) -> Result<bool> {
-    let baseline = MIGRATIONS.iter().filter(|migration| migration.version <= BASELINE_VERSION);
-    let tables: Vec<&str> = baseline.flat_map(|migration| migration.files).filter_map(File::table).collect();
-    for table in tables {
+async fn lacks_table_up_to<C: Caller>(client: &C, version: i32) -> Result<bool> {
+    for migration in MIGRATIONS.iter().filter(|migration| migration.version <= version) {
+        if lacks_table(client, migration).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn lacks_table<C: Caller>(client: &C, migration: &Migration) -> Result<bool> {
+    for table in migration.files.iter().filter_map(File::table) {
         if !has_table(client, table).await? {
             return Ok(true);
         }

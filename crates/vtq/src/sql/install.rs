@@ -40,9 +40,16 @@ pub(crate) fn require_revision(revision: i32) -> String {
 
 pub(crate) const DROP_UNUSED_FUNCTIONS: &str = "SELECT vtq._drop_unused_functions($1, $2, $3)";
 
-/// Rebuilds and repairs every queue in one transaction.
-pub(crate) const REBUILD_AND_REPAIR: &str = "SELECT vtq._repair(true)";
-pub(crate) const REBUILD_QUEUES: &str = "SELECT vtq._rebuild_queues()";
+pub(crate) const REVOKE_RETIRED_PRIVILEGES: &str = "SELECT vtq._revoke_retired_privileges()";
+/// The statement of migration 12 that revokes a privilege which the functions of release 0.1.0 need.
+pub(crate) const EARLY_REVOKE: &str =
+    "EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);";
+pub(crate) const ACCESS_STATEMENTS: &str = "SELECT vtq._access_statements(split_part($1, '.', 2))";
+
+pub(crate) const PREPARE_QUEUES: &str = "SELECT vtq._prepare_queues()";
+pub(crate) const REBUILD_QUEUE: &str = "SELECT vtq._rebuild_queue($1)";
+pub(crate) const LOST_QUEUES: &str = "SELECT vtq._lost_queues()";
+pub(crate) const RESTORE_QUEUE: &str = "SELECT vtq._restore_queue($1)";
 pub(crate) const REPAIR_CATALOG: &str = "SELECT vtq._repair_catalog()";
 pub(crate) const REPAIR_QUEUE: &str = "SELECT vtq._repair_queue($1, $2)";
 pub(crate) const QUEUES: &str = "SELECT queue FROM vtq._queue ORDER BY queue COLLATE \"C\"";
@@ -68,16 +75,6 @@ pub(crate) const CREATE_REPLICA_TRIGGER: &str = "\
 CREATE OR REPLACE TRIGGER replace_record BEFORE INSERT ON vtq._migration FOR EACH ROW \
 EXECUTE FUNCTION vtq._replace_migration_record();
 ALTER TABLE vtq._migration ENABLE REPLICA TRIGGER replace_record;";
-/// A condition: whether this session may transfer ownership to a role. Since PostgreSQL 16 that needs the SET option.
-macro_rules! may_become {
-    ($role:literal) => {
-        concat!(
-            "pg_has_role(",
-            $role,
-            ", CASE WHEN current_setting('server_version_num')::integer >= 160000 THEN 'SET' ELSE 'MEMBER' END)"
-        )
-    };
-}
 
 /// Builds the DROP of a function, and the GRANTs that restore its privileges afterwards.
 pub(crate) const DROP_AND_GRANT: &str = "\
@@ -99,16 +96,15 @@ pub(crate) const NAMES: &str = "{names}";
 ///
 /// It also marks the private ones as such, and transfers all to the owner of the catalogue, whichever role migrates. Some are
 /// SECURITY DEFINER and call the others, so their owner must have exactly the privileges on the queues.
-pub(crate) const CLOSE: &str = concat!(
-    "DO $$
+/// Since PostgreSQL 16, a transfer needs the SET option of the membership.
+pub(crate) const CLOSE: &str = "DO $$
 DECLARE
     installed record;
 BEGIN
     FOR installed IN
         SELECT p.oid::regprocedure AS function, starts_with(p.proname, '_') AS is_private, quote_ident(k.name) AS keeper,
-            k.name <> pg_get_userbyid(p.proowner) AND ",
-    may_become!("k.name"),
-    "
+            k.name <> pg_get_userbyid(p.proowner)
+                AND pg_has_role(k.name, CASE WHEN current_setting('server_version_num')::integer >= 160000 THEN 'SET' ELSE 'MEMBER' END)
                 AND has_schema_privilege(k.name, 'vtq', 'CREATE') AS is_moved
         FROM pg_proc AS p
         CROSS JOIN (SELECT pg_get_userbyid(c.relowner) AS name FROM pg_class AS c WHERE c.oid = 'vtq._queue'::regclass) AS k
@@ -123,8 +119,7 @@ BEGIN
         END IF;
     END LOOP;
 END;
-$$"
-);
+$$";
 /// Marks the private functions of schema `pgmq` as [`CLOSE`] does, so that a later release can drop them.
 pub(crate) const MARK_PGMQ: &str = "DO $$
 DECLARE
@@ -139,30 +134,6 @@ BEGIN
     END LOOP;
 END;
 $$";
-/// Transfers the per-queue functions to the owner of the queue's tables, who must be able to rebuild them.
-/// Each table is looked up by its OID. With stale statistics, a join by name compared every function with every relation.
-pub(crate) const TRANSFER_OWNERSHIP: &str = concat!(
-    "DO $$
-DECLARE
-    built record;
-BEGIN
-    FOR built IN
-        SELECT p.oid::regprocedure AS function, quote_ident(pg_get_userbyid(c.relowner)) AS keeper
-        FROM pg_proc AS p
-        CROSS JOIN LATERAL (
-            SELECT t.relowner FROM pg_class AS t WHERE t.oid = to_regclass(format('vtq.%I', substr(split_part(p.proname, '.', 1), 2))) OFFSET 0
-        ) AS c
-        WHERE p.pronamespace = 'vtq'::regnamespace AND p.proname ~ '^_[^.]+[.]' AND p.proowner <> c.relowner
-            AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(c.relowner, 'vtq', 'CREATE')
-            AND ",
-    may_become!("c.relowner"),
-    "
-    LOOP
-        EXECUTE format('ALTER FUNCTION %s OWNER TO %s', built.function, built.keeper);
-    END LOOP;
-END;
-$$"
-);
 /// Lists the grantees that may execute all of vtq's functions, whose names are `$1`, so that they are granted new ones
 /// too. The default privileges of `vtq.grant` cover only the schema's owner, and another role may run the migration.
 /// One function per name is enough, because an application may have added an overload.
@@ -245,6 +216,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._taken
 pub(super) const HAS_STUCK_HANDLERS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'stuck')";
 
+/// Whether migration 13 has run.
+pub(super) const HAS_MEMBER_STORAGE: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch_count') AND a.attname = 'storage')";
+
 /// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
 /// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
 /// settings, and SECURITY DEFINER.
@@ -271,6 +246,8 @@ VALUES ($1, $2, $3, $4, $5, $6) \
 ON CONFLICT (version) DO UPDATE SET checksum = excluded.checksum, vtq_version = excluded.vtq_version, \
 revision = excluded.revision, oldest_revision = excluded.oldest_revision, applied_at = clock_timestamp()";
 
+pub(crate) const FORGET_MIGRATION: &str = "DELETE FROM vtq._migration WHERE version = $1";
+
 /// Returns a sentence that explains why the role cannot migrate, or no row.
 pub(crate) const MISSING_PRIVILEGE: &str = "\
 SELECT format('role %1$I may not create the schema vtq in database %2$I: have the owner of the database run \
@@ -293,5 +270,3 @@ SELECT to_regnamespace('pgmq') IS NOT NULL,
         (SELECT 'table ' || c.relname FROM pg_class AS c WHERE c.relnamespace = to_regnamespace('pgmq') ORDER BY c.relname LIMIT 1)
     )";
 pub(crate) const CREATE_PGMQ: &str = "CREATE SCHEMA pgmq;";
-pub(crate) const REPAIR_PGMQ: &str = "SELECT pgmq._repair(NULL)";
-pub(crate) const FORGET_PGMQ: &str = "DELETE FROM vtq._migration WHERE version = -1";

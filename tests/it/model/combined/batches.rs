@@ -23,6 +23,8 @@ pub(super) struct Observed {
     follow_ups: [usize; 2],
     /// Members whose header differs from their column, or the reverse.
     wrong_header_ct: usize,
+    /// The successes that would count after a restore.
+    recorded_ct: usize,
     error: Option<String>,
 }
 
@@ -79,6 +81,7 @@ impl Ended {
             let has_follow_ups = world.step_of_batch(id).is_none();
             let violation = match () {
                 () if batch.counts != counts => "has the wrong counts",
+                () if !has_succeeded && batch.recorded_ct != counts[2] => "has recorded the wrong successes",
                 () if batch.error.is_some() => "has an error",
                 () if batch.wrong_header_ct > 0 => "has members with the wrong header",
                 () if (batch.state == "open") == world.has(id, BatchEvent::Sealed) => "has the wrong seal",

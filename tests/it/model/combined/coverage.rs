@@ -55,7 +55,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 const OTHERS: &str = "
     vtq.redrive_stop vtq.redrive_continue
     vtq.backoff vtq.simulate_backoff vtq.create_queue vtq.pause vtq.resume vtq.grant vtq.revoke
-    vtq.batch_status vtq.batches vtq.results
+    vtq.batch_status vtq.batches vtq.batch_resolve vtq.results
     vtq.leave vtq.wait vtq.shard vtq.schedule_add vtq.schedule_pause vtq.schedule_remove vtq.schedule_resume
     vtq.schedule_add_v2 vtq.subscribe vtq.unsubscribe
     pgmq.acquire_queue_lock pgmq.bind_topic pgmq.unbind_topic pgmq.convert_archive_partitioned pgmq.create

@@ -25,6 +25,7 @@ use super::change::Changes;
 use super::jobs;
 use super::step::{SESSIONS, Session};
 use super::world::Time;
+use crate::library::backup::shell;
 
 /// How often to check whether a running statement is blocked.
 const POLL: Duration = Duration::from_millis(5);
@@ -51,7 +52,7 @@ pub(super) struct Database {
     blockers: Statement,
     steps: Statement,
     history_ct: usize,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 impl Database {
@@ -84,7 +85,7 @@ impl Database {
         let violations = observer.prepare("SELECT * FROM model.violations($1, $2, $3, $4)").await.unwrap();
         let blockers = observer.prepare("SELECT model.blockers($1)").await.unwrap();
         let steps = observer.prepare("SELECT to_jsonb(s) FROM model.steps AS s").await.unwrap();
-        Self { sessions, observer, violations, blockers, steps, history_ct: 0, _cluster: cluster }
+        Self { sessions, observer, violations, blockers, steps, history_ct: 0, cluster }
     }
 
     /// Empties both queues and sets their options.
@@ -100,6 +101,15 @@ impl Database {
             let vacuum: Option<String> = self.observer.query_one(tables, &[]).await.unwrap().get(0);
             self.observer.batch_execute(&vacuum.unwrap_or_default()).await.unwrap();
         }
+    }
+
+    /// Replaces the database's contents with their dump, and returns the remarks of the repairs that `vtq migrate` runs.
+    pub(super) async fn restore(&self) -> Vec<String> {
+        let commands = r#"pg_dump -f dump.sql "$URL"
+            psql -Xq -o /dev/null -v ON_ERROR_STOP=1 -c 'SET client_min_messages = error' -c 'DROP SCHEMA vtq, pgmq, model CASCADE' -f dump.sql "$URL""#;
+        shell(&self.cluster, &[("URL", self.cluster.socket_url_for("postgres"))], commands);
+        let remarks = self.observer.query("SELECT vtq._repair(false)", &[]).await.unwrap();
+        remarks.iter().map(|row| row.get(0)).collect()
     }
 
     pub(super) async fn set_clock(&self, now: Time) {

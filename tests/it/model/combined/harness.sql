@@ -208,10 +208,14 @@ CREATE FUNCTION model.observe(queues text[]) RETURNS void LANGUAGE plpgsql
 AS $$
 DECLARE
     kind record;
+    columns text;
 BEGIN
     FOR kind IN VALUES ('queued', ''), ('dead', '_dlq'), ('archived', '_archive') LOOP
+        -- A restore changes the order of the columns of a table that inherits from PGMQ's.
+        SELECT string_agg(quote_ident(a.attname), ', ' ORDER BY a.attnum) INTO columns
+        FROM pg_attribute AS a WHERE a.attrelid = format('model.%s_row', kind.column1)::regclass AND a.attnum > 1;
         EXECUTE format('CREATE OR REPLACE FUNCTION model.%1$s_rows() RETURNS SETOF model.%1$s_row LANGUAGE sql STABLE AS %2$L', kind.column1, coalesce(
-            (SELECT string_agg(format('SELECT %L, m.* FROM vtq.%I AS m', q, q || kind.column2), ' UNION ALL ') FROM unnest(queues) AS q),
+            (SELECT string_agg(format('SELECT %L, %s FROM vtq.%I', q, columns, q || kind.column2), ' UNION ALL ') FROM unnest(queues) AS q),
             format('TABLE model.%s_row', kind.column1)
         ));
     END LOOP;
@@ -240,7 +244,8 @@ SELECT s.batch_id, s.state, s.error, ARRAY[s.total, s.queued, s.succeeded, s.dea
     ) AS follow_ups,
     (
         SELECT count(*) FROM model.queued AS m WHERE m.batch_id IS DISTINCT FROM (m.headers -> 'vtq_batch_id')::bigint
-    ) AS wrong_header_ct
+    ) AS wrong_header_ct,
+    vtq._recorded_successes(s.batch_id) AS recorded_ct
 FROM vtq.batches() AS s;
 
 -- model.reset: removes everything that a history has stored, and gives both queues their original names and these options.

@@ -154,6 +154,14 @@ impl<'a> History<'a> {
             Step::PassHour if self.blocked.is_empty() && self.now < MAX_HOURS * HOUR => {
                 self.pass_hour().await
             }
+            Step::Restore if self.transactions.open_ct() == 0 => {
+                self.transactions.record_unseen_commit();
+                self.transcript.push("-- The database is dumped and restored.".into());
+                self.write_ct += 1;
+                if let Some(remark) = self.database.restore().await.first() {
+                    return Err(format!("a complete restore needed a repair\n{remark}"));
+                }
+            }
             Step::Await if self.transactions.active_ct() == 0 => {
                 self.transactions.record_unseen_commit();
                 self.transcript.push("SELECT model.await();".into());

@@ -30,6 +30,7 @@ use history::SEVERAL_WAITS;
 const SEEDS: u64 = 30;
 const ADMIN_SEEDS: u64 = 14;
 const STEP_SEEDS: u64 = 20;
+const RESTORE_SEEDS: u64 = 3;
 const STEPS: usize = 80;
 
 /// A session keeps the plans of dropped functions, which makes it slower with every renamed or dropped queue.
@@ -78,6 +79,25 @@ async fn histories_that_change_whole_queues_follow_the_rules() {
 async fn histories_with_steps_follow_the_rules() {
     // From this seed, few histories are needed until every function has had an effect.
     search_seeds(generator::FIRST_STEP_SEED + 22, STEP_SEEDS, coverage::JOB_STEPS).await;
+}
+
+/// The rules know nothing of a restore, so every batch and every parent must end as it would without one.
+#[tokio::test(flavor = "multi_thread")]
+async fn histories_that_are_dumped_and_restored_follow_the_rules() {
+    let mut database = Database::start().await;
+    let mut writers = BTreeSet::new();
+
+    for seed in super::seeds_to_run(RESTORE_SEEDS) {
+        let seed = generator::FIRST_STEP_SEED + 22 + seed;
+        match search::run_with_restores(&mut database, seed, super::steps_to_run(STEPS), 2).await {
+            Ok(functions) => writers.extend(functions),
+            // Each replay would restore again, so the history is not shrunk.
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+
+    let needed = format!("{} vtq.step_start", search::RESTORE);
+    assert_eq!(coverage::idle_steps(&needed, &writers), [""; 0]);
 }
 
 /// Runs the seeds from `first`, and prints the shortest history that it can find for each violated rule.

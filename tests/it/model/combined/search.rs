@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
 use super::database::Database;
 use super::generator::{Generator, Setup};
 use super::history::History;
@@ -10,6 +13,9 @@ use super::step::Step;
 
 /// The maximum number of replays while a history is shrunk.
 const MAX_REPLAYS: usize = 400;
+
+/// Stands among the functions that have written if the database was restored.
+pub(super) const RESTORE: &str = "restore";
 
 pub(super) struct Failure {
     seed: u64,
@@ -25,12 +31,31 @@ pub(super) async fn run(
     seed: u64,
     step_ct: usize,
 ) -> Result<BTreeSet<String>, Failure> {
+    run_with_restores(database, seed, step_ct, 0).await
+}
+
+/// Like [`run`], with complete dumps and restores at random points. Each waits until no transaction is open.
+pub(super) async fn run_with_restores(
+    database: &mut Database,
+    seed: u64,
+    step_ct: usize,
+    restore_ct: usize,
+) -> Result<BTreeSet<String>, Failure> {
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut restores: BTreeSet<usize> =
+        (0..restore_ct).map(|_| random.random_range(step_ct / 4..step_ct)).collect();
     let (mut generator, setup) = Generator::new(seed);
     let mut history = History::start(database, &setup).await;
     let mut steps = Vec::new();
     let mut result = Ok(());
     while result.is_ok() && steps.len() < step_ct {
-        steps.push(generator.step(&history));
+        if restores.first().is_some_and(|at| *at <= steps.len()) && history.transactions.open_ct() == 0 {
+            restores.pop_first();
+            history.writers.insert(RESTORE.into());
+            steps.push(Step::Restore);
+        } else {
+            steps.push(generator.step(&history));
+        }
         result = history.step(&steps[steps.len() - 1]).await;
     }
     match finish(&mut history, result).await {

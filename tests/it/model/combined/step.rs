@@ -20,6 +20,8 @@ pub(super) enum Step {
     /// Asks for results, watches them and reports progress: see `results.sql`. It is skipped while a transaction may
     /// hold locks.
     Await,
+    /// Replaces the database with its complete dump. It is skipped while a transaction is open.
+    Restore,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -25,6 +25,7 @@ mod schedule;
 mod schedule_keys;
 mod security_definer;
 mod session_settings;
+pub(crate) mod shared_tables;
 mod stats;
 mod subtransactions;
 mod suspects;

@@ -67,7 +67,7 @@ async fn open_acks_and_sends_of_one_batch_do_not_block_each_other() {
 }
 
 #[tokio::test]
-async fn an_ack_reads_and_writes_no_table_of_batches() {
+async fn an_ack_uses_no_table_that_the_finisher_locks() {
     let s = session("{}").await;
     fan_out(&s, 2).await;
     s.send().await;

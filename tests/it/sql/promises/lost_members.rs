@@ -1,8 +1,9 @@
-//! Members that were lost with a table or in a restore never count as succeeded.
+//! Members that were lost with a table or with its rows never count as succeeded. `library/backup.rs` uses real dumps.
 
 use serde_json::json;
 
 use super::batches::{add, create, fan_out, finish, follow_ups, session, status, work};
+use crate::sql::findings::{found, is_reported, only};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -17,27 +18,13 @@ async fn running_batch(s: &Session) -> i64 {
     batch
 }
 
-/// Leaves these tables as a restore without their data does: complete, but new and empty.
-async fn restore_without(s: &Session, tables: &str) {
-    s.run(&format!(
-        "SET client_min_messages = error;
-        CREATE TEMPORARY TABLE counts AS TABLE vtq._batch_count;
-        DELETE FROM vtq._batch_count;
-        DROP TABLE {tables} CASCADE;
-        SELECT vtq.create_queue('q');
-        INSERT INTO vtq._batch_count TABLE counts;
-        DROP TABLE counts"
-    ))
-    .await;
-}
-
 #[tokio::test]
 async fn members_of_a_lost_table_are_dropped_when_it_is_recreated_or_its_queue_is_dropped() {
     let s = session("{}").await;
     for (tables, repair, expected) in [
         ("vtq.q", "create_queue", "ended 0 1 1 2"),
         ("vtq.q_dlq", "create_queue", "ended 0 3 0 1"),
-        ("vtq.q, vtq.q_dlq, vtq.q_archive", "create_queue", "ended 0 0 0 4"),
+        ("vtq.q, vtq.q_dlq, vtq.q_archive", "create_queue", "ended 0 1 0 3"),
         ("vtq.q", "drop_queue", "ended 0 1 0 3"),
         ("vtq.q_dlq", "drop_queue", "ended 0 1 0 3"),
         ("vtq.q, vtq.q_dlq", "drop_queue", "ended 0 1 0 3"),
@@ -55,24 +42,61 @@ async fn members_of_a_lost_table_are_dropped_when_it_is_recreated_or_its_queue_i
 }
 
 #[tokio::test]
-async fn members_that_a_restore_has_omitted_are_dropped() {
-    let s = session("{}").await;
-    for (tables, check, expected) in [
-        ("vtq.q", "vtq.read('q')", "ended 0 1 1 2"),
-        ("vtq.q, vtq.q_dlq", "vtq.maintain('q')", "ended 0 1 0 3"),
-        ("vtq.q", "vtq.create_queue('q'), vtq.send('q', '1')", "ended 0 1 1 2"),
-        ("vtq.q_dlq", "vtq.create_queue('q')", "ended 0 3 0 1"),
-        ("vtq.q_dlq", "", "ended 0 3 0 1"),
+async fn batch_with_missing_members_waits_for_the_operator() {
+    let s = session(r#"{"on_ack": "delete"}"#).await;
+    for (tables, waiting, decision, decided) in [
+        ("vtq.q", "sealed 0 1 1 2", "batch_resolve($1, 'dropped')", "ended 0 1 1 2"),
+        ("vtq.q_dlq", "sealed 0 3 0 1", "batch_cancel($1)", "ended 0 3 0 1"),
+        ("vtq.q, vtq.q_dlq", "sealed 0 1 0 3", "batch_resolve($1, 'succeeded')", "succeeded 0 4 0 0"),
     ] {
         let batch = running_batch(&s).await;
-        restore_without(&s, tables).await;
-
-        s.run(&format!("SELECT {check}")).await;
+        // A later message does not hide the loss.
+        s.run(&format!("TRUNCATE {tables}, vtq.next; SELECT vtq.send('q', '1')")).await;
 
         work(&s, "q").await;
-        assert_eq!(status(&s, batch).await, expected, "{check} without {tables}");
+
+        assert_eq!((status(&s, batch).await.as_str(), follow_ups(&s).await), (waiting, vec![]), "{tables}");
+        let findings: Vec<_> = found(&s).await.into_iter().filter(|one| one.contains("batch")).collect();
+        assert!(
+            only(&findings).ends_with(&format!("SELECT vtq.batch_resolve({batch}, 'dropped');")),
+            "{findings:?}"
+        );
+        s.run(&format!("SELECT vtq.{}", decision.replace("$1", &batch.to_string()))).await;
+        assert_eq!(status(&s, batch).await, decided, "{tables}");
+        assert!(!is_reported(&s, "batch.members_missing").await);
+        s.run("SELECT vtq.dlq_purge('q', older_than => '0')").await;
     }
-    assert_eq!(follow_ups(&s).await, ["end"; 5]);
+    assert_eq!(follow_ups(&s).await, ["end", "success"]);
+}
+
+#[tokio::test]
+async fn batch_continues_when_its_missing_rows_are_restored() {
+    let s = session("{}").await;
+    let batch = fan_out(&s, 2).await;
+    s.run("CREATE TABLE saved AS TABLE vtq.q; TRUNCATE vtq.q").await;
+    assert_eq!(finish(&s).await, [0; 0]);
+
+    s.run("INSERT INTO vtq.q OVERRIDING SYSTEM VALUE TABLE saved").await;
+
+    work(&s, "q").await;
+    assert_eq!(status(&s, batch).await, "succeeded 0 2 0 0");
+}
+
+#[tokio::test]
+async fn missing_members_stay_missing_through_merges_renames_and_drops() {
+    let s = session("{}").await;
+    let batch = create(&s).await;
+    s.run(&format!("{}; TRUNCATE vtq.q; {} FROM generate_series(1, 150)", add(batch, ""), add(batch, "")))
+        .await;
+    s.run(
+        "SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q', qty => 150); SELECT vtq.maintain('q')",
+    )
+    .await;
+    assert_eq!(s.count("vtq._batch_success").await, 1);
+
+    s.run(&format!("SELECT vtq.rename_queue('q', 'r'), vtq.drop_queue('r'), vtq.batch_seal({batch})")).await;
+
+    assert_eq!(status(&s, batch).await, "sealed 0 150 0 1");
 }
 
 #[tokio::test]
@@ -80,37 +104,56 @@ async fn ended_batch_does_not_succeed_because_its_dead_letters_are_missing() {
     let s = session("{}").await;
     let batch = running_batch(&s).await;
     work(&s, "q").await;
-    restore_without(&s, "vtq.q_dlq").await;
+    s.run("TRUNCATE vtq.q_dlq").await;
 
     s.run(&format!("SELECT vtq.batch_finish('{{{batch}}}')")).await;
 
-    assert_eq!(follow_ups(&s).await, ["end"]);
+    assert_eq!(
+        (status(&s, batch).await.as_str(), follow_ups(&s).await),
+        ("ended 0 3 0 1", vec!["end".to_owned()])
+    );
+    assert!(is_reported(&s, "batch.members_missing").await);
 }
 
 #[tokio::test]
-async fn worker_leaves_a_possible_loss_to_migrate_which_accepts_archived_members() {
+async fn sealed_batch_without_its_counts_does_not_succeed() {
     let s = session("{}").await;
-    let batch = create(&s).await;
-    s.run(&add(batch, "")).await;
-    work(&s, "q").await;
-    restore_without(&s, "vtq.q").await;
-    let role = Role::create(&s, "worker").await;
-    let worker = s.another().await;
-    let name = role.name();
-    worker
-        .run(&format!(
-            "SELECT vtq.grant('q', '{name}', 'work'), vtq.grant('q', '{name}', 'batch'), vtq.grant('next', '{name}', 'batch')"
-        ))
-        .await;
+    let batch = fan_out(&s, 2).await;
+    s.run("TRUNCATE vtq._batch_count").await;
 
-    worker.run(&format!("SET ROLE {name}; SELECT vtq.batch_seal({batch})")).await;
-    let error: String = s.value(&format!("SELECT error FROM vtq.batch_status({batch})")).await;
-    assert!(error.ends_with("Run vtq migrate"), "{error}");
-    vtq::Vtq::connect(s.url()).await.unwrap().migrate().await.unwrap();
+    s.run(&format!("SELECT vtq.batch_finish('{{{batch}}}')")).await;
 
-    assert_eq!(finish(&worker).await, [batch]);
-    assert_eq!(follow_ups(&s).await, ["end", "success"]);
-    role.drop(&s).await;
+    assert!(follow_ups(&s).await.is_empty() && is_reported(&s, "batch.counts_missing").await);
+    s.run(&format!("SELECT vtq.batch_cancel({batch})")).await;
+    assert!(follow_ups(&s).await == ["end"] && !is_reported(&s, "batch.counts_missing").await);
+}
+
+#[tokio::test]
+async fn worker_and_operator_need_only_their_grants_after_a_restore() {
+    let s = session(r#"{"on_ack": "delete"}"#).await;
+    let (whole, damaged) = (fan_out(&s, 1).await, fan_out(&s, 1).await);
+    let (worker, operator) = (Role::create(&s, "worker").await, Role::create(&s, "operator").await);
+    s.run(&format!(
+        "SELECT vtq.grant('q', '{0}', 'work'), vtq.grant('q', '{0}', 'batch'), vtq.grant('next', '{0}', 'batch'),
+            vtq.grant('q', '{1}', 'operate');
+        SET ROLE {0}; SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q');
+        RESET ROLE; TRUNCATE vtq.q; SET ROLE {0}",
+        worker.name(),
+        operator.name()
+    ))
+    .await;
+    assert_eq!(finish(&s).await, [whole]);
+
+    s.run(&format!("SET ROLE {}", operator.name())).await;
+    assert_eq!(s.code(&format!("SELECT vtq.batch_resolve({damaged}, 'done')")).await, "22023");
+    assert_eq!(s.code("SELECT vtq.batch_resolve(99, 'dropped')").await, "VT009");
+    assert_eq!(s.value::<i64>(&format!("SELECT vtq.batch_resolve({damaged}, 'dropped')")).await, 1);
+
+    s.run(&format!("SET ROLE {}", worker.name())).await;
+    assert_eq!(finish(&s).await, [damaged]);
+    s.run("RESET ROLE").await;
+    worker.drop(&s).await;
+    operator.drop(&s).await;
 }
 
 #[tokio::test]

@@ -5,18 +5,11 @@ from typing import Any
 
 from django.apps import apps
 from django.core.management import find_commands
-from django.db import connections, transaction
+from django.db import connections
 
 from .. import _engine
 from .._patterns import is_pattern
 from ._backend import Backend, configured
-
-_QUEUE_TABLES = ("{}", "{}_dlq", "{}_archive", "{}_attempts", "_{}_removed")
-# The rows of these tables belong to messages. Queues, schedules, subscriptions and tokens are configuration.
-_SHARED_TABLES = (
-    *("_result", "_taken", "_rate", "_low_water", "_paced_redrive", "_dead_letter_count"),
-    *("_follow_up", "_batch_count", "_batch", "_idempotency_key", "_step"),
-)
 
 
 def migrate(using: str, **_: Any) -> None:
@@ -41,15 +34,9 @@ def flush(using: str) -> None:
     """Removes all messages, with their dead letters, history, results, unique keys and batches."""
     if not _backends(using):
         return
-    connection = connections[using]
-    with transaction.atomic(using), connection.cursor() as cursor:
-        tables = [*(table.format(queue) for queue in queue_names(using) for table in _QUEUE_TABLES), *_SHARED_TABLES]
-        cursor.execute("SELECT relname FROM pg_class WHERE relnamespace = to_regnamespace('vtq')")
-        existing = {name for (name,) in cursor.fetchall()}
-        # For the few rows of a test, DELETE is much faster than TRUNCATE.
-        for table in tables:
-            if table in existing:
-                cursor.execute(f"DELETE FROM vtq.{connection.ops.quote_name(table)}")
+    with connections[using].cursor() as cursor:
+        if _is_installed(cursor):
+            cursor.execute("SELECT vtq._flush()")
 
 
 def overridden_command(name: str) -> Any:
@@ -66,8 +53,12 @@ def _backends(using: str) -> list[Backend]:
 
 def queue_names(using: str) -> list[str]:
     with connections[using].cursor() as cursor:
-        cursor.execute("SELECT to_regclass('vtq._queue') IS NOT NULL")
-        if not cursor.fetchone()[0]:
+        if not _is_installed(cursor):
             return []
-        cursor.execute("SELECT queue FROM vtq._queue ORDER BY queue")
-        return [name for (name,) in cursor.fetchall()]
+        cursor.execute("SELECT vtq._select_queues(NULL)")
+        return list(cursor.fetchone()[0])
+
+
+def _is_installed(cursor: Any) -> bool:
+    cursor.execute("SELECT to_regproc('vtq.create_queue') IS NOT NULL")
+    return bool(cursor.fetchone()[0])

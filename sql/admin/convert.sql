@@ -1,0 +1,124 @@
+-- Converting the rows of releases before 0.3.0.
+--
+-- Calls that began before an upgrade still write the old form, and a subscriber keeps it until its cutover. So every
+-- `vtq migrate` runs these functions, and not a migration.
+
+-- vtq._move_old_rows: moves released names, PGMQ's readers and the cursors of maintenance to their own tables.
+--   writes   vtq._taken, vtq._sleeper, vtq._step, and the three new tables
+CREATE OR REPLACE FUNCTION vtq._move_old_rows()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    IF vtq._is_subscriber(NULL) THEN
+        RETURN;
+    END IF;
+    WITH moved AS (DELETE FROM vtq._taken AS t WHERE t.queue = '' RETURNING t.*)
+    INSERT INTO vtq._released_name AS r (name, last_id, last_awaited_id, kept_until)
+    SELECT m.unique_key, max(m.msg_id), max(m.msg_id) FILTER (WHERE m.is_final), max(m.saved_until)
+    FROM moved AS m GROUP BY m.unique_key
+    ON CONFLICT (name) DO UPDATE
+    SET last_id = greatest(r.last_id, excluded.last_id), kept_until = greatest(r.kept_until, excluded.kept_until),
+        last_awaited_id = greatest(r.last_awaited_id, excluded.last_awaited_id);
+
+    WITH moved AS (DELETE FROM vtq._sleeper AS s WHERE s.queue = '_pgmq' RETURNING s.*)
+    INSERT INTO vtq._pgmq_reader (queue, until) SELECT m.worker_id, m.until FROM moved AS m ON CONFLICT DO NOTHING;
+
+    WITH moved AS (
+        DELETE FROM vtq._step AS s
+        WHERE s.queue = ANY (ARRAY(SELECT q.queue FROM vtq._queue AS q)) AND s.msg_id = 0
+        RETURNING s.*
+    )
+    INSERT INTO vtq._step_cursor (queue, after_id) SELECT m.queue, m.value::bigint FROM moved AS m
+    ON CONFLICT DO NOTHING;
+END;
+$$;
+
+-- vtq._convert_old_batches: records the successes and the storage of unfinished batches that have no such records.
+--   writes   vtq._batch_success, vtq._batch_count
+-- Members that are in no table have succeeded, unless the database may be an incomplete restore. Then only the archives
+-- show a success, and the batch counts the others as missing.
+CREATE OR REPLACE FUNCTION vtq._convert_old_batches()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+DECLARE
+    batch vtq._batch;
+    queues text[];
+    is_doubtful boolean;
+    unrecorded_ct bigint;
+    doubtful_ids bigint[] := '{}';
+BEGIN
+    IF vtq._is_subscriber(NULL) THEN
+        RETURN;
+    END IF;
+    FOR batch IN
+        SELECT * FROM vtq._batch AS b
+        WHERE b.state IN ('open', 'sealed', 'ended') AND EXISTS (
+            SELECT FROM vtq._batch_count AS c WHERE c.batch_id = b.batch_id AND c.added_ct > 0 AND c.storage IS NULL
+        )
+    LOOP
+        CONTINUE WHEN vtq._has_replaced_storage(batch.batch_id);
+        is_doubtful := NULL;
+        BEGIN
+            queues := vtq._lock_batch_queues(batch.batch_id);
+            IF vtq._missing_member_table(queues) IS NULL THEN
+                SELECT c.succeeded - vtq._recorded_successes(batch.batch_id) INTO unrecorded_ct
+                FROM vtq._count_members(batch.batch_id) AS c;
+                is_doubtful := unrecorded_ct > 0
+                    AND EXISTS (SELECT FROM unnest(queues) AS q (name) WHERE vtq._may_lack_restored_rows(q.name, batch));
+            END IF;
+            -- Rolling back the block releases the locks of these queues, which would otherwise add up.
+            RAISE EXCEPTION USING ERRCODE = 'VT999';
+        EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege THEN
+        END;
+        CONTINUE WHEN is_doubtful IS NULL;
+        IF is_doubtful THEN
+            doubtful_ids := doubtful_ids || batch.batch_id;
+        ELSIF unrecorded_ct > 0 THEN
+            INSERT INTO vtq._batch_success (batch_id, member_ct) VALUES (batch.batch_id, unrecorded_ct);
+        END IF;
+        INSERT INTO vtq._batch_count (batch_id, queue, is_pending, counted_at, storage)
+        SELECT batch.batch_id, q.name, false, batch.created_at,
+            CASE WHEN is_doubtful THEN 'replaced' ELSE vtq._member_storage(q.name) END
+        FROM unnest(queues) AS q (name)
+        WHERE is_doubtful OR NOT EXISTS (
+            SELECT FROM vtq._batch_count AS c
+            WHERE c.batch_id = batch.batch_id AND c.queue = q.name AND c.storage IS NOT NULL
+        );
+    END LOOP;
+    PERFORM vtq._record_archived_successes(doubtful_ids);
+END;
+$$;
+
+-- vtq._may_lack_restored_rows: whether a batch has used a table of a queue that has never had a row in this database.
+--   index    _batch_count_pk, _dead_letter_count_pk
+CREATE OR REPLACE FUNCTION vtq._may_lack_restored_rows(queue text, batch vtq._batch)
+RETURNS boolean
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT vtq._has_never_had_rows(format('vtq.%I', $1)::regclass) AND EXISTS (
+            SELECT FROM vtq._batch_count AS c WHERE c.batch_id = ($2).batch_id AND c.queue = $1 AND c.is_pending
+        )
+        -- Maintenance rounds the times of dead letters down to minutes.
+        OR vtq._has_never_had_rows(format('vtq.%I', $1 || '_dlq')::regclass) AND EXISTS (
+            SELECT FROM vtq._dead_letter_count AS d
+            WHERE d.queue = $1 AND d.counted_at >= date_bin('1 min', ($2).created_at, 'epoch')
+        )
+$$;
+
+-- vtq._has_never_had_rows: whether a table is as it was created.
+-- Vacuum does not shrink the tables of a queue. TRUNCATE and VACUUM FULL do, but they give the table a new file.
+CREATE OR REPLACE FUNCTION vtq._has_never_had_rows(relation regclass)
+RETURNS boolean
+LANGUAGE sql
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT pg_relation_filenode($1) = $1::oid AND pg_relation_size($1) = 0
+$$;
