@@ -21,6 +21,14 @@ cargo_test() {
     step "$1" "$2" bash .ci/require-tests env "$threads" VTQ_CLIENTS="$cache/clients" "${@:3}"
 }
 
+# Sets `newest_server` to the variable that selects the distribution's newest PostgreSQL, which a new user gets. It stays
+# empty if the installed one is used.
+fetch_newest_server() {
+    step "the distribution's newest PostgreSQL" 5m bash .ci/fetch-newest-postgres "$cache"
+    newest_server=()
+    [[ ! -e $cache/postgresql-newest/bin ]] || newest_server=(VTQ_PG_BIN="$cache/postgresql-newest/bin")
+}
+
 target_dir() {
     cargo metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
@@ -66,7 +74,8 @@ stage_test() {
     packages base
     step 'build the tests' 20m cargo test --no-run
     [[ -z $is_full ]] || rejoin
-    cargo_test 'cargo test' 30m cargo test
+    fetch_newest_server
+    cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
     # With all packages selected, this shares more of the build above than -p vtq-sqlx-tests would.
     cargo_test 'sqlx transactions' 12m cargo test --workspace --no-default-features --test transactions
 }
@@ -187,11 +196,16 @@ check_demo() {
 stage_upgrade() {
     packages base python
     build_program
-    step 'build the previous release' 20m bash .ci/build-for-upgrade "$cache" previous
+    fetch_newest_server
+    local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
+    for release in 0.2.0 0.1.0; do
+        step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
+        step "upgrade from $release under load" 30m \
+            env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
+    done
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
-    step 'upgrade under load' 10m env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$(target_dir)/debug/vtq" tests/drills/upgrade
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$cache/vtq-trial" tests/drills/upgrade
+        env VTQ_PREVIOUS="$cache/vtq-0.2.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 stage_release() {
