@@ -1,5 +1,8 @@
 //! The manifest: the queues, job kinds, subscriptions and schedules that an application declares in a language package.
 
+mod jobs;
+mod undeclared;
+
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -8,7 +11,9 @@ use serde_json::{Map, Value};
 use vtq::schedule::{Missed, Schedule};
 use vtq::topic::Subscription;
 use vtq::worker::QueuePattern;
-use vtq::{KIND_HEADER, Outgoing, QueueOptions, Vtq};
+use vtq::{ErrorKind, KIND_HEADER, Outgoing, QueueOptions, Vtq};
+
+use self::jobs::JobEntry;
 
 /// The latest version of the protocol, which includes the manifest's format. All earlier ones are supported.
 const PROTOCOL: u32 = 2;
@@ -19,7 +24,8 @@ pub(crate) struct Manifest {
     pub(crate) protocol: u32,
     pub(crate) worker: WorkerEntry,
     queues: Vec<QueueEntry>,
-    subscriptions: Vec<Subscription>,
+    jobs: Vec<JobEntry>,
+    subscriptions: Vec<SubscriptionEntry>,
     schedules: Vec<(String, Schedule)>,
 }
 
@@ -31,6 +37,7 @@ struct Document {
     #[serde(default)]
     worker: WorkerEntry,
     queues: Vec<QueueEntry>,
+    jobs: Option<Vec<JobEntry>>,
     subscriptions: Option<Vec<SubscriptionEntry>>,
     schedules: Option<Vec<ScheduleEntry>>,
 }
@@ -78,7 +85,7 @@ struct ScheduleEntry {
     exclusive_key: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SubscriptionEntry {
     queue: String,
@@ -102,7 +109,7 @@ impl Manifest {
             "the package uses protocol {protocol}, but vtq {} supports 1 to {PROTOCOL}: install matching versions",
             env!("CARGO_PKG_VERSION")
         );
-        let Document { worker, mut queues, subscriptions, schedules, .. } =
+        let Document { worker, mut queues, jobs, subscriptions, schedules, .. } =
             serde_json::from_slice(text).context("the manifest is invalid")?;
         for (position, queue) in queues.iter().enumerate() {
             let name: QueuePattern = queue.name.parse()?;
@@ -127,8 +134,8 @@ impl Manifest {
             let schedule = entry.build().with_context(|| format!("schedule `{name}`"))?;
             built.push((name, schedule));
         }
-        let subscriptions = subscriptions.into_iter().flatten().map(SubscriptionEntry::build).collect();
-        Ok(Self { protocol, worker, queues, subscriptions, schedules: built })
+        let (jobs, subscriptions) = (jobs.unwrap_or_default(), subscriptions.unwrap_or_default());
+        Ok(Self { protocol, worker, queues, jobs, subscriptions, schedules: built })
     }
 
     /// Returns the queues and patterns for which the application defines jobs, each with its job kinds.
@@ -142,7 +149,7 @@ impl Manifest {
 
     /// Creates the queues, and sets their declared options.
     pub(crate) async fn apply_queues(&self, vtq: &Vtq) -> anyhow::Result<()> {
-        for entry in self.queues.iter().filter(|entry| !entry.name.contains('*')) {
+        for entry in self.named_queues() {
             let (queue, options) = (vtq.queue(&entry.name)?, entry.options.clone().unwrap_or_default());
             // This check needs only a worker's privileges, and takes no locks.
             if options.is_empty() && vtq.shards().len() == 1 && queue.options().await.is_ok() {
@@ -156,7 +163,7 @@ impl Manifest {
     /// Adds or updates the subscriptions.
     pub(crate) async fn apply_subscriptions(&self, vtq: &Vtq) -> anyhow::Result<()> {
         for subscription in &self.subscriptions {
-            vtq.subscribe(subscription).await?;
+            vtq.subscribe(&subscription.clone().build()).await?;
         }
         Ok(())
     }
@@ -167,6 +174,25 @@ impl Manifest {
             vtq.schedule_add(schedule).await.with_context(|| format!("schedule `{name}`"))?;
         }
         Ok(())
+    }
+
+    /// Fails if no send could use the options of a job. Call it after [`apply_queues`](Self::apply_queues).
+    pub(crate) async fn check_jobs(&self, vtq: &Vtq) -> anyhow::Result<()> {
+        jobs::check(&self.jobs, vtq).await
+    }
+
+    /// Describes the options, schedules and subscriptions that the queues have, but the manifest does not.
+    pub(crate) async fn undeclared(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
+        match undeclared::report(self, vtq).await {
+            // A role can migrate a current database without the privilege to list its schedules.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
+            sentences => Ok(sentences?),
+        }
+    }
+
+    /// Returns the entries that are not patterns.
+    fn named_queues(&self) -> impl Iterator<Item = &QueueEntry> {
+        self.queues.iter().filter(|entry| !entry.name.contains('*'))
     }
 }
 

@@ -39,6 +39,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
         manifest.apply_queues(&vtq).await?;
         manifest.apply_subscriptions(&vtq).await?;
         manifest.apply_schedules(&vtq).await?;
+        manifest.check_jobs(&vtq).await?;
+        manifest.undeclared(&vtq).await?.iter().for_each(|sentence| output.remark(&clean(sentence)));
     }
     let mut steps = Vec::new();
     for (migrations, what) in [(&report.recorded, "found and recorded again"), (&report.applied, "applied")] {

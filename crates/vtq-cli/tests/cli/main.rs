@@ -19,6 +19,7 @@ mod interrupt;
 mod kinds;
 mod lint;
 mod lists;
+mod manifest;
 mod manual;
 mod masking;
 mod message;

@@ -1,0 +1,65 @@
+//! What `vtq migrate --manifest` checks and reports.
+
+use serde_json::{Value, json};
+
+use crate::support::Cli;
+
+/// Returns the standard error of a migration that has this exit code.
+fn migrate(cli: &Cli, manifest: &Value, code: i32) -> String {
+    let ran = cli.run_on(&["migrate", "--manifest", "-"], manifest.to_string().as_bytes());
+    ran.expect(code);
+    ran.stderr()
+}
+
+#[tokio::test]
+async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
+    let cli = Cli::with_queues(&["other"]).await;
+    let schedule =
+        |name, queue| json!({"name": name, "cron": "@yearly", "queue": queue, "kind": "k", "payload": "1"});
+    let before = json!({
+        "protocol": 2,
+        "queues": [{"name": "mails", "options": {"max_attempts": 3, "visibility_timeout": 45}}],
+        "subscriptions": [{"queue": "mails", "pattern": "a.*", "kind": "k"}],
+        "schedules": [schedule("kept", "mails"), schedule("deleted", "mails"), schedule("foreign", "other")]
+    });
+    let after = json!({
+        "protocol": 2,
+        "queues": [{"name": "mails", "options": {"max_attempts": 3}}],
+        "schedules": [schedule("kept", "mails")]
+    });
+
+    assert_eq!(migrate(&cli, &before, 0), "");
+    let report = migrate(&cli, &after, 0);
+
+    assert!(report.contains("schedules that it does not declare: `deleted`. "), "{report}");
+    for line in report.lines() {
+        let command = line.split_once("run: vtq ").unwrap().1.replace('\'', "").replace("NAME", "deleted");
+        cli.run(&command.split(' ').collect::<Vec<_>>()).expect(0);
+    }
+    assert_eq!(report.lines().count(), 3, "{report}");
+    assert_eq!(migrate(&cli, &after, 0), "");
+}
+
+#[tokio::test]
+async fn job_options_that_no_send_can_use_fail_the_migration() {
+    let cli = Cli::with_queues(&[]).await;
+    let manifest = |options: Value| {
+        let jobs =
+            ["tenant_*", "mails"].map(|queue| json!({"queue": queue, "kind": "k", "options": options}));
+        json!({"protocol": 2, "queues": [{"name": "mails"}], "jobs": jobs})
+    };
+
+    for (options, rule) in [
+        (json!({"priority": 1}), "priority 1 is not a level"),
+        (json!({"max_attempts": 0}), "max_attempts 0 is not allowed"),
+        (json!({"backoff": {"base": "10m"}}), "backoff key \"base\""),
+        (json!({"keep_result": 0}), "from 00:00:01 to 365 days"),
+    ] {
+        let error = migrate(&cli, &manifest(options), 2);
+        assert!(error.contains("job `k` in queue `mails`") && error.contains(rule), "{error}");
+    }
+    // The unique key may be given at the call.
+    let usable = json!({"on_conflict": "replace", "keep_result": 60, "expires_at": "2001-01-01T00:00:00Z"});
+    assert_eq!(migrate(&cli, &manifest(usable), 0), "");
+    assert_eq!(cli.sql("SELECT sent_total::text FROM vtq.metrics('mails')").await, "0");
+}
