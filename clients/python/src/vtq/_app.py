@@ -1,25 +1,21 @@
 """An application: its jobs, queues, middleware and hooks."""
 
-import functools
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
-from . import _database, _engine, _modules, _patterns
+from . import _engine
 from ._context import Context
-from ._errors import AppError
-from ._hooks import FailureHook, Hooks
+from ._hooks import FailureHook
 from ._job import AnyJob, Arguments, DeclaredJob, Job, Result, Schedule
-from ._middleware import Middleware, MiddlewareFunction
+from ._middleware import MiddlewareFunction
 from ._options import SendOptions
+from ._registry import Registry
 from ._send import to_json
 from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
 Hook = TypeVar("Hook", bound=Callable[[], object])
-
-adapters: list[Callable[["App"], "App"]] = []
-"""A framework's integration adds a function that selects the database, and may add jobs."""
 
 
 class _Unrelated:
@@ -53,7 +49,7 @@ class JobDecorator(Protocol):
     def __call__(self, function: Callable[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
 
 
-class App:
+class App(Registry):
     """A set of jobs.
 
     `migrate` and workers connect to `database_url`, which defaults to the variable `DATABASE_URL`. It is a URL or a
@@ -66,23 +62,6 @@ class App:
     `include` names the modules that define jobs, handlers and hooks. A package includes all its modules. Workers,
     `migrate` and the test helpers import them. Enqueueing does not.
     """
-
-    def __init__(
-        self,
-        database_url: str | _database.URL | None = None,
-        *,
-        connect_args: Mapping[str, Any] | None = None,
-        queues: Mapping[str, Mapping[str, Any]] | None = None,
-        include: str | Sequence[str] = (),
-    ) -> None:
-        self._database_url = database_url
-        self._connect_args = dict(connect_args or {})
-        _database.check(database_url, self._connect_args)
-        self._include = _modules.checked(include)
-        self._queue_options = dict(queues or {})
-        self._jobs: dict[tuple[str, str], AnyJob] = {}
-        self._middleware = Middleware()
-        self._hooks = Hooks()
 
     @overload
     def job(self, function: _TakesAnything[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
@@ -241,51 +220,3 @@ class App:
             return self._jobs[queue, name]
 
         return define
-
-    def _adapted(self) -> "App":
-        """Returns the app to migrate or to run, with all its jobs."""
-        self._import_modules()
-        return functools.reduce(lambda app, adapt: adapt(app), adapters, self)
-
-    def _import_modules(self) -> None:
-        _modules.import_all(self._include)
-
-    def _connection_string(self) -> str | None:
-        return _database.connection_string(self._database_url, self._connect_args)
-
-    def _served_queues(self) -> list[str]:
-        """Returns the queues that have a job. There must be one."""
-        if not self._jobs:
-            raise AppError('the app has no jobs: name the modules that define them, as in App(include=["shop.jobs"])')
-        return list(dict.fromkeys(queue for queue, _ in self._jobs))
-
-    def _jobs_of(self, queue: str) -> list[AnyJob]:
-        """`queue` may be a pattern."""
-        return [job for job in self._jobs.values() if _patterns.overlap(job.queue, queue)]
-
-    def _check_handlers(self, queues: Iterable[str]) -> None:
-        for job in [job for queue in queues for job in self._jobs_of(queue)]:
-            job._handler()
-            job._check()
-
-    def _find(self, queue: str, kind: str) -> AnyJob | None:
-        """A job of the queue itself takes precedence. Patterns are tried in order of definition."""
-        return self._jobs.get((queue, kind)) or next(
-            (job for job in list(self._jobs.values()) if job.kind == kind and _patterns.matches(job.queue, queue)), None
-        )
-
-    def _manifest(self) -> dict[str, Any]:
-        kinds: dict[str, list[str]] = {queue: [] for queue in self._queue_options}
-        schedules: dict[str, dict[str, Any]] = {}
-        for job in self._jobs.values():
-            job._check()
-            kinds.setdefault(job.queue, []).append(job.kind)
-            if job._schedule:
-                schedule = job._manifest_schedule(job._schedule)
-                if schedules.setdefault(schedule["name"], schedule) is not schedule:
-                    raise ValueError(f"two schedules have the name {schedule['name']!r}: pass Schedule(name=...)")
-        queues = [{"name": name, "kinds": kinds[name], "options": self._queue_options.get(name)} for name in kinds]
-        manifest = {"protocol": _engine.PROTOCOL, "queues": queues, "schedules": list(schedules.values())}
-        if subscriptions := [job._manifest_subscription(topic) for job in self._jobs.values() for topic in job._topics]:
-            manifest["subscriptions"] = subscriptions
-        return manifest

@@ -8,18 +8,16 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _attempt, _executor, _hooks, _log
 from ._channel import Channel, Frame
 from ._context import Context
 from ._hooks import Failure
 from ._job import AnyJob
+from ._registry import Registry
 from ._requests import Requests
 from ._threads import Threads
-
-if TYPE_CHECKING:
-    from ._app import App
 
 # After the engine has exited, cancelled handlers get this many seconds to clean up.
 CLEANUP_SECONDS = 1
@@ -28,7 +26,7 @@ CLEANUP_SECONDS = 1
 class Dispatcher:
     """Create it on the event loop, and call `read` in another thread."""
 
-    def __init__(self, app: "App", channel: Channel) -> None:
+    def __init__(self, app: Registry, channel: Channel) -> None:
         self._find = app._find
         self._middleware = app._middleware
         self._hooks = app._hooks

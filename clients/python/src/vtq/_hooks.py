@@ -6,17 +6,20 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal, Protocol
 
 from . import _outcome, _sentry
 from ._context import Context
 from ._errors import AttemptError, PayloadError
 from ._log import logger
 
-if TYPE_CHECKING:
-    from ._job import AnyJob
-
 Outcome = Literal["retry", "dead", "released", "superseded", "done", "lease_lost", "unknown"]
+
+
+class _FailedJob(Protocol):
+    _on_dead_letter: list["FailureHook"]
+
+    def _arguments(self, ctx: Context) -> dict[str, Any]: ...
 
 
 @dataclass(frozen=True)
@@ -28,14 +31,14 @@ class Failure:
     outcome: Outcome
     """Usually `retry` or `dead`."""
     context: Context
-    _job: "AnyJob | None" = field(default=None, repr=False)
+    _job: _FailedJob | None = field(default=None, repr=False)
 
     @property
     def arguments(self) -> dict[str, Any]:
         """The job's arguments by name. Raises `PayloadError` if they cannot be decoded."""
         if self._job is None:
             raise PayloadError(f"the app has no job of the kind {self.context.kind!r}")
-        return self._job._signature().named(self._job._decode(self.context))
+        return self._job._arguments(self.context)
 
 
 FailureHook = Callable[[Failure], object]

@@ -76,14 +76,14 @@ class Run:
                 await self._report(job, ctx, outcome)
         return Summary(counts["done"], counts["retry"], counts["dead"], counts["released"])
 
-    def ask(self, ctx: Context, request: str) -> Frame:
+    def ask(self, ctx: _steps.Delivery, request: str) -> Frame:
         return cast(Frame, self._wait_for_step(self.aask(ctx, request)))
 
-    async def aask(self, ctx: Context, request: str) -> Frame:
+    async def aask(self, ctx: _steps.Delivery, request: str) -> Frame:
         async with self._step_lock:
             return await self._answer(ctx, request)
 
-    async def _answer(self, ctx: Context, request: str) -> Frame:
+    async def _answer(self, ctx: _steps.Delivery, request: str) -> Frame:
         parameter = f'{{"job":{_lease(ctx)},"request":{{{request}}}}}'
         self._step_requests.append(parameter)
         reply: Frame = json.loads(await self._write(_STEP, parameter))
@@ -184,11 +184,11 @@ class SyncRun(Run):
         finally:
             self._runner.close()
 
-    def ask(self, ctx: Context, request: str) -> Frame:
+    def ask(self, ctx: _steps.Delivery, request: str) -> Frame:
         with self._thread_lock:
             return _steps.run(self._answer(ctx, request))
 
-    async def aask(self, ctx: Context, request: str) -> Frame:
+    async def aask(self, ctx: _steps.Delivery, request: str) -> Frame:
         return cast(Frame, await self._leave_loop(partial(self.ask, ctx, request)))
 
     async def _write(self, sql: str, parameter: str) -> str:
@@ -222,7 +222,7 @@ class SyncRun(Run):
         return self._runner.run(_hooks.awaited(awaitable), context=contextvars.copy_context())
 
 
-def _lease(ctx: Context) -> str:
+def _lease(ctx: _steps.Delivery) -> str:
     return json.dumps({key: ctx._frame[key] for key in _LEASE_KEYS})
 
 

@@ -4,9 +4,10 @@ import copy
 import functools
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from typing import Any, Concatenate, Generic, Literal, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from . import _drivers, _operate, _options, _patterns, _progress, _send, _tracing, _waiting
+from ._codec import Codec
 from ._context import Context
 from ._drivers import Connection
 from ._eager import eager
@@ -14,14 +15,12 @@ from ._errors import AppError
 from ._handler import Handler
 from ._headers import KIND_HEADER, UNSET_HEADER
 from ._hooks import FailureHook
+from ._middleware import Middleware
 from ._operate import JobInfo, SignalOutcome
 from ._options import Duration, SendOptions
 from ._progress import Progress
 from ._send import Message, MsgId
 from ._signature import Signature
-
-if TYPE_CHECKING:
-    from ._app import App
 
 Arguments = ParamSpec("Arguments")
 HandlerArguments = ParamSpec("HandlerArguments")
@@ -31,6 +30,14 @@ OnFailure = TypeVar("OnFailure", bound=FailureHook)
 
 _SUBSCRIPTION_OPTIONS = ("priority", "max_attempts", "backoff", "timeout")
 _SCHEDULE_OPTIONS = (*_SUBSCRIPTION_OPTIONS, "delay", "headers", "unique_key", "group_key", "exclusive_key")
+
+
+class Owner(Protocol):
+    """What a job needs from its app."""
+
+    _middleware: Middleware
+
+    def _import_modules(self) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -53,7 +60,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def __init__(
         self,
-        app: "App",
+        app: Owner,
         function: Callable[HandlerArguments, Result],
         queue: str,
         kind: str,
@@ -267,6 +274,9 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             raise ValueError(f"msg_id must be from 0 to 2**63 - 1, not {msg_id}")
         return self._queue_name(), int(msg_id), _options.seconds("timeout", timeout)
 
+    def _result_codec(self) -> Codec:
+        return self._signature().result
+
     def _encode_result(self, value: object) -> str:
         return self._signature().result.encode_without_header(value)
 
@@ -278,6 +288,9 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         unset = ctx.headers.get(UNSET_HEADER) if UNSET_HEADER in (ctx._frame["headers"] or "") else None
         return self._signature().decode(ctx._frame["payload"], unset)
 
+    def _arguments(self, ctx: Context) -> dict[str, Any]:
+        return self._signature().named(self._decode(ctx))
+
     def _message(self, queue: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Message:
         options = dict(self._sql_options)
         headers = {**_tracing.current_headers(), **options.pop("headers", {}), KIND_HEADER: self.kind}
@@ -285,7 +298,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             # Reports an unsupported return type before the job can run.
             _ = self._signature().result
         payload = self._signature().encode(args, kwargs)
-        return Message(queue, self.kind, payload.text, payload.headers(headers), options, self._signature)
+        return Message(queue, self.kind, payload.text, payload.headers(headers), options, self._result_codec)
 
     def _manifest_subscription(self, pattern: str) -> dict[str, Any]:
         situation = f"job {self.kind!r} has a subscription"

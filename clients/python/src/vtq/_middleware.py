@@ -12,14 +12,22 @@ from contextlib import (
     asynccontextmanager,
     contextmanager,
 )
-from typing import Any
+from typing import Any, Protocol
 
 from . import _sentry, _tracing
 from ._context import Context
-from ._job import AnyJob
 
 MiddlewareFunction = Callable[[Context], Iterator[None] | AsyncIterator[None]]
 RunInThread = Callable[[Callable[[], Any]], Awaitable[Any]]
+
+
+class _Runnable(Protocol):
+    kind: str
+
+    @property
+    def _is_async(self) -> bool: ...
+
+    def _call(self, ctx: Context, payload: Any) -> Any: ...
 
 
 class Middleware:
@@ -37,16 +45,16 @@ class Middleware:
         else:
             raise TypeError(f"middleware {function!r} must be a generator function that yields once")
 
-    def needs_loop(self, job: AnyJob) -> bool:
+    def needs_loop(self, job: _Runnable) -> bool:
         return job._is_async or bool(self._async)
 
-    def call(self, job: AnyJob, ctx: Context, payload: Any) -> Any:
+    def call(self, job: _Runnable, ctx: Context, payload: Any) -> Any:
         """Calls a job for which `needs_loop` is false."""
         with ExitStack() as stack:
             _enter_integrations(stack, ctx)
             return self._call_sync(job, ctx, payload)
 
-    async def acall(self, job: AnyJob, ctx: Context, payload: Any, run_in_thread: RunInThread) -> Any:
+    async def acall(self, job: _Runnable, ctx: Context, payload: Any, run_in_thread: RunInThread) -> Any:
         async with AsyncExitStack() as stack:
             _enter_integrations(stack, ctx)
             for enter_async in self._async:
@@ -64,7 +72,7 @@ class Middleware:
             finally:
                 _leave_handler(ctx)
 
-    def _call_sync(self, job: AnyJob, ctx: Context, payload: Any) -> Any:
+    def _call_sync(self, job: _Runnable, ctx: Context, payload: Any) -> Any:
         with ExitStack() as stack:
             for enter in self._sync:
                 stack.enter_context(enter(ctx))

@@ -6,7 +6,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 
 from ._channel import Channel, Frame
-from ._context import Context
+from ._steps import Delivery
 
 # A cancelled thread waits this long for a reply, so that a step that has just finished is still saved.
 _PATIENCE_SECONDS = 0.5
@@ -22,7 +22,7 @@ class Requests:
         self.waiters: dict[int, _Waiter] = {}
         self._is_closed = False
 
-    def ask(self, ctx: Context, request: str) -> Frame:
+    def ask(self, ctx: Delivery, request: str) -> Frame:
         reply: SimpleQueue[Frame] = SimpleQueue()
         self._send(ctx, request, reply)
         while True:
@@ -32,7 +32,7 @@ class Requests:
                 pass
             ctx.raise_if_cancelled()
 
-    async def aask(self, ctx: Context, request: str) -> Frame:
+    async def aask(self, ctx: Delivery, request: str) -> Frame:
         reply: asyncio.Future[Frame] = asyncio.get_running_loop().create_future()
         self._send(ctx, request, reply)
         return await reply
@@ -55,7 +55,7 @@ class Requests:
         self._is_closed = True
         self.answer([{"request": number, **_CLOSED} for number in self.waiters.copy()])
 
-    def _send(self, ctx: Context, request: str, waiter: _Waiter) -> None:
+    def _send(self, ctx: Delivery, request: str, waiter: _Waiter) -> None:
         number = next(self._numbers)
         self.waiters[number] = waiter
         if self._is_closed:

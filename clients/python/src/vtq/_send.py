@@ -6,17 +6,15 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from json.encoder import encode_basestring_ascii
-from typing import TYPE_CHECKING, Any, Generic, Literal
+from typing import Any, Generic, Literal
 
 from typing_extensions import TypeVar
 
 from . import _drivers
+from ._codec import Codec
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, KIND_HEADER
 from ._options import json_default
-
-if TYPE_CHECKING:
-    from ._signature import Signature
 
 Result = TypeVar("Result", covariant=True, default=Any)  # noqa: PLC0105
 
@@ -46,11 +44,11 @@ class Message(Generic[Result]):
     _payload: str = field(repr=False)
     _headers: dict[str, Any] = field(repr=False)
     _options: dict[str, Any] = field(repr=False)
-    _signature: "Callable[[], Signature] | None" = field(default=None, repr=False, compare=False)
+    _result_codec: Callable[[], Codec] | None = field(default=None, repr=False, compare=False)
     """Decodes the result of a child job. It cannot be pickled."""
 
     def __getstate__(self) -> dict[str, Any]:
-        return {**self.__dict__, "_signature": None}
+        return {**self.__dict__, "_result_codec": None}
 
 
 def send(conn: Connection, message: Message) -> MsgId:

@@ -47,10 +47,10 @@ def of_function(name: str, fn: Any) -> Codec | None:
 
 
 def of_children(name: str, messages: list[Message]) -> list[Codec]:
-    if any(not isinstance(message, Message) or message._signature is None for message in messages):
+    if any(not isinstance(message, Message) or message._result_codec is None for message in messages):
         raise InvalidStep(f'the children of step "{name}" must be results of Job.prepare in this process')
     try:
-        return [message._signature().result for message in messages if message._signature]
+        return [message._result_codec() for message in messages if message._result_codec]
     except TypeError as error:
         raise InvalidStep(f'step "{name}" cannot start its children: {error}') from error
 

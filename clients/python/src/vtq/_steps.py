@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
 from json.encoder import encode_basestring_ascii as quote
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, TypeVar, cast
 
 from . import _drivers, _errors, _options, _send, _step_values
 from ._channel import Frame
@@ -21,9 +21,6 @@ from ._drivers import Connection
 from ._errors import ChildFailed, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
 from ._options import Duration
 from ._send import Message
-
-if TYPE_CHECKING:
-    from ._context import Context
 
 T = TypeVar("T")
 
@@ -39,12 +36,29 @@ _enclosing: ContextVar[tuple["Steps", str] | None] = ContextVar("vtq_step", defa
 """The checkpoint whose function is running."""
 
 
+class Delivery(Protocol):
+    """What steps need from the `Context` that owns them."""
+
+    _frame: Frame
+    _link: "Link | None"
+    _suspension: Frame | None
+
+    @property
+    def cancelled(self) -> bool: ...
+
+    def raise_if_cancelled(self) -> None: ...
+
+    def _raise_if_suspended(self) -> None: ...
+
+    def _lease(self) -> dict[str, Any]: ...
+
+
 class Link(Protocol):
     """Answers a request with a reply frame. `request` is the JSON members of a frame, without `id` and `request`."""
 
-    def ask(self, ctx: "Context", request: str) -> Frame: ...
+    def ask(self, ctx: Delivery, request: str) -> Frame: ...
 
-    async def aask(self, ctx: "Context", request: str) -> Frame: ...
+    async def aask(self, ctx: Delivery, request: str) -> Frame: ...
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -59,7 +73,7 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 class Steps:
     """A handler may use its steps from several tasks or threads."""
 
-    def __init__(self, ctx: "Context") -> None:
+    def __init__(self, ctx: Delivery) -> None:
         self._ctx = ctx
         self._lock = threading.Lock()
         self._known: dict[str, Frame] = {}

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import nullcontext
 from dataclasses import dataclass, fields
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict
 
 from . import _executor, _signals
 from ._dispatch import CLEANUP_SECONDS, Dispatcher
@@ -15,10 +15,8 @@ from ._engine import Engine, describe_exit
 from ._errors import EngineError
 from ._log import has_output, logger
 from ._options import Duration, reject_unknown, seconds
+from ._registry import Registry
 from ._send import to_json
-
-if TYPE_CHECKING:
-    from ._app import App
 
 _DURATION_FLAGS = {"drain_timeout": "--drain-timeout", "grace": "--grace", "visibility_timeout": "--vt"}
 
@@ -51,7 +49,7 @@ class Summary:
 
 
 class Worker:
-    def __init__(self, app: "App", options: WorkerOptions) -> None:
+    def __init__(self, app: Registry, options: WorkerOptions) -> None:
         self._app = app = app._adapted()
         self._manifest = app._manifest()
         self._arguments = arguments(app, options)
@@ -145,7 +143,7 @@ def worker_manifest(manifest: dict[str, Any], *, owns_process: bool = False) -> 
     return to_json({**manifest, "worker": {"has_logger": has_output(), "owns_process": owns_process}})
 
 
-def arguments(app: "App", options: WorkerOptions) -> list[str]:
+def arguments(app: Registry, options: WorkerOptions) -> list[str]:
     """Returns the flags of `vtq start`."""
     reject_unknown(options, WorkerOptions)
     all_queues = app._served_queues()

@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
 from django import db
@@ -18,14 +18,17 @@ from . import _connections, _results
 from ._results import Record, update
 from ._tasks import base, normalize_json, signals
 
-if TYPE_CHECKING:
-    from ._backend import Backend
-
 # The result of each attempt in this process, until its outcome has been reported.
 _running: WeakKeyDictionary[Context, Any] = WeakKeyDictionary()
 
 
-def handler(backend: "Backend", task: Any) -> Callable[..., Any]:
+class _Backend(Protocol):
+    alias: str
+    database: str
+    supports_get_result: bool
+
+
+def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
     def handle(ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
         result = _running[ctx] = _running_result(backend, task, ctx, args, kwargs)
         signals.task_started.send(type(backend), task_result=result)
@@ -46,7 +49,7 @@ def handler(backend: "Backend", task: Any) -> Callable[..., Any]:
     return handle
 
 
-def report_failure(backend: "Backend", task: Any, failure: Failure) -> None:
+def report_failure(backend: _Backend, task: Any, failure: Failure) -> None:
     """Sends `task_finished` with the recorded status, which is READY if the task will run again."""
     ctx, error = failure.context, failure.error
     if (result := _running.get(ctx)) is None:
@@ -72,12 +75,12 @@ def report_failure(backend: "Backend", task: Any, failure: Failure) -> None:
         signals.task_finished.send(type(backend), task_result=result)
 
 
-def _send_finished(backend: "Backend", ctx: Context, result: Any) -> None:
+def _send_finished(backend: _Backend, ctx: Context, result: Any) -> None:
     with _connections.around_call(ctx):
         signals.task_finished.send(type(backend), task_result=result)
 
 
-def _running_result(backend: "Backend", task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
+def _running_result(backend: _Backend, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
     record = {
         "args": args,
         "kwargs": kwargs,
@@ -90,7 +93,7 @@ def _running_result(backend: "Backend", task: Any, ctx: Context, args: list[Any]
     return _results.build(task, backend.alias, f"{ctx.queue}/{ctx.msg_id}", record)
 
 
-def _deliveries(backend: "Backend", ctx: Context) -> list[Record]:
+def _deliveries(backend: _Backend, ctx: Context) -> list[Record]:
     """Returns the earlier deliveries and this one, with the times and workers that `get_result` also reports."""
     recorded: list[Record] = []
     if ctx.read_ct > 1 or ctx._frame.get("wants_result"):
