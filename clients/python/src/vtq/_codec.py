@@ -4,13 +4,14 @@ import functools
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
+from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from . import _json, _plain, _unset
-from ._compare import Difference, Path, check_validated, compare
+from ._compare import Difference, Findings, Path, check_validated, compare
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
+from ._log import logger
 from ._shape import Shape, has_fields
 
 _ANY: TypeAdapter[Any] = TypeAdapter(Any)
@@ -45,6 +46,9 @@ class Codec:
         self._adapter = _ANY if annotation is Any else TypeAdapter[Any](annotation)
         self._shape = Shape([annotation])
         self._is_plain = _plain.is_plain(getattr(self._adapter, "core_schema", None))
+        # Pydantic defers the schema of a model that names a class which is defined later.
+        schema = repr(getattr(self._adapter, "core_schema", None))
+        self._reads_decimals = not self._is_plain and any(word in schema for word in ("decimal", "function", "Mock"))
         self._root = root
         self._owner = owner
 
@@ -52,25 +56,47 @@ class Codec:
         """Returns the first JSON form from which `decode` restores the value."""
         if self._is_plain and (text := _plain.dumps(value, self._adapter)):
             return Encoded(text, [])
-        text, models = self._encode(value, self._validate_passed(value))
-        return Encoded(text, _unset.header(models))
+        text, findings = self._encode(value, self._validate_passed(value, Findings()))
+        return Encoded(text, _unset.header(findings.models))
 
     def encode_without_header(self, value: Any) -> str:
         """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
         if self._is_plain and (text := _plain.dumps(value, self._adapter)):
             return text
-        validated = self._validate_passed(value)
-        text, models = self._encode(value, validated)
-        if exclude := _unset.exclusions(models):
-            return self._encode(value, validated, exclude)[0]
+        return self._encode_omitting_unset(value, self._validate_passed(value, Findings()))
+
+    def encode_result(self, value: Any) -> str:
+        """Like `encode_without_header`, but only warns about a part that is not stored, because the work is done."""
+        if self._is_plain and (text := _plain.dumps(value, self._adapter)):
+            return text
+        passed = Findings(allows_losses=True)
+        validated = self._validate_passed(value, passed)
+        try:
+            text, losses = self._encode_omitting_unset(value, validated), passed.losses
+        except PayloadError:
+            text, findings = self._encode(value, validated, allows_losses=True)
+            losses = passed.losses + findings.losses
+        if losses:
+            problem = f"{self._name(losses[0].path)} {losses[0]}"
+            logger.warning(
+                "a part of the result of %s is not stored: %s", self._owner, problem, extra={"event": "result_reduced"}
+            )
         return text
 
     def decode(self, text: str, unset: Any = None) -> Any:
+        return self.restore(self.parse(text), unset)
+
+    def parse(self, text: str) -> Any:
+        """Returns the argument for `restore`."""
         try:
-            value = _json.loads(text)
+            return _json.loads_padded(text) if self._reads_decimals else _json.loads(text)
         except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
-        value = self._validate(value)
+
+    def restore(self, parsed: Any, unset: Any = None) -> Any:
+        value = self._validate(parsed)
+        if self._reads_decimals:
+            value = _json.without_padding(value)
         if unset:
             _unset.restore(value, unset)
         return value
@@ -79,16 +105,33 @@ class Codec:
         """Returns the JSON text without checking how it would arrive."""
         return self._write(self._dump(value, by_alias=True))[0]
 
-    def _encode(self, value: Any, validated: Any, exclude: Any = None) -> tuple[str, list[tuple[Path, BaseModel]]]:
+    def _encode_omitting_unset(self, value: Any, validated: Any) -> str:
+        text, findings = self._encode(value, validated)
+        if exclude := _unset.exclusions(findings.models):
+            return self._encode(value, validated, exclude)[0]
+        return text
+
+    def _encode(
+        self, value: Any, validated: Any, exclude: Any = None, *, allows_losses: bool = False
+    ) -> tuple[str, Findings]:
         problems: list[PayloadError] = []
+        inexact: list[tuple[str, Findings]] = []
         try:
             for dump in self._dumps(value, validated, exclude):
+                findings = Findings(allows_losses)
                 try:
-                    return self._check(dump, validated)
+                    text = self._check(dump, validated, findings)
                 except PayloadError as error:
                     problems.append(error)
+                    continue
+                if not findings.has_model_as_dict:
+                    return text, findings
+                # Another form may arrive as the model.
+                inexact.append((text, findings))
         except PayloadError as error:
             problems.append(error)
+        if inexact:
+            return inexact[0]
         raise problems[0] from None
 
     def _dumps(self, value: Any, validated: Any, exclude: Any) -> Iterator[_Dump]:
@@ -107,12 +150,11 @@ class Codec:
         # A validator of a parameter then runs once, in the worker.
         yield self._dump(value, _ANY, by_alias=True)
 
-    def _check(self, dump: _Dump, validated: Any) -> tuple[str, list[tuple[Path, BaseModel]]]:
+    def _check(self, dump: _Dump, validated: Any, findings: Findings) -> str:
         text, decimals = self._write(dump)
-        models: list[tuple[Path, BaseModel]] = []
         try:
             received = self.decode(text)
-            compare(validated, received, self._shape, (), models)
+            compare(validated, received, self._shape, (), findings)
         except Difference as difference:
             raise self._error(f"{self._name(difference.path)} {difference}. {_ADVICE}") from None
         except PayloadError:
@@ -122,7 +164,7 @@ class Codec:
         # The comparison has skipped the positions that have no annotation.
         if decimals and (lost := set(self._decimals(validated)).difference(self._decimals(received))):
             raise self._error(f"{min(lost)} is a Decimal, but would arrive as a float or int: annotate it as Decimal")
-        return text, models
+        return text
 
     def _decimals(self, value: Any) -> list[str]:
         return self._write(self._dump(value, by_alias=True))[1]
@@ -143,9 +185,9 @@ class Codec:
         except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
 
-    def _validate_passed(self, value: Any) -> Any:
+    def _validate_passed(self, value: Any, findings: Findings) -> Any:
         try:
-            return check_validated(value, self._validate(value), ())
+            return check_validated(value, self._validate(value), (), findings)
         except Difference as difference:
             raise self._error(f"{self._name(difference.path)} {difference}") from None
         except ValidationError as error:

@@ -2,17 +2,22 @@
 
 import dataclasses
 from collections import OrderedDict, deque
-from collections.abc import Iterator, Mapping
-from datetime import datetime
+from collections.abc import Container, Hashable, Iterator, Mapping
+from contextlib import suppress
+from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum
+from itertools import chain
 from typing import Any
 
 from pydantic import BaseModel
+from pydantic_core import to_jsonable_python
 
 from ._shape import Shape, has_fields
 
 Path = tuple[Any, ...]
+
+_MISSING = object()
 
 
 class Difference(Exception):
@@ -23,44 +28,114 @@ class Difference(Exception):
         self.path = path
 
 
-def compare(sent: Any, received: Any, shape: Shape, path: Path, models: list[tuple[Path, BaseModel]]) -> None:
-    """Raises `Difference`. Adds the sent models to `models`, because their unset fields are not compared."""
+@dataclasses.dataclass
+class Findings:
+    """The differences that a comparison has accepted."""
+
+    allows_losses: bool = False
+    losses: list[Difference] = dataclasses.field(default_factory=list)
+    """The parts of the value that the annotation, or JSON, does not keep."""
+    models: list[tuple[Path, BaseModel]] = dataclasses.field(default_factory=list)
+    """The sent models, whose unset fields are not compared."""
+    has_model_as_dict: bool = False
+
+    def lose(self, path: Path, problem: str) -> None:
+        if not self.allows_losses:
+            raise Difference(path, problem)
+        self.losses.append(Difference(path, problem))
+
+
+def compare(sent: Any, received: Any, shape: Shape, path: Path, findings: Findings) -> None:
+    """Raises `Difference` unless `received` is equal to `sent`, or is a form of it that the annotation allows."""
     if shape.is_untyped or isinstance(sent, Iterator):
         return
     if isinstance(received, Iterator):
         received = list(received)
-    cls = type(sent)
-    # A conversion that the annotation asks for is accepted if it keeps the value, such as from an int to a float.
-    is_converted = type(received) is not cls and not (cls is float and isinstance(received, float))
-    items = children(sent)
-    if is_converted and (has_fields(sent) or shape.names(cls) or items is None and not _is_equal(sent, received)):
-        raise Difference(path, f"has the type {cls.__name__}, but would arrive as {type(received).__name__}")
-    if items is None:
-        if not _is_equal(sent, received) and not (
-            isinstance(sent, set | frozenset) and shape.child(sent, 0).is_untyped
-        ):
-            raise Difference(path, "would arrive with another value")
-        return
-    if isinstance(sent, Mapping) and shape.has_typed_keys() and (lost := sent.keys() - (children(received) or {})):
-        raise Difference(path, f"has a key of the type {type(lost.pop()).__name__} that would change")
-    if isinstance(sent, BaseModel):
-        models.append((path, sent))
-        _compare_private(sent, received, path)
-    elif isinstance(sent, OrderedDict) and not is_converted and list(sent) != sorted(sent, key=_jsonb_order):
-        raise Difference(path, "is an OrderedDict, but PostgreSQL sorts the keys of an object")
-    arrived = children(received) or {}
-    if len(arrived) != len(items) or (is_converted and isinstance(sent, Mapping) != isinstance(received, Mapping)):
+    if (items := children(sent)) is None:
+        return _compare_whole(sent, received, shape, path)
+    if has_fields(sent) and type(received) is not type(sent):
+        if type(received) is dict and _is_form_of(sent, received):
+            findings.has_model_as_dict = True
+            return
+        if not (has_fields(received) and isinstance(sent, type(received))):
+            raise Difference(path, _other_type(sent, received))
+        findings.lose(path, _other_type(sent, received))
+        items = {key: items[key] for key in children(received) or {} if key in items}
+    elif isinstance(sent, BaseModel):
+        findings.models.append((path, sent))
+        _compare_private(sent, received, path, findings)
+    elif (
+        isinstance(sent, OrderedDict) and type(received) is type(sent) and list(sent) != sorted(sent, key=_jsonb_order)
+    ):
+        findings.lose(path, "is an OrderedDict, but PostgreSQL sorts the keys of an object")
+    arrived = children(received)
+    if arrived is None or isinstance(sent, Mapping) != isinstance(received, Mapping):
+        raise Difference(path, _other_type(sent, received))
+    if len(arrived) != len(items):
         raise Difference(path, f"has {len(items)} items, but would arrive with {len(arrived)}")
+    _compare_items(sent, items, arrived, shape, path, findings)
+
+
+def _compare_items(
+    sent: Any, items: Mapping[Any, Any], arrived: Mapping[Any, Any], shape: Shape, path: Path, findings: Findings
+) -> None:
     for key, item in items.items():
-        if (child := shape.child(sent, key)).is_untyped:
-            continue
-        if key not in arrived:
+        child = shape.child(sent, key)
+        if (arrived_key := key if key in arrived else _find(key, arrived)) is _MISSING:
+            if child.is_untyped and not shape.has_typed_keys():
+                continue
             raise Difference(path, f"has a key of the type {type(key).__name__} that would change")
-        compare(item, arrived[key], child, (*path, key), models)
+        try:
+            compare(item, arrived[arrived_key], child, (*path, key), findings)
+        except Difference as difference:
+            field = type(sent).model_fields.get(key) if isinstance(sent, BaseModel) else None
+            if not (field and field.exclude):
+                raise
+            findings.lose(difference.path, str(difference))
 
 
-def check_validated(passed: Any, validated: Any, path: Path) -> Any:
-    """Raises `Difference` if the validation has removed a key, a subclass or digits.
+def _compare_whole(sent: Any, received: Any, shape: Shape, path: Path) -> None:
+    if _is_equal(sent, received):
+        return
+    if isinstance(sent, set | frozenset) and isinstance(received, set | frozenset | list | tuple | deque):
+        if shape.child(sent, 0).is_untyped:
+            return
+        with suppress(TypeError):
+            elements = set(received)
+            if len(received) == len(sent) and all(_find(one, elements) is not _MISSING for one in sent):
+                return
+    if type(received) is type(sent):
+        raise Difference(path, "would arrive with another value")
+    if not _is_form_of(sent, received):
+        raise Difference(path, _other_type(sent, received))
+
+
+def _forms(value: Any) -> Iterator[Any]:
+    """Yields the forms of a value that a union can select instead, such as the text of a `UUID` for `UUID | str`."""
+    if isinstance(value, datetime) and value.time() == time():
+        yield value.date()
+    elif type(value) is date:
+        yield datetime.combine(value, time())
+    with suppress(ValueError, TypeError):
+        yield to_jsonable_python(value)
+
+
+def _is_form_of(sent: Any, received: Any) -> bool:
+    return any(type(form) is type(received) and _is_equal(form, received) for form in _forms(sent))
+
+
+def _find(sent: Any, arrived: Container[Any]) -> Any:
+    """Returns the form in which a key or an element of a set has arrived."""
+    found = (form for form in chain([sent], _forms(sent)) if isinstance(form, Hashable) and form in arrived)
+    return next(found, _MISSING)
+
+
+def _other_type(sent: Any, received: Any) -> str:
+    return f"has the type {type(sent).__name__}, but would arrive as {type(received).__name__}"
+
+
+def check_validated(passed: Any, validated: Any, path: Path, findings: Findings) -> Any:
+    """Reports the keys, subclasses and digits that the validation has removed.
 
     Returns `validated`, with the iterator that Pydantic creates for an `Iterable` replaced by a list.
     """
@@ -69,16 +144,16 @@ def check_validated(passed: Any, validated: Any, path: Path) -> Any:
     if passed is validated:
         return validated
     if type(validated) is float and isinstance(passed, int | Decimal) and Decimal(repr(validated)) != passed:
-        raise Difference(path, "has more digits than a float preserves")
+        findings.lose(path, "has more digits than a float preserves")
     if has_fields(passed) and type(passed) is not type(validated) and isinstance(passed, type(validated)):
-        raise Difference(path, f"has the type {type(passed).__name__}, but would arrive as {type(validated).__name__}")
+        findings.lose(path, _other_type(passed, validated))
     if type(passed) is not type(validated) or not isinstance(passed, dict | list):
         return validated
     before, after = children(passed) or {}, children(validated) or {}
     if isinstance(passed, dict) and after.keys() < before.keys():
-        raise Difference((*path, min(before.keys() - after.keys(), key=str)), "is not in the annotation")
+        findings.lose((*path, min(before.keys() - after.keys(), key=str)), "is not in the annotation")
     for key in before.keys() & after.keys():
-        validated[key] = check_validated(before[key], after[key], (*path, key))
+        validated[key] = check_validated(before[key], after[key], (*path, key), findings)
     return validated
 
 
@@ -97,10 +172,10 @@ def children(value: Any) -> Mapping[Any, Any] | None:
     return value if isinstance(value, Mapping) else None
 
 
-def _compare_private(sent: BaseModel, received: BaseModel, path: Path) -> None:
+def _compare_private(sent: BaseModel, received: BaseModel, path: Path, findings: Findings) -> None:
     for name, value in (sent.__pydantic_private__ or {}).items():
         if not _is_equal(value, (received.__pydantic_private__ or {}).get(name)):
-            raise Difference((*path, name), "is a private attribute, which is not stored")
+            findings.lose((*path, name), "is a private attribute, which is not stored")
 
 
 def _is_equal(sent: Any, received: Any) -> bool:

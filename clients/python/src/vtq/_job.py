@@ -278,7 +278,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return self._signature().result
 
     def _encode_result(self, value: object) -> str:
-        return self._signature().result.encode_without_header(value)
+        return self._signature().result.encode_result(value)
 
     def _decode_result(self, text: str | None) -> Any:
         return None if text is None else self._signature().result.decode(text)
@@ -286,7 +286,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def _decode(self, ctx: Context) -> Any:
         # Most messages lack the header, and their headers are not parsed.
         unset = ctx.headers.get(UNSET_HEADER) if UNSET_HEADER in (ctx._frame["headers"] or "") else None
-        return self._signature().decode(ctx._frame["payload"], unset)
+        return self._signature().receive(ctx, unset)
 
     def _arguments(self, ctx: Context) -> dict[str, Any]:
         return self._signature().named(self._decode(ctx))

@@ -1,14 +1,18 @@
 """JSON that keeps every digit of a number."""
 
+import dataclasses
 import json
 import math
+import operator
+from collections import deque
 from decimal import Decimal
 from json.encoder import encode_basestring
 from typing import Any
 
-from pydantic import Secret, SecretBytes, SecretStr
+from pydantic import BaseModel, Secret, SecretBytes, SecretStr
 
 from ._errors import PayloadError
+from ._shape import has_fields
 
 
 class _PaddedFloat(float):
@@ -28,18 +32,49 @@ class _PaddedFloat(float):
 
 def _parse_fraction(text: str) -> float | Decimal:
     number = float(text)
-    if repr(number) == text:
-        return number
-    exact = Decimal(text)
-    return _PaddedFloat(text) if Decimal(repr(number)) == exact else exact
+    return number if repr(number) == text or Decimal(repr(number)) == Decimal(text) else Decimal(text)
+
+
+def _parse_padded_fraction(text: str) -> float | Decimal:
+    number = _parse_fraction(text)
+    return _PaddedFloat(text) if type(number) is float and repr(number) != text else number
 
 
 _decoder = json.JSONDecoder(parse_float=_parse_fraction)
+_padded_decoder = json.JSONDecoder(parse_float=_parse_padded_fraction)
 
 
 def loads(text: str) -> Any:
     """Parses JSON. A fraction becomes a `Decimal` if a `float` would lose digits."""
     return _decoder.decode(text)
+
+
+def loads_padded(text: str) -> Any:
+    """Like `loads`, for Pydantic to validate. Pass the validated value to `without_padding`."""
+    return _padded_decoder.decode(text)
+
+
+def without_padding(value: Any) -> Any:
+    """Returns the value with plain floats. Its mutable containers are changed in place."""
+    if type(value) is _PaddedFloat:
+        return float(value)
+    if isinstance(value, str | int | float | Decimal | None):
+        return value
+    if isinstance(value, dict | list | deque):
+        for key, item in list(value.items() if isinstance(value, dict) else enumerate(value)):
+            if (plain := without_padding(item)) is not item:
+                value[key] = plain
+    elif isinstance(value, tuple | set | frozenset):
+        items = list(map(without_padding, value))
+        if any(map(operator.is_not, items, value)):
+            return getattr(value, "_make", type(value))(items)
+    elif isinstance(value, BaseModel):
+        without_padding([vars(value), value.model_extra])
+    elif has_fields(value):
+        for field in dataclasses.fields(value):
+            if (plain := without_padding(item := getattr(value, field.name, None))) is not item:
+                object.__setattr__(value, field.name, plain)
+    return value
 
 
 def dumps(value: Any, original: Any, path: str, decimals: list[str]) -> str:

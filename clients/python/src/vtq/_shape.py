@@ -23,9 +23,6 @@ class Shape:
         self.is_untyped = any(alternative is Any for alternative in self._alternatives)
         """Whether a value arrives here in its JSON form."""
 
-    def names(self, cls: type) -> bool:
-        return any((get_origin(alternative) or alternative) is cls for alternative in self._alternatives)
-
     def child(self, value: object, key: object) -> "Shape":
         """Returns the shape of a field, an item or an element of `value`."""
         cls = type(value)

@@ -9,9 +9,13 @@ from typing import Any, NotRequired
 from pydantic import ConfigDict, PydanticUserError, with_config
 from typing_extensions import TypedDict
 
+from . import _unknown
 from ._annotations import parameters_of, result_type, types_of
 from ._codec import Codec, Encoded
 from ._context import Context
+from ._log import logger
+
+_MAX_WARNINGS = 100
 
 
 class Signature:
@@ -20,6 +24,7 @@ class Signature:
     def __init__(self, kind: str, function: Callable[..., Any]) -> None:
         self._kind = kind
         self._function = function
+        self._reported: set[str] = set()
         parameters = parameters_of(function)
         types = types_of(kind, function, parameters)
         if parameters and types[parameters[0].name] is Context:
@@ -81,6 +86,21 @@ class Signature:
     def decode(self, text: str, unset: Any) -> Any:
         """Returns a payload with the handler's types."""
         return self._payload.decode(text, unset)
+
+    def receive(self, ctx: Context, unset: Any) -> Any:
+        """Like `decode`, for the attempt that will run. It warns once about each key that the handler does not get."""
+        stored = self._payload.parse(ctx._frame["payload"])
+        payload = self._payload.restore(stored, unset)
+        dropped = set(_unknown.paths(stored, payload)).difference(self._reported)
+        if dropped and len(self._reported) < _MAX_WARNINGS:
+            self._reported |= dropped
+            logger.warning(
+                "job %s (%s/%d) runs without these keys of its payload, which its handler does not accept: %.500s. "
+                "Deploy workers before the code that sends a new argument (repeats are not logged)",
+                *(ctx.kind, ctx.queue, ctx.msg_id, ", ".join(map(repr, sorted(dropped)))),
+                extra={"event": "unknown_arguments", "queue": ctx.queue, "kind": ctx.kind, "msg_id": ctx.msg_id},
+            )
+        return payload
 
     def call(self, function: Callable[..., Any], leading: tuple[Context, ...], payload: Any) -> Any:
         return function(*leading, payload) if self._whole else function(*leading, **payload)

@@ -14,7 +14,7 @@ from ._shape import Shape
 
 _UNTYPED = Codec(Any, "value", "the step")
 _AWAITABLES = (Awaitable, Coroutine, asyncio.Future, asyncio.Task)
-_PLAIN = (str, int, bool, float, _json._PaddedFloat, MsgId)
+_PLAIN = (str, int, bool, float, MsgId)
 _LIMIT = 1024
 _by_function: dict[object, Codec | None] = {}
 
@@ -74,14 +74,15 @@ def decode(name: str, codec: Codec | None, text: str) -> Any:
 
 
 def decode_results(name: str, codecs: list[Codec], text: str) -> list[Any]:
-    results = _json.loads(text)
+    results = _json.loads_padded(text)
     # This delivery may have prepared another number of children than the one that started them.
     if len(set(codecs)) == 1:
         codecs = codecs[:1] * len(results)
     if len(codecs) != len(results):
         raise InvalidStep(f'step "{name}" has started {len(results)} children, but now has {len(codecs)} calls')
     pairs = zip(codecs, results, strict=True)
-    return [None if result is None else _decoded(name, codec._validate, result) for codec, result in pairs]
+    decoded = [None if result is None else _decoded(name, codec.restore, result) for codec, result in pairs]
+    return list(map(_json.without_padding, decoded))
 
 
 def _decoded(name: str, convert: Callable[[Any], Any], stored: object) -> Any:
