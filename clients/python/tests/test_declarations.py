@@ -62,7 +62,6 @@ def test_reload_finds_a_new_module(url, db, python, tmp_path):
 @pytest.mark.parametrize(
     ("command", "source", "message"),
     [
-        ("migrate", "app = vtq.App()", "the app has no jobs"),
         ("start", "app = vtq.App()", "the app has no jobs"),
         ("start", "app = vtq.App(include='shop_jobs')", "includes the module 'shop_jobs', which was not found"),
         ("start", "app = vtq.App(); app.declare(kind='k')(lambda: None)", "job 'k' in queue 'default' is declared"),

@@ -1,6 +1,7 @@
 """The startup and shutdown hooks."""
 
 import asyncio
+import contextlib
 
 import pytest
 from conftest import finish, rows, send
@@ -100,3 +101,43 @@ def test_a_failed_startup_stops_the_worker_and_uses_no_attempt(app, url, db, pyt
 
     assert "ConnectionError: the cache is down" in output and "event " not in output
     assert rows(db, "SELECT read_ct FROM vtq.find('default')") == [(0,)]
+
+
+def test_a_startup_hook_that_yields_is_a_lifespan(app, db):
+    events = []
+
+    def plain():
+        events.append("open")
+        yield
+        events.append("close")
+
+    async def asynchronous():
+        events.append("aopen")
+        yield
+        events.append("aclose")
+
+    for hook in plain, asynchronous, contextlib.contextmanager(plain), contextlib.asynccontextmanager(asynchronous):
+        app.on_startup(hook)
+    app.on_shutdown(lambda: events.append("shutdown"))
+    app.job(lambda: events.append("job")).enqueue(db)
+    app.run(once=True)
+
+    assert events == [*["open", "aopen"] * 2, "job", "shutdown", *["aclose", "close"] * 2]
+
+    events.clear()
+    app.on_startup(lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        app.run(once=True)
+
+    assert events == [*["open", "aopen"] * 2, *["aclose", "close"] * 2]
+
+
+def test_another_hook_that_yields_is_reported(app, db, caplog):
+    def hook(*_):
+        yield
+
+    app.on_shutdown(hook), app.on_error(hook)
+    app.job(max_attempts=1)(lambda: 1 / 0).enqueue(db)
+    app.run(once=True)
+
+    assert caplog.text.count("TypeError: the hook is a generator") == 2

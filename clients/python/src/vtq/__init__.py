@@ -31,10 +31,12 @@ from ._errors import (
     Suspended,
 )
 from ._hooks import Failure
-from ._job import DeclaredJob, Job, Schedule
+from ._job import DeclaredJob, Job
 from ._operate import ErrorInfo, JobInfo
 from ._options import Backoff, SendOptions
 from ._progress import Progress
+from ._queues import Metrics, ametrics, apause, aresume, metrics, pause, resume
+from ._schedules import Schedule
 from ._send import Message, MsgId, aenqueue_batch, enqueue_batch
 from ._topics import Published, PublishOptions, apublish, publish
 from ._worker import Summary, WorkerOptions
@@ -58,6 +60,7 @@ __all__ = [
     "JobInfo",
     "LeaseLost",
     "Message",
+    "Metrics",
     "MsgId",
     "PayloadError",
     "PermanentError",
@@ -77,13 +80,19 @@ __all__ = [
     "acreate_batch",
     "aenqueue_batch",
     "afan_out",
+    "ametrics",
+    "apause",
     "apublish",
+    "aresume",
     "aseal_batch",
     "batch_status",
     "cancel_batch",
     "create_batch",
     "enqueue_batch",
     "fan_out",
+    "metrics",
+    "pause",
     "publish",
+    "resume",
     "seal_batch",
 ]

@@ -8,6 +8,7 @@ import sys
 from . import _command, _modules
 from ._app import App
 from ._errors import AppError, EngineError
+from ._registry import NO_JOBS
 from ._worker import WorkerOptions
 
 
@@ -22,6 +23,9 @@ def main() -> None:
     )
     for command in (migrate, start):
         command.add_argument("app", metavar="MODULE[:NAME]", help="the vtq.App; NAME defaults to app")
+    migrate.add_argument(
+        "--timeout", metavar="DURATION", help="fail when other sessions have blocked it for this long (default: 10m)"
+    )
     start.add_argument("--queues", action="append", help='such as "orders: 20; emails" (default: all with a job)')
     start.add_argument("--concurrency", type=int, default=10, help="concurrent jobs in each queue (default: 10)")
     _command.add_arguments(start)
@@ -33,9 +37,9 @@ def main() -> None:
     app = _load(parser, args.app)
     try:
         if args.command == "migrate":
-            # An app without jobs usually lacks an import, so its queues and schedules would be missing.
-            app._adapted()._served_queues()
-            app.migrate()
+            app._migrate(args.timeout)
+            if not app._adapted()._manifest()["queues"]:
+                print(f"warning: only the schema was migrated, because {NO_JOBS}", file=sys.stderr)
             return
         options = WorkerOptions(concurrency=args.concurrency, flags=[*_command.process_flags(vars(args)), *flags])
         if args.queues:

@@ -1,20 +1,22 @@
 """An application: its jobs, queues, middleware and hooks."""
 
+import inspect
 from collections.abc import Callable, Sequence
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
-from . import _engine
+from . import _options
 from ._context import Context
-from ._hooks import FailureHook
-from ._job import AnyJob, Arguments, DeclaredJob, Job, Result, Schedule
+from ._hooks import FailureHook, HeadersHook
+from ._job import AnyJob, Arguments, DeclaredJob, Job, Result
 from ._middleware import MiddlewareFunction
-from ._options import SendOptions
+from ._options import Duration, SendOptions
 from ._registry import Registry
-from ._send import to_json
+from ._schedules import Schedule
 from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
+OnEnqueue = TypeVar("OnEnqueue", bound=HeadersHook)
 Hook = TypeVar("Hook", bound=Callable[[], object])
 
 
@@ -79,7 +81,7 @@ class App(Registry):
         self,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -91,7 +93,7 @@ class App(Registry):
         function: Callable[..., Any] | None = None,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -99,7 +101,8 @@ class App(Registry):
     ) -> Any:
         """Defines a job. `kind` defaults to the function's name, and `options` apply to each of its messages.
 
-        `queue` may be a pattern, such as `tenant_*`. `subscribe` has the patterns of the topics that the job receives.
+        `queue` may be a pattern, such as `tenant_*`, or a list. The first of a list is the default, and `Job.in_queue`
+        selects another. `subscribe` has the patterns of the topics that the job receives.
         """
         define = self._definer(Job, queue, kind, schedule, subscribe, options)
         return define if function is None else define(function)
@@ -112,7 +115,7 @@ class App(Registry):
         self,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -124,7 +127,7 @@ class App(Registry):
         stub: Callable[..., Any] | None = None,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -146,10 +149,21 @@ class App(Registry):
         self._middleware.add(function)
         return function
 
+    def on_enqueue(self, function: OnEnqueue) -> OnEnqueue:
+        """Adds a function that returns headers for each job that is enqueued or prepared, such as the current tenant.
+
+        It is called without arguments in the caller's context, and may return `None`. The option `headers` overrides it.
+        """
+        if inspect.iscoroutinefunction(function):
+            raise TypeError(f"the on_enqueue hook {function!r} cannot be a coroutine function: define it with def")
+        self._hooks.on_enqueue.append(function)
+        return function
+
     def on_startup(self, function: Hook) -> Hook:
         """Adds a function that is called once in each process that runs handlers, before its first job.
 
         It runs on the handlers' event loop, and may be a coroutine function. If it raises, the worker does not start.
+        A generator function runs until its `yield`, and continues after the shutdown hooks.
         """
         self._hooks.on_startup.append(function)
         return function
@@ -178,10 +192,13 @@ class App(Registry):
         self._hooks.on_dead_letter.append(function)
         return function
 
-    def migrate(self) -> None:
-        """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions."""
-        app = self._adapted()
-        _engine.migrate(app._connection_string(), to_json(app._manifest()))
+    def migrate(self, *, timeout: Duration | None = None) -> None:
+        """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions.
+
+        It fails once other sessions have blocked it for `timeout`, which defaults to 10 minutes. It logs what it waits
+        for, and the options, schedules and subscriptions of the app's queues that the app does not declare.
+        """
+        self._migrate(None if timeout is None else f"{round(_options.seconds('timeout', timeout) * 1000)}ms")
 
     def run(self, **options: Unpack[WorkerOptions]) -> Summary:
         """Runs a worker in this process until SIGTERM or SIGINT. Raises `EngineError` unless it stops cleanly."""
@@ -202,7 +219,7 @@ class App(Registry):
     def _definer(
         self,
         job_class: type[AnyJob],
-        queue: str,
+        queue: str | Sequence[str],
         kind: str | None,
         schedule: str | Schedule | None,
         subscribe: str | Sequence[str],
@@ -212,11 +229,18 @@ class App(Registry):
             if not callable(function):
                 raise TypeError(f"job takes a function or named options, such as kind={function!r}")
             name = function.__name__ if kind is None else kind
-            if (queue, name) in self._jobs:
-                raise ValueError(f"queue {queue!r} already has a job of the kind {name!r}: pass another kind")
+            queues = (
+                [queue] if isinstance(queue, str) or not isinstance(queue, Sequence) else list(dict.fromkeys(queue))
+            )
+            if not queues or not all(isinstance(one, str) for one in queues):
+                raise TypeError(f"the queue of job {name!r} must be a name, a pattern or a list of them, not {queue!r}")
+            if taken := next((one for one in queues if (one, name) in self._jobs), None):
+                raise ValueError(f"queue {taken!r} already has a job of the kind {name!r}: pass another kind")
             cron = Schedule(schedule) if isinstance(schedule, str) else schedule
             topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
-            self._jobs[queue, name] = job_class(self, function, queue, name, cron, topics, options)
-            return self._jobs[queue, name]
+            job = self._jobs[queues[0], name] = job_class(self, function, queues[0], name, cron, topics, options)
+            job._queues = queues
+            self._jobs |= {(other, name): job._also_in(other) for other in queues[1:]}
+            return job
 
         return define

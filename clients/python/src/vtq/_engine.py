@@ -9,23 +9,28 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import NoReturn
+from tempfile import TemporaryFile
+from typing import IO, NoReturn, cast
 
 from ._channel import Channel
 from ._errors import EngineError
-from ._log import logger
+from ._log import has_output, logger
 from ._program import find_binary, starting
 from ._signals import available
 
 PROTOCOL = 2
 
+# A line that the engine prints this shortly before it fails is a part of its error.
+_EXIT_SECONDS = 0.2
 _APPLICATION_SIGNALS = available("SIGHUP", "SIGUSR1", "SIGUSR2")
 _URL_FLAGS = ("--database-url", "--shard-urls")
 _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
 
-def migrate(database_url: str | None, manifest: str) -> None:
-    _run_migrate(database_url, ["--manifest", "-"], manifest)
+def migrate(database_url: str | None, manifest: str, timeout: str | None) -> None:
+    flags = ["--manifest", "-", "--json", *([] if timeout is None else [f"--timeout={timeout}"])]
+    for remark in json.loads(_run_migrate(database_url, flags, manifest))["remarks"]:
+        _relay(f"vtq: {remark}")
 
 
 def is_migrated(database_url: str | None) -> bool:
@@ -39,13 +44,44 @@ def names_database(environment: Mapping[str, str]) -> bool:
 def _run_migrate(database_url: str | None, flags: Sequence[str], manifest: str) -> str:
     environment = _environment(database_url)
     command = [find_binary(), "migrate", *flags]
-    with starting(command[0]):
-        result = subprocess.run(
-            command, input=manifest, env=environment, capture_output=True, encoding="utf-8", check=False
-        )
-    if result.returncode != 0:
-        raise EngineError(result.stderr.strip() or f"vtq migrate {describe_exit(result.returncode)}")
-    return result.stdout
+    # With files, only the progress needs a reader.
+    with TemporaryFile() as stdin, TemporaryFile() as stdout:
+        stdin.write(manifest.encode())
+        stdin.seek(0)
+        with starting(command[0]):
+            process = subprocess.Popen(
+                command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, env=environment, encoding="utf-8"
+            )
+        with process:
+            try:
+                error = _relay_progress(process)
+            except BaseException:
+                process.kill()
+                raise
+        if process.returncode != 0:
+            raise EngineError(error or f"vtq migrate {describe_exit(process.returncode)}")
+        stdout.seek(0)
+        return stdout.read().decode()
+
+
+def _relay_progress(process: subprocess.Popen[str]) -> str:
+    """Logs each line of standard error as it arrives, but returns the lines with which the process has failed."""
+    lines = cast(IO[str], process.stderr)
+    line = ""
+    for line in lines:
+        with suppress(subprocess.TimeoutExpired):
+            if process.wait(_EXIT_SECONDS) != 0:
+                return (line + lines.read()).strip()
+        _relay(line.rstrip())
+    # A process that is slow to exit has ended its output with the error.
+    return line.strip()
+
+
+def _relay(text: str) -> None:
+    if has_output():
+        logger.warning("%s", text, extra={"event": "migration"})
+    else:
+        print(text, file=sys.stderr, flush=True)
 
 
 def describe_exit(code: int) -> str:

@@ -112,7 +112,10 @@ class PayloadError(ValueError):
 
 
 class ResultError(Exception):
-    """A job has no result. `state` is the state from `vtq.results`, such as `dead`, `cancelled` or `unknown`."""
+    """A job has no result. `state` is the state from `vtq.results`, such as `dead`, `cancelled` or `unknown`.
+
+    It is `other_kind` if the ID belongs to a job of another kind.
+    """
 
     def __init__(self, message: str, state: str = "unknown") -> None:
         super().__init__(message)

@@ -3,12 +3,12 @@
 import asyncio
 import inspect
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
-from . import _outcome, _sentry
+from . import _generators, _outcome, _sentry
 from ._context import Context
 from ._errors import AttemptError, PayloadError
 from ._log import logger
@@ -42,33 +42,46 @@ class Failure:
 
 
 FailureHook = Callable[[Failure], object]
+HeadersHook = Callable[[], Mapping[str, Any] | None]
 Wait = Callable[[Awaitable[object]], object]
 """Blocks a thread until a coroutine has run."""
 
 
 class Hooks:
     def __init__(self) -> None:
+        self.on_enqueue: list[HeadersHook] = []
         self.on_startup: list[Callable[[], object]] = []
         self.on_shutdown: list[Callable[[], object]] = []
         self.on_ready: list[Callable[[], object]] = []
         self.on_error: list[FailureHook] = []
         self.on_dead_letter: list[FailureHook] = []
 
+    def headers(self) -> dict[str, Any]:
+        headers: dict[str, Any] = {}
+        for hook in self.on_enqueue:
+            if not isinstance(added := hook(), Mapping | None):
+                raise TypeError(
+                    f"the on_enqueue hook {_name(hook)} must return a mapping or None, not {type(added).__name__}"
+                )
+            headers.update(added or {})
+        return headers
+
     @asynccontextmanager
     async def lifespan(self) -> AsyncIterator[None]:
-        """Runs the startup hooks before the block. If they succeed, it runs the shutdown hooks after it."""
-        for hook in self.on_startup:
-            if inspect.isawaitable(result := hook()):
-                await result
-        try:
+        """Runs the startup hooks before the block. If they succeed, it runs the shutdown hooks after it.
+
+        A startup hook that has yielded always continues, also if a later one fails.
+        """
+        async with AsyncExitStack() as stack:
+            for hook in self.on_startup:
+                if generator := _generators.of(result := hook()):
+                    await _generators.advance(generator)
+                    stack.push_async_callback(_finish, hook, generator)
+                elif inspect.isawaitable(result):
+                    await result
+            for hook in self.on_shutdown:
+                stack.push_async_callback(_shut_down, hook)
             yield
-        finally:
-            for hook in reversed(self.on_shutdown):
-                try:
-                    if inspect.isawaitable(result := hook()):
-                        await result
-                except Exception:  # noqa: BLE001
-                    _log_hook_failure(hook)
 
     def report(self, failure: Failure, wait: Wait) -> None:
         ctx, is_dead = failure.context, failure.outcome == "dead"
@@ -109,7 +122,7 @@ def call_all(hooks: Iterable[Callable[..., object]], arguments: tuple[object, ..
     """Calls each hook, even if an earlier one raises."""
     for hook in hooks:
         try:
-            if inspect.isawaitable(result := hook(*arguments)):
+            if inspect.isawaitable(result := _has_run(hook(*arguments))):
                 wait(result)
         except BaseException:  # noqa: BLE001
             _log_hook_failure(hook)
@@ -123,8 +136,34 @@ async def awaited(result: Awaitable[object]) -> object:
     return await result
 
 
+async def _finish(hook: object, generator: _generators.AnyGenerator) -> None:
+    try:
+        if await _generators.advance(generator):
+            raise TypeError("a startup hook must yield only once")
+    except Exception:  # noqa: BLE001
+        _log_hook_failure(hook)
+
+
+async def _shut_down(hook: Callable[[], object]) -> None:
+    try:
+        if inspect.isawaitable(result := _has_run(hook())):
+            await result
+    except Exception:  # noqa: BLE001
+        _log_hook_failure(hook)
+
+
+def _has_run(result: object) -> object:
+    if _generators.of(result):
+        raise TypeError("the hook is a generator, so its body has not run: only a startup hook can yield")
+    return result
+
+
+def _name(hook: object) -> object:
+    return getattr(hook, "__name__", hook)
+
+
 def _log_hook_failure(hook: object) -> None:
-    logger.exception("the hook %s failed", getattr(hook, "__name__", hook), extra={"event": "hook_failed"})
+    logger.exception("the hook %s failed", _name(hook), extra={"event": "hook_failed"})
 
 
 def _is_decodable(failure: Failure) -> bool:

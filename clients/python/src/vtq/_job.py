@@ -2,23 +2,24 @@
 
 import copy
 import functools
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Concatenate, Generic, Literal, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
-from . import _drivers, _operate, _options, _patterns, _progress, _send, _tracing, _waiting
+from . import _drivers, _operate, _options, _patterns, _progress, _schedules, _send, _tracing, _waiting
 from ._codec import Codec
 from ._context import Context
 from ._drivers import Connection
 from ._eager import eager
-from ._errors import AppError
+from ._errors import AppError, ResultError
 from ._handler import Handler
 from ._headers import KIND_HEADER, UNSET_HEADER
-from ._hooks import FailureHook
+from ._hooks import FailureHook, Hooks
 from ._middleware import Middleware
 from ._operate import JobInfo, SignalOutcome
 from ._options import Duration, SendOptions
 from ._progress import Progress
+from ._results import Stored
+from ._schedules import Schedule
 from ._send import Message, MsgId
 from ._signature import Signature
 
@@ -36,23 +37,9 @@ class Owner(Protocol):
     """What a job needs from its app."""
 
     _middleware: Middleware
+    _hooks: Hooks
 
     def _import_modules(self) -> None: ...
-
-
-@dataclass(frozen=True)
-class Schedule:
-    """A cron schedule for a job. `arguments` are the handler's arguments, and `name` defaults to the job's kind."""
-
-    cron: str
-    _: KW_ONLY
-    timezone: str = "UTC"
-    arguments: Mapping[str, Any] = field(default_factory=dict)
-    name: str | None = None
-    missed: Literal["skip", "once", "all"] | None = None
-    missed_cap: int | None = None
-    grace: Duration | None = None
-    expires_in: Duration | None = None
 
 
 class Job(Generic[Arguments, HandlerArguments, Result]):
@@ -73,6 +60,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         functools.update_wrapper(self, function, updated=())
         self.queue = queue
         self.kind = kind
+        self._queues: Sequence[str] = [queue]
+        """The queues and patterns that `in_queue` can select."""
         self._app = app
         self._declaration = function
         # At most one. The copies that `using` returns share the list, so they see a handler that is attached later.
@@ -107,9 +96,13 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return job
 
     def in_queue(self, queue: str) -> Self:
-        """Returns a copy of a job that is defined on a queue pattern, for one of the matching queues."""
-        if _patterns.is_pattern(queue) or not _patterns.matches(self.queue, queue):
-            raise ValueError(f"job {self.kind!r} needs the name of a queue that matches {self.queue!r}, not {queue!r}")
+        """Returns a copy of the job for one of its queues, or for a queue that matches its pattern."""
+        _options.typed("queue", queue, str)
+        if _patterns.is_pattern(queue) or not any(_patterns.matches(own, queue) for own in self._queues):
+            raise ValueError(
+                f"job {self.kind!r} needs the name of a queue that matches {' or '.join(map(repr, self._queues))}, "
+                f"not {queue!r}: workers run it only there. To add a queue, define the job with a list in queue"
+            )
         job = copy.copy(self)
         job.queue = queue
         return job
@@ -143,10 +136,10 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def result(self, conn: Connection, msg_id: int, /, *, timeout: Duration) -> Any:
         """Waits for a job that was enqueued with `keep_result`, and returns the handler's return value.
 
-        Raises `ResultError` if the job has ended without a result, and `TimeoutError` if it has not ended in time.
-        With a timeout of 0, it checks once.
+        Raises `ResultError` if the job has ended without a result or has another kind, and `TimeoutError` if it has
+        not ended in time. With a timeout of 0, it checks once.
         """
-        return self._decode_result(_waiting.wait(conn, *self._wait_arguments(msg_id, timeout)))
+        return self._own_result(msg_id, _waiting.wait(conn, *self._wait_arguments(msg_id, timeout)))
 
     @overload
     async def aresult(
@@ -158,7 +151,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     async def aresult(self, conn: Connection, msg_id: int, /, *, timeout: Duration) -> Any:
         """Like `result`, for an asynchronous connection."""
-        return self._decode_result(await _waiting.await_result(conn, *self._wait_arguments(msg_id, timeout)))
+        return self._own_result(msg_id, await _waiting.await_result(conn, *self._wait_arguments(msg_id, timeout)))
 
     def progress(self, conn: Connection, msg_id: int, /) -> Progress | None:
         """Returns the latest progress, or `None` unless a running attempt has reported some."""
@@ -234,6 +227,31 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `purge_dead_letters`, for an asynchronous connection."""
         return int(await _drivers.awrite(conn, _operate.PURGE, self._requests().many(msg_ids)))
 
+    def schedule_add(self, conn: Connection, schedule: str | Schedule, /) -> bool:
+        """Adds a schedule for the job, or replaces the one with the same name. Returns whether it is new."""
+        return _drivers.write(conn, _schedules.ADD, self._schedule_record(schedule)) == "true"
+
+    async def aschedule_add(self, conn: Connection, schedule: str | Schedule, /) -> bool:
+        """Like `schedule_add`, for an asynchronous connection."""
+        return await _drivers.awrite(conn, _schedules.ADD, self._schedule_record(schedule)) == "true"
+
+    def schedule_remove(self, conn: Connection, name: str | None = None, /) -> bool:
+        """Removes a schedule, whose name defaults to the job's kind. Returns whether it existed."""
+        return _drivers.write(conn, _schedules.REMOVE, self._schedule_name(name)) == "true"
+
+    async def aschedule_remove(self, conn: Connection, name: str | None = None, /) -> bool:
+        """Like `schedule_remove`, for an asynchronous connection."""
+        return await _drivers.awrite(conn, _schedules.REMOVE, self._schedule_name(name)) == "true"
+
+    def _schedule_record(self, schedule: str | Schedule) -> str:
+        if not isinstance(schedule, str | Schedule):
+            raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {schedule!r}")
+        entry = self._manifest_schedule(Schedule(schedule) if isinstance(schedule, str) else schedule)
+        return _schedules.to_record(entry)
+
+    def _schedule_name(self, name: str | None) -> str:
+        return self.kind if name is None else cast(str, _options.typed("name", name, str))
+
     def _requests(self) -> _operate.Requests:
         return _operate.Requests(self._queue_name(), self.kind)
 
@@ -280,6 +298,13 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def _encode_result(self, value: object) -> str:
         return self._signature().result.encode_result(value)
 
+    def _own_result(self, msg_id: int, stored: Stored) -> Any:
+        kind = stored.kind or getattr(msg_id, "_kind", None)
+        if kind not in (None, self.kind):
+            problem = f"job {self.queue}/{msg_id} has the kind {kind!r}, not {self.kind!r}"
+            raise ResultError(f"{problem}: check whether both kinds use the same unique key", "other_kind")
+        return self._decode_result(stored.text)
+
     def _decode_result(self, text: str | None) -> Any:
         return None if text is None else self._signature().result.decode(text)
 
@@ -293,12 +318,21 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _message(self, queue: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Message:
         options = dict(self._sql_options)
-        headers = {**_tracing.current_headers(), **options.pop("headers", {}), KIND_HEADER: self.kind}
+        headers = _tracing.current_headers()
+        if self._app._hooks.on_enqueue:
+            headers |= self._app._hooks.headers()
+        headers = {**headers, **options.pop("headers", {}), KIND_HEADER: self.kind}
         if "keep_result" in options:
             # Reports an unsupported return type before the job can run.
             _ = self._signature().result
         payload = self._signature().encode(args, kwargs)
         return Message(queue, self.kind, payload.text, payload.headers(headers), options, self._result_codec)
+
+    def _also_in(self, queue: str) -> Self:
+        """Returns the job as a worker runs it in another of its queues. The schedule and the topics use the first."""
+        job = copy.copy(self)
+        job.queue, job._schedule, job._topics = queue, None, ()
+        return job
 
     def _manifest_subscription(self, pattern: str) -> dict[str, Any]:
         situation = f"job {self.kind!r} has a subscription"
@@ -313,7 +347,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             "headers": payload.headers(self._sql_options.get("headers", {})),
             "name": schedule.name or self.kind,
             "cron": schedule.cron,
-            "queue": self.queue,
+            "queue": self._queue_name(),
             "kind": self.kind,
             "payload": payload.text,
             "timezone": schedule.timezone,

@@ -54,6 +54,12 @@ def seconds(name: str, duration: object) -> float:
     return number
 
 
+def timestamp(name: str, time: object) -> str:
+    if not isinstance(time, datetime) or time.utcoffset() is None:
+        raise TypeError(f"{name} must be a datetime with a time zone, not {time!r}")
+    return time.isoformat()
+
+
 def merge(defaults: SendOptions, overrides: SendOptions) -> SendOptions:
     """Returns `defaults` with `overrides` applied. Headers are combined."""
     merged: SendOptions = {**defaults, **overrides}
@@ -75,9 +81,7 @@ def to_sql(options: Mapping[str, object]) -> dict[str, Any]:
         elif name in ("delay", "unique_for", "max_wait"):
             arguments[name] = seconds(name, value)
         elif name in ("visible_at", "expires_at", "retry_until"):
-            if not isinstance(value, datetime) or value.utcoffset() is None:
-                raise TypeError(f"{name} must be a datetime with a time zone, not {value!r}")
-            arguments[name] = value.isoformat()
+            arguments[name] = timestamp(name, value)
         elif name == "timeout":
             arguments[name] = "none" if value == math.inf else seconds(name, value)
         elif name in ("backoff", "headers"):

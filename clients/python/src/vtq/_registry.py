@@ -9,6 +9,9 @@ from ._errors import AppError
 from ._hooks import Hooks
 from ._job import AnyJob
 from ._middleware import Middleware
+from ._send import to_json
+
+NO_JOBS = 'the app has no jobs: name the modules that define them, as in App(include=["shop.jobs"])'
 
 adapters: list[Callable[[Any], Any]] = []
 """A framework's integration adds a function that takes an app, selects its database, and may add jobs."""
@@ -37,6 +40,15 @@ class Registry:
         self._import_modules()
         return functools.reduce(lambda app, adapt: adapt(app), adapters, self)
 
+    def _migrate(self, timeout: str | None) -> None:
+        """`timeout` has the syntax of `vtq migrate --timeout`."""
+        app = self._adapted()
+        manifest = app._manifest()
+        entries = ({"queue": job.queue, "kind": job.kind, "options": job._sql_options} for job in app._jobs.values())
+        if jobs := [entry for entry in entries if entry["options"]]:
+            manifest["jobs"] = jobs
+        _engine.migrate(app._connection_string(), to_json(manifest), timeout)
+
     def _import_modules(self) -> None:
         _modules.import_all(self._include)
 
@@ -46,7 +58,7 @@ class Registry:
     def _served_queues(self) -> list[str]:
         """Returns the queues that have a job. There must be one."""
         if not self._jobs:
-            raise AppError('the app has no jobs: name the modules that define them, as in App(include=["shop.jobs"])')
+            raise AppError(NO_JOBS)
         return list(dict.fromkeys(queue for queue, _ in self._jobs))
 
     def _jobs_of(self, queue: str) -> list[AnyJob]:

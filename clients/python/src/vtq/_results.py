@@ -2,20 +2,31 @@
 
 import json
 from collections.abc import Iterable
+from typing import NamedTuple
 
+from . import _kinds
 from ._errors import ResultError
 
-CHECK = """
+CHECK = f"""
 SELECT json_build_object(
     'has_writes', pg_current_xact_id_if_assigned() IS NOT NULL,
     'snapshot_at', CASE WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN now() END,
-    'ended', (
-        SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error))
-        FROM vtq.results(o.queue, o.msg_ids) AS r WHERE r.state <> 'pending'
-    )
+    'ended', e.ended,
+    'kinds', CASE WHEN e.done IS NOT NULL THEN {_kinds.lookup("o.queue", _kinds.by_id("e.done"), "msg_id")} END
 )::text
-FROM jsonb_to_record($1::text::jsonb) AS o (queue text, msg_ids bigint[])
+FROM jsonb_to_record($1::text::jsonb) AS o (queue text, msg_ids bigint[]), LATERAL (
+    SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error)) AS ended,
+        array_agg(r.msg_id) FILTER (WHERE r.state = 'done') AS done
+    FROM vtq.results(o.queue, o.msg_ids) AS r WHERE r.state <> 'pending'
+) AS e
 """
+
+
+class Stored(NamedTuple):
+    text: str | None
+    """The JSON text of the result."""
+    kind: str | None
+    """The kind of the job, if its message can still be read."""
 
 
 def request(queue: str, msg_ids: Iterable[int]) -> str:
@@ -30,6 +41,7 @@ class Response:
         response = json.loads(text)
         self._queue = queue
         self._ended: dict[str, list[str]] = response["ended"] or {}
+        self._kinds: dict[str, str | None] = response["kinds"] or {}
         self.has_writes: bool = response["has_writes"]
         self.snapshot_at: str | None = response["snapshot_at"]
         """The start of the transaction, if all its statements share one snapshot."""
@@ -41,10 +53,10 @@ class Response:
         """Like `has_ended`, but false for a message that a later snapshot may contain."""
         return self.has_ended(msg_id) and self._ended[str(msg_id)][0] != "unknown"
 
-    def result(self, msg_id: int) -> str | None:
-        """Returns the JSON text of an ended message's result, or raises `ResultError`."""
+    def result(self, msg_id: int) -> Stored:
+        """Returns an ended message's result, or raises `ResultError`."""
         state, result, error = self._ended[str(msg_id)]
         if state == "done":
-            return result
+            return Stored(result, self._kinds.get(str(msg_id)))
         advice = ". Enqueue it with keep_result, and commit before you wait" if state == "unknown" else ""
         raise ResultError(f"job {self._queue}/{msg_id} has no result: {error}{advice}", state)

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 from ._context import Context
 
@@ -11,8 +12,8 @@ def is_enabled() -> bool:
     return "opentelemetry.context" in sys.modules
 
 
-def current_headers() -> dict[str, str]:
-    headers: dict[str, str] = {}
+def current_headers() -> dict[str, Any]:
+    headers: dict[str, Any] = {}
     if is_enabled():
         from opentelemetry import propagate
 

@@ -14,13 +14,13 @@ from typing import TypeVar, cast
 
 from . import _drivers, _results
 from ._drivers import Connection
-from ._results import CHECK, Response
+from ._results import CHECK, Response, Stored
 
 # The pause between two checks doubles from the first value to the second, and a new waiter resets it.
 _MIN_PAUSE = 0.01
 _MAX_PAUSE = 0.25
 
-_Waiter = Future[str | None]
+_Waiter = Future[Stored]
 _Waiters = dict[_Waiter, int]
 _AnyPoller = TypeVar("_AnyPoller", bound="_Poller")
 
@@ -29,8 +29,8 @@ _lock = threading.Lock()
 _pollers: dict[Hashable, "_Poller"] = {}
 
 
-def wait(conn: Connection, queue: str, msg_id: int, timeout: float) -> str | None:
-    """Returns the JSON text of a message's result. Raises `ResultError` or `TimeoutError`."""
+def wait(conn: Connection, queue: str, msg_id: int, timeout: float) -> Stored:
+    """Returns a message's result. Raises `ResultError` or `TimeoutError`."""
     is_django = _drivers.sync_driver(conn) == "django"
     if timeout == 0:
         return _result_now(queue, msg_id, _drivers.fetch(conn, CHECK, _results.request(queue, [msg_id])))
@@ -48,7 +48,7 @@ def wait(conn: Connection, queue: str, msg_id: int, timeout: float) -> str | Non
     return _result_of(waiter, queue, msg_id, timeout)
 
 
-async def await_result(conn: Connection, queue: str, msg_id: int, timeout: float) -> str | None:
+async def await_result(conn: Connection, queue: str, msg_id: int, timeout: float) -> Stored:
     """Like `wait`, for an asynchronous connection."""
     is_django = _drivers.async_driver(conn) == "django"
     if timeout == 0:
@@ -227,14 +227,14 @@ def _ended_in_transaction(django_connection: Connection, queue: str, msg_id: int
     return response if response.has_writes and response.is_final(msg_id) else None
 
 
-def _result_now(queue: str, msg_id: int, text: str) -> str | None:
+def _result_now(queue: str, msg_id: int, text: str) -> Stored:
     response = Response(queue, text)
     if not response.has_ended(msg_id):
         raise TimeoutError(f"job {queue}/{msg_id} has not ended")
     return response.result(msg_id)
 
 
-def _result_of(waiter: _Waiter, queue: str, msg_id: int, timeout: float) -> str | None:
+def _result_of(waiter: _Waiter, queue: str, msg_id: int, timeout: float) -> Stored:
     if not waiter.done():
         raise TimeoutError(f"job {queue}/{msg_id} has not ended within {timeout:g} s")
     return waiter.result()

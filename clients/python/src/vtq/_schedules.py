@@ -1,0 +1,48 @@
+"""Cron schedules for jobs."""
+
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Any, Literal
+
+from . import _options
+from ._headers import KIND_HEADER
+from ._options import Duration
+from ._send import to_json
+
+# SQL cannot select the default of an argument by a null, so this repeats the defaults of vtq.schedule_add_v2.
+ADD = """
+SELECT vtq.schedule_add_v2(
+    a.name, a.cron, a.queue, a.payload::jsonb, a.timezone, coalesce(a.missed, 'skip'), coalesce(a.missed_cap, 100),
+    make_interval(secs => coalesce(a.grace, 60)), a.headers, make_interval(secs => a.delay), a.priority, a.max_attempts,
+    a.policy, make_interval(secs => a.expires_in), a.unique_key, a.group_key, a.exclusive_key
+)::text
+FROM jsonb_to_record($1::text::jsonb) AS a (
+    name text, cron text, queue text, payload text, timezone text, missed text, missed_cap integer, grace float8,
+    headers jsonb, delay float8, priority integer, max_attempts integer, policy jsonb, expires_in float8,
+    unique_key text, group_key text, exclusive_key text
+)
+"""
+REMOVE = "SELECT vtq.schedule_remove($1::text)::text"
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A cron schedule for a job. `arguments` are the handler's arguments, and `name` defaults to the job's kind."""
+
+    cron: str
+    _: KW_ONLY
+    timezone: str = "UTC"
+    arguments: Mapping[str, Any] = field(default_factory=dict)
+    name: str | None = None
+    missed: Literal["skip", "once", "all"] | None = None
+    missed_cap: int | None = None
+    grace: Duration | None = None
+    expires_in: Duration | None = None
+
+
+def to_record(entry: Mapping[str, Any]) -> str:
+    """Converts a schedule of the manifest to the parameter of `ADD`."""
+    durations = {
+        name: _options.seconds(name, entry[name]) for name in ("grace", "expires_in") if entry[name] is not None
+    }
+    return to_json({**entry, **durations, "headers": {**entry["headers"], KIND_HEADER: entry["kind"]}})
