@@ -74,11 +74,9 @@ class Hooks:
         """
         async with AsyncExitStack() as stack:
             for hook in self.on_startup:
-                if generator := _generators.of(result := hook()):
+                if generator := _generators.of(await _called(hook)):
                     await _generators.advance(generator)
                     stack.push_async_callback(_finish, hook, generator)
-                elif inspect.isawaitable(result):
-                    await result
             for hook in self.on_shutdown:
                 stack.push_async_callback(_shut_down, hook)
             yield
@@ -122,8 +120,8 @@ def call_all(hooks: Iterable[Callable[..., object]], arguments: tuple[object, ..
     """Calls each hook, even if an earlier one raises."""
     for hook in hooks:
         try:
-            if inspect.isawaitable(result := _has_run(hook(*arguments))):
-                wait(result)
+            result = hook(*arguments)
+            _has_run(wait(result) if inspect.isawaitable(result) else result)
         except BaseException:  # noqa: BLE001
             _log_hook_failure(hook)
 
@@ -136,6 +134,10 @@ async def awaited(result: Awaitable[object]) -> object:
     return await result
 
 
+async def _called(hook: Callable[[], object]) -> object:
+    return await result if inspect.isawaitable(result := hook()) else result
+
+
 async def _finish(hook: object, generator: _generators.AnyGenerator) -> None:
     try:
         if await _generators.advance(generator):
@@ -146,16 +148,14 @@ async def _finish(hook: object, generator: _generators.AnyGenerator) -> None:
 
 async def _shut_down(hook: Callable[[], object]) -> None:
     try:
-        if inspect.isawaitable(result := _has_run(hook())):
-            await result
+        _has_run(await _called(hook))
     except Exception:  # noqa: BLE001
         _log_hook_failure(hook)
 
 
-def _has_run(result: object) -> object:
+def _has_run(result: object) -> None:
     if _generators.of(result):
         raise TypeError("the hook is a generator, so its body has not run: only a startup hook can yield")
-    return result
 
 
 def _name(hook: object) -> object:

@@ -10,20 +10,20 @@ from typing import Any
 
 from django import db
 from django.apps import apps
+from django.core.checks import CheckMessage
 from django.core.exceptions import ImproperlyConfigured
-from django.utils.module_loading import autodiscover_modules, import_string
+from django.utils.module_loading import import_string
 
 from .. import App, Context, Failure, _engine
 from .._job import AnyJob
 from .._middleware import Middleware
-from . import _connections, _database, _execution, _options, _results
-from ._tasks import InvalidTask, TaskResultDoesNotExist, backends, framework, signals
+from . import _checks, _connections, _database, _discovery, _execution, _options, _results, _tasks
+from ._tasks import backends, framework
 
 _OPTIONS = ("app", "database", "keep_result", "queues")
 _DATABASE_ARGUMENTS = {"host", "database", "dbname", "service"}
 
-# Django creates a backend for each thread, so the tasks that have been defined are recorded here.
-_tasks: dict[str, Any] = {}
+# Django creates a backend for each thread, so the aliases and queues that tasks have named are recorded here.
 _queues: set[tuple[str, str]] = set()
 
 
@@ -45,15 +45,26 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         self._keep_result = self.options.get("keep_result")
         self.supports_get_result = bool(self._keep_result)
 
+    @property
+    def task_class(self) -> Any:
+        """The decorator `task` of each package gets its own class."""
+        return _tasks.creator_of(self).base.Task
+
+    def check(self, **kwargs: Any) -> list[CheckMessage]:
+        # With both packages, each has an instance of this backend.
+        is_repeat = _tasks.creator_of(self) is not _tasks.default
+        return [] if is_repeat else list(_checks.check(self.alias, self.database, self._configured_app))
+
     def validate_task(self, task: Any) -> None:
-        super().validate_task(task)
+        package = _tasks.package_of(task)
+        package.backends.BaseTaskBackend.validate_task(self, task)
         priorities = self._queue_options.get(task.queue_name, {}).get("priorities", [0])
         if task.priority not in priorities:
-            raise InvalidTask(
+            raise package.InvalidTask(
                 f"Queue {task.queue_name!r} has the priorities {priorities}, but not {task.priority}. "
                 f"Add it to OPTIONS['queues'][{task.queue_name!r}]['priorities'] in TASKS."
             )
-        _tasks.setdefault(task.module_path, task)
+        _discovery.add(task)
         _queues.add((self.alias, task.queue_name))
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
@@ -62,17 +73,18 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         record = {"args": args, "kwargs": kwargs, "status": "READY", "attempts": 0, "sent": sent}
         result = _results.build(task, self.alias, "", record)
         options = _options.for_call(task, result.args, result.kwargs)
-        options.update({"keep_result": self._keep_result, "headers": {_results.HEADER: sent}})
+        headers = app._hooks.headers() if (app := self._configured_app()) else {}
+        options.update({"keep_result": self._keep_result, "headers": {**headers, _results.HEADER: sent}})
         if task.run_after is not None:
             options.update({"visible_at": task.run_after.astimezone(), "delay": None})
         job = sender(task.queue_name, task.module_path).using(**options)
         msg_id = job.enqueue(db.connections[self.database], result.args, result.kwargs)
         _results.update(result, id=f"{task.queue_name}/{msg_id}", task=task)
         if msg_id.outcome != "skipped":
-            signals.task_enqueued.send(type(self), task_result=result)
+            _tasks.package_of(task).signals.task_enqueued.send(type(self), task_result=result)
         elif self.supports_get_result:
             # The ID belongs to the task that has the unique key.
-            with suppress(TaskResultDoesNotExist):
+            with suppress(_tasks.creator_of(self).TaskResultDoesNotExist):
                 return self.get_result(result.id)
         return result
 
@@ -80,20 +92,20 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         if not self.supports_get_result:
             raise NotImplementedError(f"the task backend {self.alias!r} stores no results: set OPTIONS['keep_result']")
         parts = re.fullmatch(r"([a-z0-9][a-z0-9_-]{0,46})/([0-9]{1,18})", str(result_id))
+        does_not_exist = _tasks.creator_of(self).TaskResultDoesNotExist
         if not parts or (self.queues and parts[1] not in self.queues):
-            raise TaskResultDoesNotExist(result_id)
+            raise does_not_exist(result_id)
         record = _results.read(self.database, parts[1], int(parts[2]))
-        autodiscover_modules("tasks")
-        if record is None or record.get("task") not in _tasks:
-            raise TaskResultDoesNotExist(result_id)
-        return _results.build(_tasks[record["task"]], self.alias, result_id, record)
+        if record is None or (task := _discovery.find(record.get("task"))) is None:
+            raise does_not_exist(result_id)
+        return _results.build(task, self.alias, result_id, record)
 
     def app(self, patterns: Iterable[str] = ()) -> App:
         """Returns an app with the tasks that have been imported, including each application's `tasks` module.
 
         It also has the jobs, middleware and hooks of the option `app`, and the tasks in the queues that match `patterns`.
         """
-        autodiscover_modules("tasks")
+        _discovery.import_applications()
         app = _with_django_connections(self._configured_app() or App(), self.database)
         names = self.queues or {queue for alias, queue in _queues if alias == self.alias}
         queues = sorted({*names, *self._queue_options})
@@ -102,9 +114,9 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         app.on_error(_connections.around_hook(self._report_failure))
         # Task.using can send a task to any queue.
         for queue in (*queues, *dict.fromkeys(patterns)):
-            for path, task in _tasks.items():
+            for path, task in _discovery.tasks.items():
                 is_home = (task.backend, task.queue_name) == (self.alias, queue)
-                define = app.job(queue=queue, kind=path, **(_options.for_schedule(task) if is_home else {}))
+                define = app.job(queue=queue, kind=path, **(_options.for_definition(task) if is_home else {}))
                 # Tests call this method often, and a signature is slow to build.
                 define(_execution.handler(self, task))._signature = sender("default", path)._signature
         return app
@@ -119,7 +131,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         return app
 
     def _report_failure(self, failure: Failure) -> None:
-        if task := _tasks.get(failure.context.kind):
+        if task := _discovery.tasks.get(failure.context.kind):
             _execution.report_failure(self, task, failure)
 
 

@@ -2,14 +2,14 @@
 
 import functools
 import inspect
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any, cast
 
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django import db
 
-from .. import Context, Failure
+from .. import Context, Failure, _generators
 from .._hooks import FailureHook
 from . import _database
 
@@ -45,6 +45,18 @@ cast(Any, close_old_connections)._vtq_for_coroutines = own_thread
 around_call = contextmanager(close_old_connections)
 
 
+@contextmanager
+def borrowed(alias: str) -> Iterator[None]:
+    """Closes a connection that the block has opened, so that a task without queries does not hold it while it runs."""
+    connection = db.connections[alias]
+    was_open = connection.connection is not None
+    try:
+        yield
+    finally:
+        if not was_open:
+            connection.close()
+
+
 def around_hook(hook: FailureHook) -> FailureHook:
     """Returns a hook whose connections are managed like a job's connections."""
 
@@ -65,13 +77,27 @@ def around_worker_hook(hook: Callable[[], object]) -> Callable[[], object]:
     """Returns a hook that can query the database. Django rejects synchronous queries on an event loop."""
 
     @functools.wraps(hook)
-    async def call() -> None:
+    async def call() -> object:
         async with _thread():
             # sync_to_async rejects a coroutine function, but not a function that returns a coroutine.
-            if inspect.isawaitable(result := await sync_to_async(lambda: hook())()):
-                await result
+            if generator := _generators.of(result := await sync_to_async(lambda: hook())()):
+                return _in_threads(generator)
+            return await result if inspect.isawaitable(result) else None
 
     return call
+
+
+async def _in_threads(generator: _generators.AnyGenerator) -> AsyncIterator[None]:
+    """Runs each part of a lifespan like a hook."""
+    while True:
+        async with _thread():
+            if isinstance(generator, Generator):
+                has_yielded = await sync_to_async(_generators.step)(generator)
+            else:
+                has_yielded = await _generators.advance(generator)
+        if not has_yielded:
+            return
+        yield
 
 
 @asynccontextmanager

@@ -16,7 +16,7 @@ from django.utils import timezone
 from .. import Context, Failure, PayloadError, PermanentError
 from . import _connections, _results
 from ._results import Record, update
-from ._tasks import base, normalize_json, signals
+from ._tasks import normalize_json, package_of
 
 # The result of each attempt in this process, until its outcome has been reported.
 _running: WeakKeyDictionary[Context, Any] = WeakKeyDictionary()
@@ -29,6 +29,8 @@ class _Backend(Protocol):
 
 
 def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
+    base, signals = package_of(task).base, package_of(task).signals
+
     def handle(ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
         result = _running[ctx] = _running_result(backend, task, ctx, args, kwargs)
         signals.task_started.send(type(backend), task_result=result)
@@ -52,6 +54,7 @@ def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
 def report_failure(backend: _Backend, task: Any, failure: Failure) -> None:
     """Sends `task_finished` with the recorded status, which is READY if the task will run again."""
     ctx, error = failure.context, failure.error
+    base, signals = package_of(task).base, package_of(task).signals
     if (result := _running.get(ctx)) is None:
         # The task ran in a process that has ended, or it never started.
         try:
@@ -77,7 +80,7 @@ def report_failure(backend: _Backend, task: Any, failure: Failure) -> None:
 
 def _send_finished(backend: _Backend, ctx: Context, result: Any) -> None:
     with _connections.around_call(ctx):
-        signals.task_finished.send(type(backend), task_result=result)
+        package_of(result.task).signals.task_finished.send(type(backend), task_result=result)
 
 
 def _running_result(backend: _Backend, task: Any, ctx: Context, args: list[Any], kwargs: dict[str, Any]) -> Any:
@@ -98,7 +101,7 @@ def _deliveries(backend: _Backend, ctx: Context) -> list[Record]:
     recorded: list[Record] = []
     if ctx.read_ct > 1 or ctx._frame.get("wants_result"):
         # The task can run without its history, for example if the role may not read it.
-        with suppress(db.Error):
+        with suppress(db.Error), _connections.borrowed(backend.database):
             recorded = _results.read_deliveries(backend.database, ctx.queue, ctx.msg_id)
     current = {"started_at": _results.now(), "worker": f"{socket.gethostname()}:{os.getpid()}"}
     current |= next((delivery for delivery in recorded if delivery["read_ct"] == ctx.read_ct), {})

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 from .. import Backoff, Schedule, SendOptions
 from .._annotations import parameters_of
 from .._options import Duration, reject_unknown, to_sql
-from ._tasks import base
+from ._tasks import is_task
 
 Function = TypeVar("Function")
 Key = str | Callable[..., str | None]
@@ -47,7 +47,7 @@ def options(**given: Unpack[TaskOptions]) -> Callable[[Function], Function]:
     to_sql({name: value for name, value in given.items() if name not in ("schedule", *_key_functions(given))})
 
     def decorate(target: Function) -> Function:
-        function: Any = cast(Any, target).func if isinstance(target, base.Task) else target
+        function: Any = cast(Any, target).func if is_task(target) else target
         for name, key in _key_functions(given).items():
             _check_key(name, key, function)
         function._vtq_options = {**getattr(function, "_vtq_options", {}), **given}
@@ -67,11 +67,11 @@ def for_call(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> SendO
     return cast(SendOptions, chosen)
 
 
-def for_schedule(task: Any) -> dict[str, Any]:
-    """Returns the arguments of `App.job` that add the task's schedule, if it has one."""
-    schedule = getattr(task.func, "_vtq_options", {}).get("schedule")
-    if schedule is None:
-        return {}
+def for_definition(task: Any) -> dict[str, Any]:
+    """Returns the arguments of `App.job` with the task's schedule, and with the options for a migration to check."""
+    given = getattr(task.func, "_vtq_options", {})
+    if (schedule := given.get("schedule")) is None:
+        return {name: value for name, value in given.items() if not callable(value)}
     schedule = Schedule(schedule) if isinstance(schedule, str) else schedule
     kwargs = dict(schedule.arguments)
     # Every run would fail if the arguments did not match.

@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from .. import _drivers, _json
 from .._headers import KIND_HEADER
-from ._tasks import base
+from ._tasks import package_of
 
 Record = dict[str, Any]
 
@@ -24,13 +24,18 @@ HEADER = "django_task"
 _ATTEMPTS = {"running", "failed", "panicked", "timed_out", "permanent", "undecodable", "abandoned", "late_failure"}
 _MESSAGE = "jsonb_to_record($1::text::jsonb) AS o (queue text, msg_id bigint)"
 
-# The deliveries that did not succeed, and then the running one.
+# The deliveries that did not succeed, and then the running one. The grant send-unique does not show the latter, or any
+# dead letter. vtq.explain is called only for a queued message, because it would look for any other among the dead letters.
 _DELIVERIES = """(
-    SELECT (e -> 'attempts') || CASE WHEN e ? 'holder' THEN jsonb_build_array(jsonb_build_object(
+    SELECT coalesce(jsonb_agg(jsonb_strip_nulls(to_jsonb(a)) ORDER BY a.read_ct), '[]')
+    FROM vtq.attempts(o.queue, o.msg_id) AS a
+) || coalesce(CASE WHEN has_table_privilege(to_regclass('vtq.' || quote_ident(o.queue || '_dlq')), 'SELECT') THEN (
+    SELECT jsonb_build_array(jsonb_build_object(
         'outcome', 'running', 'read_ct', e -> 'read_ct', 'started_at', e -> 'holder' -> 'since',
-        'worker', e -> 'holder' -> 'worker_id')) ELSE '[]' END
-    FROM vtq.explain(o.queue, o.msg_id) AS e
-)"""
+        'worker', e -> 'holder' -> 'worker_id'))
+    FROM vtq.find(o.queue, jsonb_build_object('msg_id', o.msg_id)) AS f, vtq.explain(o.queue, f.msg_id) AS e
+    WHERE o.msg_id > 0 AND e ? 'holder'
+) END, '[]')"""
 
 _RECORD = f"""
 SELECT coalesce(CASE WHEN to_regclass('vtq.' || quote_ident(o.queue)) IS NOT NULL THEN (
@@ -66,7 +71,7 @@ def read(database: str, queue: str, msg_id: int) -> Record | None:
 
 
 def read_deliveries(database: str, queue: str, msg_id: int) -> list[Record]:
-    return list(_fetch(database, f"SELECT {_DELIVERIES}::text FROM {_MESSAGE}", queue, msg_id))
+    return list(_fetch(database, f"SELECT ({_DELIVERIES})::text FROM {_MESSAGE}", queue, msg_id))
 
 
 def header(task: Any) -> Record:
@@ -80,7 +85,7 @@ def now() -> str:
 
 def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
     """Returns a `TaskResult`. The queue, priority and `run_after` of its task are those that the sender has chosen."""
-    sent = record.get("sent") or {}
+    base, sent = package_of(task).base, record.get("sent") or {}
     attempts = [delivery for delivery in record.get("deliveries", ()) if delivery["outcome"] in _ATTEMPTS]
     starts = [attempt.get("started_at") for attempt in attempts] or [None]
     # Django counts attempts by the length of this list. The count restarts when a dead letter is retried.
@@ -98,11 +103,11 @@ def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
         started_at=_time(record.get("started_at") or starts[0]),
         last_attempted_at=_time(record.get("last_attempted_at") or starts[-1]),
         finished_at=_time(record.get("finished_at")),
-        errors=[_error(attempt) for attempt in attempts if attempt["outcome"] != "running"],
+        errors=[_error(base, attempt) for attempt in attempts if attempt["outcome"] != "running"],
         worker_ids=record.get("worker_ids") or workers[len(workers) - record["attempts"] :],
     )
     if "failure" in record and not result.errors:
-        result.errors.append(_error({"error_message": record["failure"]}))
+        result.errors.append(_error(base, {"error_message": record["failure"]}))
     update(result, _return_value=record.get("return_value"))
     return result
 
@@ -131,7 +136,7 @@ def _as_sent(task: Any, backend: str, queue: str, sent: Record) -> Any:
     return copy
 
 
-def _error(attempt: Record) -> Any:
+def _error(base: Any, attempt: Record) -> Any:
     """The code of a recorded error is the path of its class. An attempt without a code has raised no exception."""
     path = "builtins.TimeoutError" if attempt.get("outcome") == "timed_out" else attempt.get("error_code")
     text = attempt.get("error_detail") or attempt.get("error_message") or "the worker stopped during the attempt"

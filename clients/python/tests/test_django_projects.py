@@ -1,0 +1,147 @@
+"""Small Django projects with the settings, roles and modules that real ones have."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from conftest import finish
+from django import VERSION
+
+PACKAGE = "django.tasks" if VERSION >= (6, 0) else "django_tasks"
+SETUP = """
+import django
+django.setup()
+from django.core.management import call_command
+from django.db import connection
+from vtq.django.testing import run_jobs
+"""
+
+
+@pytest.fixture
+def project(url, python, tmp_path, monkeypatch):
+    """Returns a function that writes a project with the application `shop`, and starts a script in it."""
+    shutil.copy(Path(__file__).parent / "django_site/settings.py", tmp_path / "common.py")
+    (tmp_path / "shop").mkdir()
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+
+    def start(script, settings="", **modules):
+        backend = 'VTQ = {"BACKEND": "vtq.django.Backend", "OPTIONS": {"keep_result": True}}\nTASKS = {"default": VTQ}'
+        (tmp_path / "settings.py").write_text(f"from common import *\n{backend}\n{settings}")
+        for name, source in {"__init__": "", **modules}.items():
+            (tmp_path / f"shop/{name}.py").write_text(f"from {PACKAGE} import task\n{source}" if source else "")
+        return python(url, "-c", SETUP + script, cwd=tmp_path)
+
+    return start
+
+
+@pytest.mark.parametrize(
+    ("settings", "code", "message"),
+    [
+        ('VTQ["OPTIONS"]["database"] = "jobs"', 1, "(vtq.E001)"),
+        ('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3"}}', 1, "(vtq.E002)"),
+        ('VTQ["OPTIONS"]["app"] = "shop.missing.app"', 1, "(vtq.E003)"),
+        ('INSTALLED_APPS = ["shop"]', 0, "(vtq.W001)"),
+        ('DATABASES["default"]["OPTIONS"]["port"] = 1', 0, "no issues"),
+    ],
+)
+def test_the_system_check_reports_unusable_settings(project, settings, code, message):
+    assert finish(project('call_command("check")', settings), code).count(message) == 1
+
+
+def test_a_task_of_another_backend_runs_when_it_is_sent_to_vtq(project):
+    settings = f'TASKS = {{"default": {{"BACKEND": "{PACKAGE}.backends.dummy.DummyBackend"}}, "vtq": VTQ}}'
+    tasks = "@task\ndef moved(): print('it has run')"
+    finish(project("from shop.tasks import moved; moved.using(backend='vtq').enqueue()", settings, tasks=tasks))
+
+    assert "it has run" in finish(project('call_command("vtq_worker", once=True, backend="vtq")', settings))
+
+
+def test_a_running_task_without_queries_holds_no_connection(project):
+    tasks = "from django.db import connection\n@task\ndef call(): print('connection:', connection.connection)"
+    script = 'from shop.tasks import call; call.enqueue(); call_command("vtq_worker", once=True)'
+
+    assert "connection: None" in finish(project(script, tasks=tasks))
+
+
+def test_refresh_needs_only_the_grant_for_results(project, db):
+    role = f"{db.info.dbname}_sender"
+    tasks = f"""
+from django.db import connection
+@task(takes_context=True)
+def look(context):
+    connection.cursor().execute("SET ROLE {role}")
+    return look.get_result(context.task_result.id).status
+"""
+    script = f"""
+from shop.tasks import look
+connection.cursor().execute("SET ROLE {role}")
+result = look.enqueue()
+result.refresh()
+call_command("vtq_worker", once=True)
+result.refresh()
+print(result.status, result.return_value)
+"""
+    db.execute(f"CREATE ROLE {role}; SELECT vtq.grant('default', '{role}', 'send_unique')")
+    try:
+        assert "SUCCESSFUL RUNNING" in finish(project(script, tasks=tasks))
+    finally:
+        db.execute(f"DROP OWNED BY {role}; DROP ROLE {role}")
+
+
+def test_the_hooks_of_the_app_apply_to_tasks(project):
+    jobs = """
+import vtq
+from django.db import connection
+app = vtq.App()
+app.on_enqueue(lambda: {"tenant": "acme"})
+
+@app.middleware
+def show(ctx):
+    print("event", ctx.headers["tenant"])
+    yield
+
+@app.on_startup
+def lifespan():
+    print("event open", connection.cursor().execute("SELECT 1") is not False)
+    yield
+    print("event close", connection.cursor().execute("SELECT 1") is not False)
+"""
+    script = 'from shop.tasks import work; work.enqueue(); call_command("vtq_worker", once=True)'
+
+    output = finish(
+        project(script, 'VTQ["OPTIONS"]["app"] = "shop.jobs.app"', jobs=jobs, tasks="@task\ndef work(): ...")
+    )
+
+    events = [line for line in output.splitlines() if line.startswith("event")]
+    assert events == ["event open True", "event acme", "event close True"]
+
+
+def test_options_that_no_send_can_use_fail_the_migration(project):
+    tasks = "from vtq.django import options\n@task\n@options(max_attempts=0, unique_key=lambda: 'k')\ndef work(): ..."
+
+    assert "max_attempts 0 is not allowed" in finish(project('call_command("migrate")', tasks=tasks), 1)
+
+
+def test_a_task_gets_the_classes_and_signals_of_its_own_package(project):
+    """On Django 6, these are two packages."""
+    tasks = "import django_tasks\n@task\ndef own(): ...\n@django_tasks.task\ndef backported(): ..."
+    script = f"""
+import pytest, django_tasks.exceptions, django_tasks.signals, {PACKAGE}.signals
+from shop.tasks import backported, own
+
+for task, package in (own, {PACKAGE}), (backported, django_tasks):
+    seen = []
+    def record(task_result, **_):
+        seen.append((type(task_result), task_result.status))
+    for name in "task_enqueued", "task_started", "task_finished":
+        getattr(package.signals, name).connect(record)
+    result = task.enqueue()
+    run_jobs()
+    assert seen == [(package.TaskResult, status) for status in ("READY", "RUNNING", "SUCCESSFUL")], seen
+    assert type(task.get_result(result.id)) is package.TaskResult
+    with pytest.raises(package.exceptions.TaskResultDoesNotExist):
+        task.get_result("default/999")
+    del record
+"""
+
+    finish(project(script, tasks=tasks))
