@@ -117,7 +117,9 @@ stage_python() {
     # This must follow cargo install, which moves the program out of the target directory.
     build_program
     cargo_test 'the Python package' 10m VTQ_PYTHON="$cache/python-3.13/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
-        cargo test --test languages python::
+        VTQ_PAYLOAD_SEEDS=1000 cargo test --test languages python::
+    step 'a Wagtail site' 10m env VTQ_PYTHON="$cache/python-3.13/bin/python" VTQ_CLIENTS="$cache/clients" \
+        clients/python/tests/wagtail/run "$(target_dir)/debug/vtq"
 }
 
 stage_chaos() {
