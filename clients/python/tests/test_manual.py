@@ -24,23 +24,34 @@ def test_the_guide_runs(url, db, python, tmp_path, plugin):
         with open(tmp_path / (name[1] if name else "shop.py"), "a") as file:
             file.write(block)
     uses = """
-import os, psycopg, shop, vtq.testing
+import accounts, os, psycopg, shop, vtq.testing
 with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
     shop.charge_later(conn, 1), shop.withdraw(conn, 1), shop.charge_all(conn, [2, 3]), shop.refund(conn, 2)
-    shop.write_receipt.enqueue(conn, 4), shop.welcome.enqueue(conn, "ann@example.com"), shop.retry_declined(conn)
+    shop.write_receipt.enqueue(conn, 4), accounts.welcome.enqueue(conn, "ann@example.com"), shop.retry_declined(conn)
+    shop.export_now(conn, "acme"), shop.subscribe(conn, "acme"), shop.unsubscribe(conn, "acme")
+    shop.pause_exports(conn), shop.resume_exports(conn)
 """
 
     finish(python(url, "-m", "vtq", "migrate", "shop", cwd=tmp_path))
+    finish(python(url, "-m", "vtq", "migrate", "accounts", cwd=tmp_path))
     assert "2 passed" in finish(python(url, "-m", "pytest", cwd=tmp_path))
     finish(python(url, "-c", uses, cwd=tmp_path))
+    assert "Welcome, ann" in finish(python(url, "-m", "vtq", "start", "accounts", "--once", cwd=tmp_path))
     worker = python(url, "-m", "vtq", "start", "shop", cwd=tmp_path)
     finish(python(url, "-c", f"{uses.split('shop.charge_later')[0]}assert shop.quote(conn, 100) == 119", cwd=tmp_path))
     wait_until(lambda: not rows(db, "SELECT FROM vtq.metrics_all() AS m, vtq.find(m.queue_name)"))
     worker.terminate()
 
     output = finish(worker)
-    assert output.count("charging ") == 2 and "Welcome, ann" in output and "purchase.refunded: 2" in output
+    assert output.count("charging ") == 2 and "exporting acme" in output and "purchase.refunded: 2" in output
+    assert "closing the clients" in output
     assert "all purchases are charged" in output and rows(db, "SELECT * FROM receipt") == [(4,)]
+
+
+def test_the_first_example_needs_no_other(url, python, tmp_path):
+    (tmp_path / "shop.py").write_text(blocks("docs/manual/python.md")[0])
+
+    finish(python(url, "-m", "vtq", "migrate", "shop", cwd=tmp_path))
 
 
 def test_the_page_about_steps_runs(url, db, python):
