@@ -21,7 +21,7 @@ def add(task: Any) -> None:
 
 
 def import_applications() -> None:
-    """Adds the tasks in each application's `tasks` module. `Task.using` can send those of any backend."""
+    """Adds the tasks in each application's `tasks` module. `Task.using` can send a task of any backend."""
     autodiscover_modules("tasks")
     for config in apps.get_app_configs():
         if module := sys.modules.get(f"{config.name}.tasks"):
