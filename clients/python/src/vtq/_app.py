@@ -1,25 +1,23 @@
 """An application: its jobs, queues, middleware and hooks."""
 
-import functools
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import inspect
+from collections.abc import Callable, Sequence
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
-from . import _database, _engine, _modules, _patterns
+from . import _options
 from ._context import Context
-from ._errors import AppError
-from ._hooks import FailureHook, Hooks
-from ._job import AnyJob, Arguments, DeclaredJob, Job, Result, Schedule
-from ._middleware import Middleware, MiddlewareFunction
-from ._options import SendOptions
-from ._send import to_json
+from ._hooks import FailureHook, HeadersHook
+from ._job import AnyJob, Arguments, DeclaredJob, Job, Result
+from ._middleware import MiddlewareFunction
+from ._options import Duration, SendOptions
+from ._registry import Registry
+from ._schedules import Schedule
 from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
+OnEnqueue = TypeVar("OnEnqueue", bound=HeadersHook)
 Hook = TypeVar("Hook", bound=Callable[[], object])
-
-adapters: list[Callable[["App"], "App"]] = []
-"""A framework's integration adds a function that selects the database, and may add jobs."""
 
 
 class _Unrelated:
@@ -53,7 +51,7 @@ class JobDecorator(Protocol):
     def __call__(self, function: Callable[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
 
 
-class App:
+class App(Registry):
     """A set of jobs.
 
     `migrate` and workers connect to `database_url`, which defaults to the variable `DATABASE_URL`. It is a URL or a
@@ -66,23 +64,6 @@ class App:
     `include` names the modules that define jobs, handlers and hooks. A package includes all its modules. Workers,
     `migrate` and the test helpers import them. Enqueueing does not.
     """
-
-    def __init__(
-        self,
-        database_url: str | _database.URL | None = None,
-        *,
-        connect_args: Mapping[str, Any] | None = None,
-        queues: Mapping[str, Mapping[str, Any]] | None = None,
-        include: str | Sequence[str] = (),
-    ) -> None:
-        self._database_url = database_url
-        self._connect_args = dict(connect_args or {})
-        _database.check(database_url, self._connect_args)
-        self._include = _modules.checked(include)
-        self._queue_options = dict(queues or {})
-        self._jobs: dict[tuple[str, str], AnyJob] = {}
-        self._middleware = Middleware()
-        self._hooks = Hooks()
 
     @overload
     def job(self, function: _TakesAnything[Arguments, Result], /) -> Job[Arguments, Arguments, Result]: ...
@@ -100,7 +81,7 @@ class App:
         self,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -112,7 +93,7 @@ class App:
         function: Callable[..., Any] | None = None,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -120,7 +101,8 @@ class App:
     ) -> Any:
         """Defines a job. `kind` defaults to the function's name, and `options` apply to each of its messages.
 
-        `queue` may be a pattern, such as `tenant_*`. `subscribe` has the patterns of the topics that the job receives.
+        `queue` may be a pattern, such as `tenant_*`, or a list. The first of a list is the default, and `Job.in_queue`
+        selects another. `subscribe` has the patterns of the topics that the job receives.
         """
         define = self._definer(Job, queue, kind, schedule, subscribe, options)
         return define if function is None else define(function)
@@ -133,7 +115,7 @@ class App:
         self,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -145,7 +127,7 @@ class App:
         stub: Callable[..., Any] | None = None,
         /,
         *,
-        queue: str = "default",
+        queue: str | Sequence[str] = "default",
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
@@ -167,10 +149,21 @@ class App:
         self._middleware.add(function)
         return function
 
+    def on_enqueue(self, function: OnEnqueue) -> OnEnqueue:
+        """Adds a function that returns headers for each job that is enqueued or prepared, such as the current tenant.
+
+        It is called without arguments in the caller's context, and may return `None`. The option `headers` overrides it.
+        """
+        if inspect.iscoroutinefunction(function):
+            raise TypeError(f"the on_enqueue hook {function!r} cannot be a coroutine function: define it with def")
+        self._hooks.on_enqueue.append(function)
+        return function
+
     def on_startup(self, function: Hook) -> Hook:
         """Adds a function that is called once in each process that runs handlers, before its first job.
 
         It runs on the handlers' event loop, and may be a coroutine function. If it raises, the worker does not start.
+        A generator function runs until its `yield`, and continues after the shutdown hooks.
         """
         self._hooks.on_startup.append(function)
         return function
@@ -199,10 +192,13 @@ class App:
         self._hooks.on_dead_letter.append(function)
         return function
 
-    def migrate(self) -> None:
-        """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions."""
-        app = self._adapted()
-        _engine.migrate(app._connection_string(), to_json(app._manifest()))
+    def migrate(self, *, timeout: Duration | None = None) -> None:
+        """Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions.
+
+        It fails once other sessions have blocked it for `timeout`, which defaults to 10 minutes. It logs what it waits
+        for, and the options, schedules and subscriptions of the app's queues that the app does not declare.
+        """
+        self._migrate(None if timeout is None else f"{round(_options.seconds('timeout', timeout) * 1000)}ms")
 
     def run(self, **options: Unpack[WorkerOptions]) -> Summary:
         """Runs a worker in this process until SIGTERM or SIGINT. Raises `EngineError` unless it stops cleanly."""
@@ -223,7 +219,7 @@ class App:
     def _definer(
         self,
         job_class: type[AnyJob],
-        queue: str,
+        queue: str | Sequence[str],
         kind: str | None,
         schedule: str | Schedule | None,
         subscribe: str | Sequence[str],
@@ -233,59 +229,18 @@ class App:
             if not callable(function):
                 raise TypeError(f"job takes a function or named options, such as kind={function!r}")
             name = function.__name__ if kind is None else kind
-            if (queue, name) in self._jobs:
-                raise ValueError(f"queue {queue!r} already has a job of the kind {name!r}: pass another kind")
+            queues = (
+                [queue] if isinstance(queue, str) or not isinstance(queue, Sequence) else list(dict.fromkeys(queue))
+            )
+            if not queues or not all(isinstance(one, str) for one in queues):
+                raise TypeError(f"the queue of job {name!r} must be a name, a pattern or a list of them, not {queue!r}")
+            if taken := next((one for one in queues if (one, name) in self._jobs), None):
+                raise ValueError(f"queue {taken!r} already has a job of the kind {name!r}: pass another kind")
             cron = Schedule(schedule) if isinstance(schedule, str) else schedule
             topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
-            self._jobs[queue, name] = job_class(self, function, queue, name, cron, topics, options)
-            return self._jobs[queue, name]
+            job = self._jobs[queues[0], name] = job_class(self, function, queues[0], name, cron, topics, options)
+            job._queues = queues
+            self._jobs |= {(other, name): job._also_in(other) for other in queues[1:]}
+            return job
 
         return define
-
-    def _adapted(self) -> "App":
-        """Returns the app to migrate or to run, with all its jobs."""
-        self._import_modules()
-        return functools.reduce(lambda app, adapt: adapt(app), adapters, self)
-
-    def _import_modules(self) -> None:
-        _modules.import_all(self._include)
-
-    def _connection_string(self) -> str | None:
-        return _database.connection_string(self._database_url, self._connect_args)
-
-    def _served_queues(self) -> list[str]:
-        """Returns the queues that have a job. There must be one."""
-        if not self._jobs:
-            raise AppError('the app has no jobs: name the modules that define them, as in App(include=["shop.jobs"])')
-        return list(dict.fromkeys(queue for queue, _ in self._jobs))
-
-    def _jobs_of(self, queue: str) -> list[AnyJob]:
-        """`queue` may be a pattern."""
-        return [job for job in self._jobs.values() if _patterns.overlap(job.queue, queue)]
-
-    def _check_handlers(self, queues: Iterable[str]) -> None:
-        for job in [job for queue in queues for job in self._jobs_of(queue)]:
-            job._handler()
-            job._check()
-
-    def _find(self, queue: str, kind: str) -> AnyJob | None:
-        """A job of the queue itself takes precedence. Patterns are tried in order of definition."""
-        return self._jobs.get((queue, kind)) or next(
-            (job for job in list(self._jobs.values()) if job.kind == kind and _patterns.matches(job.queue, queue)), None
-        )
-
-    def _manifest(self) -> dict[str, Any]:
-        kinds: dict[str, list[str]] = {queue: [] for queue in self._queue_options}
-        schedules: dict[str, dict[str, Any]] = {}
-        for job in self._jobs.values():
-            job._check()
-            kinds.setdefault(job.queue, []).append(job.kind)
-            if job._schedule:
-                schedule = job._manifest_schedule(job._schedule)
-                if schedules.setdefault(schedule["name"], schedule) is not schedule:
-                    raise ValueError(f"two schedules have the name {schedule['name']!r}: pass Schedule(name=...)")
-        queues = [{"name": name, "kinds": kinds[name], "options": self._queue_options.get(name)} for name in kinds]
-        manifest = {"protocol": _engine.PROTOCOL, "queues": queues, "schedules": list(schedules.values())}
-        if subscriptions := [job._manifest_subscription(topic) for job in self._jobs.values() for topic in job._topics]:
-            manifest["subscriptions"] = subscriptions
-        return manifest
