@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from conftest import finish
+from conftest import finish, rows, send, wait_until
 from django import VERSION
 
 PACKAGE = "django.tasks" if VERSION >= (6, 0) else "django_tasks"
@@ -145,3 +145,48 @@ for task, package in (own, {PACKAGE}), (backported, django_tasks):
 """
 
     finish(project(script, tasks=tasks))
+
+
+LAZY = {
+    "tasks": "@task\ndef first():\n    from .emails import second\n    second.enqueue()",
+    "emails": "@task\ndef second(): print('second has run')\ndef plain(): print('plain has run')",
+    "broken": "raise LookupError('a broken module')",
+    "__main__": "print('main has run')",
+}
+
+
+def test_the_worker_imports_a_task_by_its_path_and_calls_nothing_else(project, db):
+    finish(project("from shop.emails import second; second.enqueue()", **LAZY))
+    others = ["shop.emails.plain", "shop.broken.job", "shop.__main__.job", "shop.missing.job", "os.getpid", "typed"]
+    for kind in others:
+        send(db, kind, {"args": [], "kwargs": {}})
+
+    output = finish(project('call_command("vtq_worker", once=True)'))
+
+    assert output.count(" has run") == 1 and "second has run" in output and "a broken module" in output
+    assert "failed on attempt" not in output
+    queued = rows(db, "SELECT headers ->> 'vtq_kind', attempts FROM vtq.find('default') ORDER BY msg_id")
+    assert queued == [(kind, 0) for kind in others]
+
+
+def test_run_jobs_runs_a_task_that_another_has_imported(project):
+    assert "second has run" in finish(project("from shop.tasks import first; first.enqueue(); run_jobs()", **LAZY))
+
+
+def test_a_worker_whose_credentials_have_expired_exits(project, db):
+    role = f"{db.info.dbname}_rotated"
+    settings = f'DATABASES["default"]["OPTIONS"].update(user="{role}", password="first")'
+    sessions = f"FROM pg_stat_activity WHERE usename = '{role}'"
+    db.execute(f"CREATE ROLE {role} LOGIN SUPERUSER PASSWORD 'first'")
+    try:
+        script = "from django.core.management import execute_from_command_line as run; run(['', 'vtq_worker'])"
+        worker = project(script, settings, **LAZY)
+        send(db, "shop.tasks.first", {"args": [], "kwargs": {}})
+        wait_until(lambda: len(rows(db, "SELECT FROM vtq.default_archive")) == 2)
+
+        db.execute(f"ALTER ROLE {role} NOLOGIN")
+        db.execute(f"SELECT pg_terminate_backend(pid) {sessions}")
+
+        assert "rejects the credentials that it started with" in finish(worker, 2)
+    finally:
+        db.execute(f"REASSIGN OWNED BY {role} TO CURRENT_USER; DROP OWNED BY {role}; DROP ROLE {role}")

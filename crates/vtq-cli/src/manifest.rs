@@ -52,6 +52,10 @@ pub(crate) struct WorkerEntry {
     pub(crate) owns_process: bool,
     /// Whether the process holds a job until its pool has a free slot.
     pub(crate) holds_spares: bool,
+    /// Whether the process may find a handler for a kind that the manifest lacks.
+    pub(crate) finds_kinds: bool,
+    /// Whether a restart may give the worker other credentials.
+    pub(crate) renews_credentials: bool,
 }
 
 #[derive(Debug, Deserialize)]

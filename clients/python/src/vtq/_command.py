@@ -52,7 +52,7 @@ def start(app: App, options: WorkerOptions) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Buffered output would be lost when the process is killed.
         sys.stdout.reconfigure(line_buffering=True)
-    asyncio.run(_serve(app, Channel(connection), _worker.worker_manifest(manifest)))
+    asyncio.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest)))
 
 
 async def _serve(app: App, channel: Channel, manifest: str) -> None:

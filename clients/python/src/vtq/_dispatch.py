@@ -28,6 +28,7 @@ class Dispatcher:
 
     def __init__(self, app: Registry, channel: Channel) -> None:
         self._find = app._find
+        self._discover = app._discover
         self._middleware = app._middleware
         self._hooks = app._hooks
         self._channel = channel
@@ -96,15 +97,37 @@ class Dispatcher:
             self._marker[:] = (frame["id"] << 1).to_bytes(8, "little")
 
     def _start(self, frames: list[Frame]) -> None:
-        for_loop: list[tuple[AnyJob, Context]] = []
-        for_threads: list[tuple[AnyJob, Context]] = []
+        attempts: list[tuple[AnyJob, Context]] = []
         for frame in frames:
             job = self._find(frame["queue"], frame["kind"])
-            if job is None or not job._handlers:
+            ctx = Context(frame, self._channel.send, job._encode_result if job else json.dumps, self._requests)
+            self._attempts[frame["id"]] = ctx
+            if job and job._handlers:
+                attempts.append((job, ctx))
+            elif job is None and self._discover:
+                # An import can be slow, and this thread must keep reading.
+                self._threads.submit(partial(self._look_up, self._discover, ctx))
+            else:
                 self._reject(frame)
-                continue
-            ctx = self._attempts[frame["id"]] = Context(frame, self._channel.send, job._encode_result, self._requests)
-            (for_loop if self._middleware.needs_loop(job) else for_threads).append((job, ctx))
+        self._launch(attempts)
+
+    def _look_up(self, discover: Callable[[str], None], ctx: Context) -> Callable[[], None]:
+        try:
+            self._variables.copy().run(discover, ctx.kind)
+        except Exception:  # noqa: BLE001
+            _log.logger.exception(
+                "cannot define the job %s", ctx.kind, extra={"event": "import_failed", "kind": ctx.kind}
+            )
+        if (job := self._find(ctx.queue, ctx.kind)) is None:
+            return partial(self._reject, ctx._frame)
+        ctx._encode_result = job._encode_result
+        return partial(self._launch, [(job, ctx)])
+
+    def _launch(self, attempts: list[tuple[AnyJob, Context]]) -> None:
+        for_loop: list[tuple[AnyJob, Context]] = []
+        for_threads: list[tuple[AnyJob, Context]] = []
+        for attempt in attempts:
+            (for_loop if self._middleware.needs_loop(attempt[0]) else for_threads).append(attempt)
         if for_threads:
             self._channel.send_now("\n".join([_started(ctx._frame, "thread") for _, ctx in for_threads]))
             for job, ctx in for_threads:
@@ -114,6 +137,7 @@ class Dispatcher:
 
     def _reject(self, frame: Frame) -> None:
         """A replacement process may have loaded code that differs from the worker's manifest."""
+        self._attempts.pop(frame["id"], None)
         error = {"class": "UnknownKind", "message": f"this process has no handler for the kind {frame['kind']}"}
         self._channel.send(json.dumps({"type": "result", "id": frame["id"], "outcome": "retry", "error": error}))
 

@@ -55,7 +55,20 @@ class Run:
         self._limit = limit
         self._step_requests: list[str] = []
         self._step_lock = asyncio.Lock()
-        self._request = json.dumps({"queues": _select(app, queues), "skip_delays": bool(skip_delays)})
+        self._queues = queues if queues is None or isinstance(queues, str) else list(queues)
+        self._skip_delays = bool(skip_delays)
+        self._request = self._read_request()
+
+    def _read_request(self) -> str:
+        return json.dumps({"queues": _select(self._app, self._queues), "skip_delays": self._skip_delays})
+
+    def _add_imported_jobs(self) -> None:
+        """A job may have imported and enqueued a task that was unknown at the start."""
+        if self._app._discover:
+            count = len(self._app._jobs)
+            self._app._discover(None)
+            if len(self._app._jobs) > count:
+                self._request = self._read_request()
 
     async def all_jobs(self) -> Summary:
         counts: Counter[str] = Counter()
@@ -74,6 +87,7 @@ class Run:
                     outcome = await self._attempt(job, ctx)
                 counts[outcome["outcome"]] += 1
                 await self._report(job, ctx, outcome)
+            self._add_imported_jobs()
         return Summary(counts["done"], counts["retry"], counts["dead"], counts["released"])
 
     def ask(self, ctx: _steps.Delivery, request: str) -> Frame:

@@ -34,6 +34,9 @@ class Registry:
         self._jobs: dict[tuple[str, str], AnyJob] = {}
         self._middleware = Middleware()
         self._hooks = Hooks()
+        self._discover: Callable[[str | None], None] | None = None
+        """Defines the jobs that a framework has imported since, after it has tried to import the given kind."""
+        self._renews_credentials = False
 
     def _adapted(self) -> Self:
         """Returns the app to migrate or to run, with all its jobs."""

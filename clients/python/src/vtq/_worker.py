@@ -72,7 +72,7 @@ class Worker:
         is_main_thread = threading.current_thread() is threading.main_thread()
         owns_process = owns_process and is_main_thread
         self._engine = Engine(self._app._connection_string(), self._arguments)
-        self._engine.channel.send(worker_manifest(self._manifest, owns_process=owns_process))
+        self._engine.channel.send(worker_manifest(self._app, self._manifest, owns_process=owns_process))
         dispatcher = Dispatcher(self._app, self._engine.channel)
         result: Future[Summary] = Future()
         result.set_running_or_notify_cancel()
@@ -139,8 +139,10 @@ def log_failure(error: Exception) -> None:
     logger.error("the worker has stopped: %s", error, extra={"event": "failed"})
 
 
-def worker_manifest(manifest: dict[str, Any], *, owns_process: bool = False) -> str:
-    return to_json({**manifest, "worker": {"has_logger": has_output(), "owns_process": owns_process}})
+def worker_manifest(app: Registry, manifest: dict[str, Any], *, owns_process: bool = False) -> str:
+    worker = {"has_logger": has_output(), "owns_process": owns_process}
+    optional = {"finds_kinds": app._discover is not None, "renews_credentials": app._renews_credentials}
+    return to_json({**manifest, "worker": worker | {name: True for name, is_set in optional.items() if is_set}})
 
 
 def arguments(app: Registry, options: WorkerOptions) -> list[str]:

@@ -2,6 +2,7 @@
 
 mod events;
 mod init;
+mod login;
 mod otlp;
 mod remote;
 mod service;

@@ -4,7 +4,8 @@ import copy
 import functools
 import os
 import re
-from collections.abc import Iterable
+import threading
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -113,13 +114,31 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             app._queue_options[queue] = {**app._queue_options.get(queue, {}), **self._queue_options.get(queue, {})}
         app.on_error(_connections.around_hook(self._report_failure))
         # Task.using can send a task to any queue.
-        for queue in (*queues, *dict.fromkeys(patterns)):
-            for path, task in _discovery.tasks.items():
-                is_home = (task.backend, task.queue_name) == (self.alias, queue)
-                define = app.job(queue=queue, kind=path, **(_options.for_definition(task) if is_home else {}))
-                # Tests call this method often, and a signature is slow to build.
-                define(_execution.handler(self, task))._signature = sender("default", path)._signature
+        app._discover = self._definer(app, [*queues, *dict.fromkeys(patterns)])
+        app._discover(None)
         return app
+
+    def _definer(self, app: App, queues: list[str]) -> Callable[[str | None], None]:
+        """Returns a function that imports a task by its path, and defines a job for each task that lacks one."""
+        lock, defined = threading.Lock(), set[str]()
+
+        def discover(wanted: str | None) -> None:
+            if wanted is not None:
+                _find_in_worker(wanted)
+            with lock:
+                for path, task in _discovery.tasks.copy().items():
+                    if path not in defined:
+                        defined.add(path)
+                        self._define(app, task, queues)
+
+        return discover
+
+    def _define(self, app: App, task: Any, queues: list[str]) -> None:
+        for queue in queues:
+            is_home = (task.backend, task.queue_name) == (self.alias, queue)
+            define = app.job(queue=queue, kind=task.module_path, **(_options.for_definition(task) if is_home else {}))
+            # Tests build an app often, and a signature is slow to build.
+            define(_execution.handler(self, task))._signature = sender("default", task.module_path)._signature
 
     def _configured_app(self) -> App | None:
         if (path := self.options.get("app")) is None:
@@ -165,6 +184,14 @@ def adapt(app: App) -> App:
     return app if alias is None else _on_database(app, alias)
 
 
+def _find_in_worker(path: str) -> None:
+    try:
+        _discovery.find(path)
+    finally:
+        # The module may have run a query, outside of any job.
+        db.close_old_connections()
+
+
 def _main_alias(ours: list[Backend]) -> str | None:
     alias = ours[0].database if ours else db.DEFAULT_DB_ALIAS
     return alias if db.connections[alias].vendor == "postgresql" else None
@@ -173,6 +200,8 @@ def _main_alias(ours: list[Backend]) -> str | None:
 def _on_database(original: App, alias: str) -> App:
     app = copy.copy(original)
     app._database_url, app._connect_args = _database.connection_string(alias), {}
+    # A database backend can issue new credentials, but the engine asks only once.
+    app._renews_credentials = True
     return app
 
 

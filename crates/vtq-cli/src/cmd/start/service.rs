@@ -11,8 +11,8 @@ use vtq::signals::Signals;
 use vtq::worker::{Location, Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
 use vtq::{Vtq, Worker};
 
-use super::events;
 use super::otlp::Traces;
+use super::{events, login};
 use crate::args::Global;
 use crate::args::serve::PageArgs;
 use crate::args::start::{Format, StartArgs};
@@ -40,6 +40,7 @@ pub(super) struct Service<'a> {
     pub(super) vtq: Vtq,
     pub(super) groups: Groups,
     pub(super) shutdown: Shutdown,
+    renews_credentials: bool,
 }
 
 impl<'a> Service<'a> {
@@ -54,7 +55,9 @@ impl<'a> Service<'a> {
         }
         // Do not connect yet: the worker must start while the database is down, and then waits for it.
         let vtq = global.lazy_for_service()?;
-        Ok(Self { global, args, log, vtq, groups: Groups::default(), shutdown: Shutdown::default() })
+        let renews_credentials = manifest.is_some_and(|manifest| manifest.worker.renews_credentials);
+        let (groups, shutdown) = (Groups::default(), Shutdown::default());
+        Ok(Self { global, args, log, vtq, groups, shutdown, renews_credentials })
     }
 
     /// Begins the shutdown at the first signal, and returns at the second.
@@ -75,11 +78,14 @@ impl<'a> Service<'a> {
         prepare: impl Future<Output = anyhow::Result<()>>,
         abort: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<Option<Stopped>> {
-        let Self { global, args, log, vtq, groups, shutdown } = self;
+        let Self { global, args, log, vtq, groups, shutdown, renews_credentials } = self;
         let traces = Traces::start(log);
         let name = Arc::new(OnceLock::new());
         let worker = builder(vtq, args, log, &handlers, &name, remote.cloned())?.build()?;
         remote.iter().for_each(|remote| remote.set_health(worker.health()));
+        if *renews_credentials {
+            tokio::spawn(login::give_up_when_rejected(vtq.clone(), worker.health()));
+        }
         let page = match args.http {
             Some(address) => Some(serve(global, address, worker.health(), log).await?),
             None => None,

@@ -25,6 +25,8 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 pub(in crate::runner) struct Pool {
     remote: Remote,
     kinds: Vec<(QueuePattern, Vec<String>)>,
+    /// Whether a process is also asked to run the kinds that its manifest lacks.
+    finds_kinds: bool,
     defer: Duration,
     /// The number of jobs after which a process is replaced.
     max_jobs: Option<u64>,
@@ -54,7 +56,15 @@ impl Pool {
             state.last_pool += 1;
             Limit { pool: state.last_pool, slots: spec.slots }
         });
-        Ok(Self { remote: remote.clone(), kinds, defer: args.defer, max_jobs: args.max_jobs, limit })
+        let finds_kinds = manifest.worker.finds_kinds;
+        Ok(Self {
+            remote: remote.clone(),
+            kinds,
+            finds_kinds,
+            defer: args.defer,
+            max_jobs: args.max_jobs,
+            limit,
+        })
     }
 
     pub(in crate::runner) fn holds_spares(&self) -> bool {
@@ -75,10 +85,26 @@ impl Pool {
         let mut kinds: Vec<&String> = of_queue.flat_map(|(_, kinds)| kinds).collect();
         kinds.sort_unstable();
         kinds.dedup();
-        let kind = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
-            Ok(position) => kinds[position].clone(),
-            Err(outcome) => return self.unknown_kind(message, context, outcome).await,
+        let outcome = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
+            Ok(position) => return self.run_as(kinds[position].clone(), message, context).await,
+            Err(outcome) => outcome,
         };
+        let unknown = unknown_kind(&message, outcome);
+        match message.kind() {
+            Some(kind) if self.finds_kinds => {
+                let ended = self.run_as(kind, message, context).await;
+                let Outcome::Failed(failure) = &ended.outcome else { return ended };
+                if failure.error_class() == Some("UnknownKind") { unknown } else { ended }
+            }
+            kind => {
+                let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
+                self.remote.report_outcome(attempt, context, None).await;
+                unknown
+            }
+        }
+    }
+
+    async fn run_as(&self, kind: String, message: Message, context: &Context) -> RunResult {
         let timeout = message.timeout;
         let attempt = Arc::new(Attempt::new(message, kind, context));
         let mut has_seen_crash = false;
@@ -212,19 +238,17 @@ impl Pool {
         // A job can also signal its own process group.
         link.was_signalled(id) && shutdown.begins_soon(context).await
     }
+}
 
-    /// Returns the result for a message that has no handler. Only its first delivery logs a warning.
-    async fn unknown_kind(&self, message: Message, context: &Context, outcome: Outcome) -> RunResult {
-        let warning = match &outcome {
-            Outcome::Deferred { reason: Some(reason), .. } if message.lease.read_ct == 1 => {
-                Some(("unknown_kind", format!("deferred because {reason}")))
-            }
-            _ => None,
-        };
-        let kind = message.kind().unwrap_or_default();
-        self.remote.report_outcome(Arc::new(Attempt::new(message, kind, context)), context, None).await;
-        RunResult { warning, ..RunResult::other("unknown kind", outcome) }
-    }
+/// Returns the result for a message that has no handler. Only its first delivery logs a warning.
+fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
+    let warning = match &outcome {
+        Outcome::Deferred { reason: Some(reason), .. } if message.lease.read_ct == 1 => {
+            Some(("unknown_kind", format!("deferred because {reason}")))
+        }
+        _ => None,
+    };
+    RunResult { warning, ..RunResult::other("unknown kind", outcome) }
 }
 
 /// A job that a process has been sent.
