@@ -4,9 +4,9 @@ import { inspect } from 'node:util';
 
 import { type Connection, executorOf, query } from './connection.js';
 import { checkId } from './id.js';
-import { type Message, Prepared } from './job.js';
+import { encodeMessage, type Message } from './message.js';
 import { checkOptions } from './options.js';
-import { describe, type Encoded } from './send.js';
+import { describe } from './send.js';
 
 export interface BatchOptions {
   /** A label for people. It need not be unique. */
@@ -109,9 +109,4 @@ async function followUp(name: string, message: Message | undefined): Promise<str
   const other = options.find(([option, setting]) => setting !== false && !FOLLOW_UP_OPTIONS.includes(option));
   if (other) throw new TypeError(`job ${inspect(message.kind)} is a follow-up, which does not support the option ${other[0]}`);
   return describe(send);
-}
-
-export function encodeMessage(what: string, message: Message): Promise<Encoded> {
-  if (message instanceof Prepared) return message.encode();
-  throw new TypeError(`${what} must be the result of job.prepare(payload)`);
 }

@@ -1,8 +1,8 @@
 import { AsyncResource } from 'node:async_hooks';
 
 import { Announcer } from './announcer.js';
+import { Attempt } from './attempt.js';
 import type { Link } from './channel.js';
-import { Attempt } from './context.js';
 import { AttemptError, PayloadError, PermanentError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
 import type { Definition } from './job.js';

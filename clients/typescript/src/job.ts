@@ -8,6 +8,7 @@ import { type Duration, seconds } from './duration.js';
 import { Suspended } from './errors.js';
 import { checkId } from './id.js';
 import { stringify } from './json.js';
+import { type Message, Prepared } from './message.js';
 import {
   checkOptions,
   copyOf,
@@ -69,16 +70,6 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
-/** A job with its payload and options, for a batch or a parent job. `job.prepare` creates it. */
-export interface Message<Received = unknown> {
-  readonly kind: string;
-  readonly queue: string;
-  /** Distinguishes a message from a job. */
-  readonly payload: unknown;
-  /** Only carries the type of the job's result. */
-  readonly '~result'?: Received;
-}
-
 /** A kind of job, as defined by `App.job` or `declareJob`. */
 export interface Job<Payload = unknown, Result = unknown, Received = Json<Result>> {
   readonly kind: string;
@@ -124,24 +115,6 @@ const SCHEDULE_OPTIONS = ['cron', 'name', 'timezone', 'payload', 'missed', 'miss
 
 /** The arguments of a send as they were at the call, or the error in them. `texts` are the serialized payloads. */
 type Snapshot = (Encoded | { error: unknown }) & { texts: string[] };
-
-export class Prepared implements Message {
-  readonly kind: string;
-  readonly queue: string;
-  readonly payload: unknown;
-  readonly resultSchema: StandardSchemaV1 | undefined;
-  readonly encode: () => Promise<Encoded>;
-
-  constructor(job: Definition, payload: unknown, options: SendOptions | undefined, resultSchema: StandardSchemaV1 | undefined) {
-    this.kind = job.kind;
-    this.queue = job.queueName();
-    this.payload = payload;
-    this.resultSchema = resultSchema;
-    // The caller may change the payload after this call. An error is reported when the batch is created.
-    const encoding = job.snapshot([payload], options);
-    this.encode = () => job.encode(encoding);
-  }
-}
 
 type DefinitionOptions = JobOptions & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
 
@@ -212,7 +185,9 @@ export class Definition implements Job {
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
-    return new Prepared(this, payload, options, this.#options.resultSchema);
+    // The caller may change the payload after this call. An error in it is reported when the message is sent.
+    const snapshot = this.snapshot([payload], options);
+    return new Prepared({ ...this.#scope(), payload, resultSchema: this.#options.resultSchema, encode: () => this.encode(snapshot) });
   }
 
   async result(connection: Connection, msgId: string, options?: WaitOptions): Promise<unknown> {

@@ -4,7 +4,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import type { Connection } from './connection.js';
 import type { Duration } from './duration.js';
-import type { Message } from './job.js';
+import type { Message } from './message.js';
 import type { Json } from './payload.js';
 
 /** A step stores `undefined` as `null`. */

@@ -6,13 +6,12 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
-import { encodeMessage } from './batches.js';
 import { nextTurn } from './channel.js';
 import { type Connection, isConnection, sqlStatesOf } from './connection.js';
 import { type Duration, seconds } from './duration.js';
 import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspended } from './errors.js';
-import { type Message, Prepared } from './job.js';
 import { parse, UNSTORABLE } from './json.js';
+import { encodeMessage, type Message, Prepared } from './message.js';
 import { checkOptions } from './options.js';
 import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
