@@ -21,7 +21,7 @@ export class Prepared implements Message {
   readonly resultSchema: StandardSchemaV1 | undefined;
   readonly encode: () => Promise<Encoded>;
 
-  constructor({ kind, queue, payload, resultSchema, encode }: Prepared) {
+  constructor({ kind, queue, payload, resultSchema, encode }: Pick<Prepared, keyof Prepared>) {
     this.kind = kind;
     this.queue = queue;
     this.payload = payload;
