@@ -1,5 +1,6 @@
 // The context that a worker passes to a handler.
 
+import { bindIfInTransaction } from './binding.js';
 import { type Connection, query } from './connection.js';
 import type { BatchSummary, Context } from './context.js';
 import { LeaseLost } from './errors.js';
@@ -156,9 +157,12 @@ export class Attempt implements Context {
   #stepMethods(): StepMethods {
     this.#steps ??= new Steps({
       ask: (request) => this.#requests.ask(this.#frame.id, request),
-      saveIn: async (connection, name, value) => {
-        const [row] = (await query(connection, SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string }];
-        return row;
+      saverIn: (connection) => {
+        const run = bindIfInTransaction(connection);
+        return async (name, value) => {
+          const [row] = (await run(SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string }];
+          return row;
+        };
       },
       throwIfCancelled: () => this.#controller?.signal.throwIfAborted(),
     });

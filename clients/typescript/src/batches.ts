@@ -2,11 +2,13 @@
 
 import { inspect } from 'node:util';
 
-import { type Connection, executorOf, query } from './connection.js';
+import { whenReady } from './binding.js';
+import { type Connection, executorOf, query, type Values } from './connection.js';
+import { andThen, type Eventually } from './eventually.js';
 import { checkId } from './id.js';
-import { encodeMessage, type Message } from './message.js';
+import { checkPrepared, encodeAll, type Message } from './message.js';
 import { checkOptions } from './options.js';
-import { describe } from './send.js';
+import { describe, type Encoded } from './send.js';
 
 export interface BatchOptions {
   /** A label for people. It need not be unique. */
@@ -39,6 +41,7 @@ export interface BatchStatus {
   error: string | null;
 }
 
+const FOLLOW_UPS = ['onEnd', 'onSuccess'] as const;
 const FOLLOW_UP_OPTIONS = ['priority', 'maxAttempts', 'backoff', 'timeout'];
 
 const NEW_BATCH = 'vtq.batch_create($1::text, $2::text::jsonb, $3::text::jsonb)';
@@ -59,54 +62,56 @@ WHERE vtq.batch_seal(b.id + 0 * (SELECT count(*) FROM vtq.enqueue($4::text::json
 /** Atomically creates a batch, enqueues the results of `job.prepare` as its members, and seals it. Returns its ID. */
 export async function fanOut(connection: Connection, members: Iterable<Message>, options: BatchOptions = {}): Promise<string> {
   executorOf(connection);
-  const descriptions: string[] = [];
-  for (const member of members) {
-    const send = await encodeMessage('a member', member);
-    if (send.options.batchId !== undefined) {
-      throw new TypeError(`fanOut creates a new batch, so job ${inspect(member.kind)} cannot have the option batchId`);
-    }
-    descriptions.push(describe(send));
-  }
-  return value(connection, FAN_OUT, [...(await argumentsOf(options)), `[${descriptions.join()}]`]);
+  return whenReady(connection, encodeBatch(members, options), (run, batch) => {
+    const other = batch.members.find((member) => member.options.batchId !== undefined);
+    if (other) throw new TypeError(`fanOut creates a new batch, so job ${inspect(other.kind)} cannot have the option batchId`);
+    return valueOf(run(FAN_OUT, [...batch.values, `[${batch.members.map(describe).join()}]`]));
+  });
 }
 
 /** Creates an open batch, and returns its ID. Add members with the send option `batchId`, and then seal it. */
 export async function createBatch(connection: Connection, options: BatchOptions = {}): Promise<string> {
-  return value(connection, CREATE, await argumentsOf(options));
+  executorOf(connection);
+  return whenReady(connection, encodeBatch([], options), (run, { values }) => valueOf(run(CREATE, values)));
 }
 
 /** Allows a batch to end. Returns `false` if it was already sealed. */
 export async function sealBatch(connection: Connection, batchId: string): Promise<boolean> {
-  return (await value(connection, SEAL, [checkId('batchId', batchId)])) === 'true';
+  return (await valueOf(query(connection, SEAL, [checkId('batchId', batchId)]))) === 'true';
 }
 
 /** Cancels a batch, and returns the number of members that were removed. */
 export async function cancelBatch(connection: Connection, batchId: string): Promise<number> {
-  return Number(await value(connection, CANCEL, [checkId('batchId', batchId)]));
+  return Number(await valueOf(query(connection, CANCEL, [checkId('batchId', batchId)])));
 }
 
 /** Returns the state of a batch, with exact counts. */
 export async function batchStatus(connection: Connection, batchId: string): Promise<BatchStatus> {
-  const text = await value(connection, STATUS, [checkId('batchId', batchId)]);
+  const text = await valueOf(query(connection, STATUS, [checkId('batchId', batchId)]));
   return JSON.parse(text, (key, item: unknown) => (key.endsWith('At') && item ? new Date(item as string) : item)) as BatchStatus;
 }
 
-async function value(connection: Connection, sql: string, values: (string | null)[]): Promise<string> {
-  const [row] = (await query(connection, sql, values)) as [{ value: string }];
+async function valueOf(rows: Promise<unknown[]>): Promise<string> {
+  const [row] = (await rows) as [{ value: string }];
   return row.value;
 }
 
-async function argumentsOf(options: BatchOptions): Promise<(string | null)[]> {
-  const { name = null, onEnd, onSuccess } = checkOptions('a batch', options, ['name', 'onEnd', 'onSuccess']);
+/** Returns the arguments of `vtq.batch_create`, and the members. */
+function encodeBatch(members: Iterable<Message>, options: BatchOptions): Eventually<{ values: Values; members: Encoded[] }> {
+  const { name = null, ...given } = checkOptions('a batch', options, ['name', ...FOLLOW_UPS]);
   if (name !== null && typeof name !== 'string') throw new TypeError(`name is ${inspect(name)}: it must be a string`);
-  return [name, await followUp('onEnd', onEnd), await followUp('onSuccess', onSuccess)];
+  const followUps = FOLLOW_UPS.flatMap((event) => (given[event] === undefined ? [] : checkPrepared(event, given[event])));
+  const messages = [...followUps, ...Array.from(members, (member) => checkPrepared('a member', member))];
+  return andThen(encodeAll(messages), (encoded) => {
+    const descriptions = encoded.slice(0, followUps.length).map(describeFollowUp);
+    const values = FOLLOW_UPS.map((event) => (given[event] && descriptions.shift()) ?? null);
+    return { values: [name, ...values], members: encoded.slice(followUps.length) };
+  });
 }
 
-async function followUp(name: string, message: Message | undefined): Promise<string | null> {
-  if (message === undefined) return null;
-  const send = await encodeMessage(name, message);
+function describeFollowUp(send: Encoded): string {
   const options = Object.entries({ ...send.options, ...send.messages[0]?.keys });
   const other = options.find(([option, setting]) => setting !== false && !FOLLOW_UP_OPTIONS.includes(option));
-  if (other) throw new TypeError(`job ${inspect(message.kind)} is a follow-up, which does not support the option ${other[0]}`);
+  if (other) throw new TypeError(`job ${inspect(send.kind)} is a follow-up, which does not support the option ${other[0]}`);
   return describe(send);
 }

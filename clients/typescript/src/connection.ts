@@ -31,7 +31,7 @@ interface SequelizeTransaction {
 /** A client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM. */
 export type Connection = NodePostgres | PostgresJs | Drizzle | Kysely | Prisma | Knex | Sequelize | SequelizeTransaction;
 
-type Values = (string | null)[];
+export type Values = (string | null)[];
 type Executor = (sql: string, values: Values) => PromiseLike<unknown>;
 
 const MARKER = 'vtq-rows:';
@@ -43,11 +43,14 @@ const ADVICE: Record<string, string> = {
 /**
  * Runs a SELECT, whose parameters are text. Drivers and plugins rename columns, convert values and reshape results.
  * The rows therefore travel as one string, which is found by its prefix and which no plugin takes for JSON.
+ * The driver has the statement when this function returns.
  */
 export async function query<Row>(connection: Connection, sql: string, values: Values): Promise<Row[]> {
   let result: unknown;
   try {
-    result = await executorOf(connection)(`SELECT '${MARKER}' || coalesce(json_agg(r.*), '[]')::text AS vtq FROM (${sql}) AS r`, values);
+    const pending = executorOf(connection)(`SELECT '${MARKER}' || coalesce(json_agg(r.*), '[]')::text AS vtq FROM (${sql}) AS r`, values);
+    // Most libraries start a statement in `then`, which `await` would call too late to precede a ROLLBACK.
+    result = await new Promise((resolve, reject) => void pending.then(resolve, reject));
   } catch (error) {
     explainMissingSchema(error);
     throw error;
@@ -75,9 +78,14 @@ export function isConnection(value: unknown): boolean {
   return findExecutor(value) !== undefined;
 }
 
+/** Whether this is a pool of node-postgres, which never has a transaction. */
+export function isPgPool(connection: Connection): boolean {
+  return 'totalCount' in connection;
+}
+
 function findExecutor(connection: unknown): Executor | undefined {
   const db = Object(connection) as NodePostgres & PostgresJs & Drizzle & Kysely & Prisma & Knex;
-  if (hasMethod(db, '$queryRawUnsafe')) return (sql, values) => db.$queryRawUnsafe(sql, ...values);
+  if (hasMethod(db, '$queryRawUnsafe')) return onPrisma(db);
   if (hasMethod(db, 'unsafe')) return onPostgresJs(db);
   if (hasMethod(db, 'getQueryInterface')) return onSequelize(connection as Sequelize);
   if (hasMethod(db, 'afterCommit') && 'sequelize' in db) return onSequelize(db.sequelize as Sequelize, db);
@@ -93,6 +101,15 @@ function findExecutor(connection: unknown): Executor | undefined {
 
 export function hasMethod(object: object, name: string): boolean {
   return typeof Reflect.get(object, name) === 'function';
+}
+
+function onPrisma(db: Prisma): Executor {
+  return (sql, values) =>
+    db.$queryRawUnsafe(sql, ...values).then((rows: unknown) => {
+      // Prisma sends concurrent statements together. If one fails, it resolves the later ones without running them.
+      if (rows === undefined) throw new Error('Prisma has not run the statement, because its transaction has failed or ended');
+      return rows;
+    });
 }
 
 function onPostgresJs(db: PostgresJs): Executor {

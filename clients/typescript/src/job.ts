@@ -2,10 +2,13 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { whenReady } from './binding.js';
 import { type Connection, executorOf } from './connection.js';
 import type { Context } from './context.js';
 import { type Duration, seconds } from './duration.js';
 import { Suspended } from './errors.js';
+import { andThen, type Eventually, mapInOrder } from './eventually.js';
+import { ambientHeaders, mergeHeaders } from './headers.js';
 import { checkId } from './id.js';
 import { stringify } from './json.js';
 import { type Message, Prepared } from './message.js';
@@ -27,7 +30,6 @@ import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.
 import { type Progress, readProgress } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
-import { withTraceHeaders } from './tracing.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
@@ -181,13 +183,13 @@ export class Definition implements Job {
     if (typeof payloads === 'string' || !(Symbol.iterator in Object(payloads))) {
       throw new TypeError('enqueueBatch takes an array or another iterable of payloads: use enqueue for one payload');
     }
-    return send(connection, await this.encode(this.snapshot(payloads, options)));
+    return whenReady(connection, this.encode(this.snapshot(payloads, options), ambientHeaders()), send);
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
     // The caller may change the payload after this call. An error in it is reported when the message is sent.
     const snapshot = this.snapshot([payload], options);
-    return new Prepared({ ...this.#scope(), payload, resultSchema: this.#options.resultSchema, encode: () => this.encode(snapshot) });
+    return new Prepared({ ...this.#scope(), payload, resultSchema: this.#options.resultSchema, encode: (ambient) => this.encode(snapshot, ambient) });
   }
 
   async result(connection: Connection, msgId: string, options?: WaitOptions): Promise<unknown> {
@@ -271,12 +273,14 @@ export class Definition implements Job {
     }
   }
 
-  /** Validates the payloads of a snapshot, and adds the trace context. */
-  async encode(snapshot: Snapshot): Promise<Encoded> {
+  /** Validates the payloads of a snapshot, and adds the result of `ambientHeaders`. */
+  encode(snapshot: Snapshot, ambient: string): Eventually<Encoded> {
     // This comes first, because a key function can fail for a payload that the schema rejects.
-    for (const text of this.#schema ? snapshot.texts : []) await this.codec.decode(text);
-    if ('error' in snapshot) throw snapshot.error;
-    return { ...snapshot, headers: await withTraceHeaders(snapshot.headers), messages: [...snapshot.messages] };
+    const validated = mapInOrder(this.#schema ? snapshot.texts : [], (text) => this.codec.decode(text));
+    return andThen(validated, () => {
+      if ('error' in snapshot) throw snapshot.error;
+      return { ...snapshot, headers: mergeHeaders(ambient, snapshot.headers) };
+    });
   }
 
   /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */

@@ -2,6 +2,8 @@
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { type Eventually, mapInOrder } from './eventually.js';
+import { ambientHeaders } from './headers.js';
 import type { Encoded } from './send.js';
 
 /** A job with its payload and options, for a batch or a parent job. `job.prepare` creates it. */
@@ -19,7 +21,7 @@ export class Prepared implements Message {
   readonly queue: string;
   readonly payload: unknown;
   readonly resultSchema: StandardSchemaV1 | undefined;
-  readonly encode: () => Promise<Encoded>;
+  readonly encode: (ambient: string) => Eventually<Encoded>;
 
   constructor({ kind, queue, payload, resultSchema, encode }: Pick<Prepared, keyof Prepared>) {
     this.kind = kind;
@@ -30,7 +32,14 @@ export class Prepared implements Message {
   }
 }
 
-export function encodeMessage(what: string, message: Message): Promise<Encoded> {
-  if (message instanceof Prepared) return message.encode();
+/** Throws unless the value is a result of `job.prepare`. `what` names it in the error. */
+export function checkPrepared(what: string, message: Message): Prepared {
+  if (message instanceof Prepared) return message;
   throw new TypeError(`${what} must be the result of job.prepare(payload)`);
+}
+
+/** Validates messages, and adds the headers of the current call. */
+export function encodeAll(messages: readonly Prepared[]): Eventually<Encoded[]> {
+  const ambient = ambientHeaders();
+  return mapInOrder(messages, (message) => message.encode(ambient));
 }

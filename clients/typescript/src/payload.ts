@@ -1,6 +1,7 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import { PayloadError } from './errors.js';
+import { andThen, type Eventually } from './eventually.js';
 import { parse, stringify } from './json.js';
 
 /** Types that need no conversion. The compiler could not finish converting a recursive one. */
@@ -90,9 +91,9 @@ export class Codec {
   decode(text: string): unknown {
     if (!this.#schema) return parse(text, this.#rejectInexact);
     const standard = this.#schema['~standard'];
-    return andThen(standard.validate(parse(text)), (result) => {
+    return andThen(validate(standard, parse(text)), (result) => {
       if (!result.issues || text !== this.#missing) return this.#valueOf(result);
-      return andThen(standard.validate(undefined), (second) => this.#valueOf(second.issues ? result : second));
+      return andThen(validate(standard, undefined), (second) => this.#valueOf(second.issues ? result : second));
     });
   }
 
@@ -109,10 +110,10 @@ export class Codec {
   };
 }
 
-type Validation = StandardSchemaV1.Result<unknown>;
-
-function andThen(result: Validation | Promise<Validation>, next: (result: Validation) => unknown): unknown {
-  return 'then' in result ? Promise.resolve(result).then(next) : next(result);
+/** A schema may return a promise of another realm or library. */
+function validate(standard: StandardSchemaV1.Props, value: unknown): Eventually<StandardSchemaV1.Result<unknown>> {
+  const result = standard.validate(value);
+  return 'then' in result ? Promise.resolve(result) : result;
 }
 
 function describe({ path = [], message }: StandardSchemaV1.Issue): string {

@@ -1,6 +1,6 @@
 // Gives a test a transaction that is always rolled back.
 
-import { type Connection, executorOf, hasMethod, query } from './connection.js';
+import { type Connection, executorOf, hasMethod, isPgPool, query } from './connection.js';
 
 /** The type of a library's transaction. Most have the query methods of the database object. */
 export type TransactionOf<Db> = Db extends { getQueryInterface(): unknown; transaction(): Promise<infer Transaction> }
@@ -56,7 +56,7 @@ async function inTransaction(db: Connection, work: Work): Promise<unknown> {
   // A TypeORM query runner must know of the transaction, or its manager would commit.
   if ('manager' in db) return inTransaction(db.manager as Connection, work);
 
-  const pooled = 'totalCount' in db ? await (db as unknown as { connect(): Promise<Connection & { release(): void }> }).connect() : undefined;
+  const pooled = isPgPool(db) ? await (db as unknown as { connect(): Promise<Connection & { release(): void }> }).connect() : undefined;
   const execute = executorOf(pooled ?? db);
   try {
     const isNested = !pooled && (await isInTransaction(db));

@@ -1,6 +1,6 @@
 import { inspect } from 'node:util';
 
-import { type Connection, query } from './connection.js';
+import type { Query } from './binding.js';
 import { seconds } from './duration.js';
 import { KEY_OPTIONS, type SendOptions, toSql } from './options.js';
 
@@ -28,10 +28,10 @@ const SQL_KEYS = { uniqueKey: 'unique_key', groupKey: 'group_key', exclusiveKey:
 const ENQUEUE = 'SELECT e.msg_id::text AS "msgId", e.outcome FROM vtq.enqueue($1::text::jsonb, $2::text::jsonb) AS e ORDER BY e.place';
 
 /** Sends messages in one statement. */
-export async function send(connection: Connection, encoded: Encoded): Promise<Sent[]> {
+export async function send(run: Query, encoded: Encoded): Promise<Sent[]> {
   if (encoded.messages.length === 0) return [];
   const messages = encoded.messages.map((message) => `{${ownProperties(message)}}`);
-  return query<Sent>(connection, ENQUEUE, [`[${messages.join()}]`, `{${sharedProperties(encoded)}}`]);
+  return run<Sent>(ENQUEUE, [`[${messages.join()}]`, `{${sharedProperties(encoded)}}`]);
 }
 
 /** Returns the complete descriptions of messages for `vtq.enqueue`, separated by commas. */

@@ -11,7 +11,7 @@ import { type Connection, isConnection, sqlStatesOf } from './connection.js';
 import { type Duration, seconds } from './duration.js';
 import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspended } from './errors.js';
 import { parse, UNSTORABLE } from './json.js';
-import { encodeMessage, type Message, Prepared } from './message.js';
+import { checkPrepared, encodeAll, type Message, Prepared } from './message.js';
 import { checkOptions } from './options.js';
 import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
@@ -19,11 +19,14 @@ import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from '
 import { describe } from './send.js';
 import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
 
+/** Calls `vtq.step_save`. */
+type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string }>;
+
 /** How the steps of a delivery reach the database. */
 export interface Store {
   ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error'>>;
-  /** Calls `vtq.step_save`. */
-  saveIn(connection: Connection, name: string, value: string): Promise<{ outcome: string; stored: string }>;
+  /** Binds the save to the connection's current transaction. */
+  saverIn(connection: Connection): Save;
   throwIfCancelled(): void;
 }
 
@@ -90,19 +93,20 @@ export class Steps {
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
     this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const text = await this.#track(this.#checkpoint(name, run, codec, connection));
+    const save = connection && !this.#known.has(name) ? this.#store.saverIn(connection) : undefined;
+    const text = await this.#track(this.#checkpoint(name, run, codec, save));
     return permanently(() => codec.decode(text));
   }
 
   /** Returns the JSON text of a checkpoint, after saving it if there is none. */
-  async #checkpoint(name: string, run: () => unknown, codec: Codec, connection: Connection | undefined): Promise<string> {
+  async #checkpoint(name: string, run: () => unknown, codec: Codec, save: Save | undefined): Promise<string> {
     await this.#load();
     const stored = this.#stored(name, 'checkpoint');
     if (stored) return stored.value;
     try {
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
       const value = await permanently(() => codec.serialize(returned ?? null));
-      if (connection) return await this.#saveIn(connection, name, value);
+      if (save) return await this.#saveIn(save, name, value);
       await this.#ask({ type: 'save', name, value });
       return this.#known.get(name)?.value ?? value;
     } catch (error) {
@@ -112,8 +116,8 @@ export class Steps {
     }
   }
 
-  async #saveIn(connection: Connection, name: string, value: string): Promise<string> {
-    const { outcome, stored } = await this.#store.saveIn(connection, name, value).catch((error: unknown) => {
+  async #saveIn(save: Save, name: string, value: string): Promise<string> {
+    const { outcome, stored } = await save(name, value).catch((error: unknown) => {
       if (!sqlStatesOf(error).some((state) => /^(22|54)/.test(state))) throw error;
       // Drizzle's own message has the parameters instead of the reason.
       const { cause, message } = error as Error & { cause?: Partial<Error> };
@@ -149,9 +153,8 @@ export class Steps {
   async #sendChildren(name: string, messages: Message[]): Promise<void> {
     await this.#load();
     if (this.#stored(name, 'children')) return;
-    const children: string[] = [];
-    for (const message of messages) children.push(describe(await permanently(() => encodeMessage('a child', message))));
-    await this.#ask({ type: 'start', name, children: `[${children.join()}]` });
+    const children = await permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
+    await this.#ask({ type: 'start', name, children: `[${children.map(describe).join()}]` });
   }
 
   async #call(name: string, calls: Iterable<Message>, options: StepWaitOptions): Promise<unknown> {

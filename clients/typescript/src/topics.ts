@@ -1,9 +1,9 @@
 import { inspect } from 'node:util';
 
 import { type Connection, executorOf, query } from './connection.js';
+import { ambientHeaders, mergeHeaders } from './headers.js';
 import { stringify } from './json.js';
 import { checkOptions, type SendOptions, toSql } from './options.js';
-import { withTraceHeaders } from './tracing.js';
 
 /** These options apply to every copy. */
 export interface PublishOptions extends Pick<SendOptions, 'headers' | 'delay' | 'visibleAt' | 'expiresAt'> {
@@ -39,7 +39,7 @@ export async function publish(
   const rows = await query<{ queue: string; id: string }>(connection, PUBLISH, [
     JSON.stringify({ topic, ...toSql(rest) }),
     stringify(payload, `the payload for topic ${JSON.stringify(topic)}`, true),
-    await withTraceHeaders(stringify({ ...headers }, 'the header', true)),
+    mergeHeaders(ambientHeaders(), stringify({ ...headers }, 'the header', true)),
   ]);
   return Array.from(rows, ({ queue, id }) => ({ queue, msgId: id }));
 }

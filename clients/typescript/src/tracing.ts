@@ -21,13 +21,21 @@ async function importApi(): Promise<Tracing> {
   }
 }
 
-/** Adds the active trace to the JSON text of headers. PostgreSQL keeps the last of two equal keys, which is the caller's. */
-export async function withTraceHeaders(headers: string): Promise<string> {
-  const tracing = await loadTracing();
-  const trace = {};
-  tracing?.propagation.inject(tracing.context.active(), trace);
-  const text = JSON.stringify(trace);
-  return `{${[text, headers].map((object) => object.slice(1, -1)).filter(Boolean).join()}}`;
+/** What an application has registered. All copies and all 1.x releases of the API share it. */
+interface Registered {
+  context?: OpenTelemetry.ContextManager;
+  propagation?: OpenTelemetry.TextMapPropagator;
+}
+
+const REGISTERED = Symbol.for('opentelemetry.js.api.1');
+const SETTER = { set: (headers: Record<string, string>, name: string, value: string) => void (headers[name] = value) };
+
+/** Returns the headers of the active trace. It does not import the API, because a send must not wait. */
+export function traceHeaders(): Record<string, string> {
+  const { context, propagation } = (Reflect.get(globalThis, REGISTERED) ?? {}) as Registered;
+  const headers = {};
+  if (context) propagation?.inject(context.active(), headers, SETTER);
+  return headers;
 }
 
 /** Calls `run` in the trace of the job's sender. */
