@@ -1,6 +1,9 @@
 // JSON that never changes a value silently.
 
+import { types } from 'node:util';
+
 import { PayloadError } from './errors.js';
+import { hasHiddenState } from './hidden-state.js';
 
 // PostgreSQL rejects NUL in JSON, so no accepted string can be mistaken for a marked bigint.
 const MARKED_BIGINT = /"\\u0000(-?\d+)"/g;
@@ -10,17 +13,28 @@ const MAYBE_INEXACT = new RegExp('[\\d.]'.repeat(16));
 
 /** Like `JSON.stringify`, but rejects values that JSON or PostgreSQL would lose. A bigint is written as a number. */
 export function stringify(value: unknown, what: string, allowsBigint: boolean): string {
+  return write(value, what, { allowsBigint, omitsFunctions: false });
+}
+
+/** Like `stringify`, for the value of work that has finished. It omits the functions inside, which the result of a query has. */
+export function stringifyReturned(value: unknown, what: string, allowsBigint: boolean): string {
+  return write(value, what, { allowsBigint, omitsFunctions: true });
+}
+
+function write(value: unknown, what: string, { allowsBigint, omitsFunctions }: Record<'allowsBigint' | 'omitsFunctions', boolean>): string {
   let bigints = 0;
-  const text = JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
+    // `converted` is the result of `toJSON`, if the value has that method.
+    const item = converted instanceof Number || converted instanceof String || converted instanceof Boolean ? converted.valueOf() : converted;
+    if (omitsFunctions && typeof item === 'function' && item !== value) return undefined;
     let problem = UNSTORABLE.test(key) ? 'has a key that PostgreSQL cannot store' : problemOf(item, allowsBigint);
-    // `item` is the result of `toJSON`, if the value has that method.
-    if (item === null && this[key] !== null) problem = `is an invalid ${classOf(this[key])}, which JSON would replace with null`;
-    if (item === undefined && (this[key] !== undefined || Array.isArray(this))) problem = 'is undefined, which JSON cannot represent there';
+    if (item === null && this[key] !== null && isInvalidTime(this[key])) problem = `is an invalid ${classOf(this[key])}, which JSON would replace with null`;
     if (problem) throw new PayloadError(`${what}${key && ` at ${JSON.stringify(key)}`} ${problem}`);
     if (typeof item !== 'bigint') return item;
     bigints++;
     return `\0${item}`;
-  });
+  }) as string | undefined;
+  if (text === undefined) throw new PayloadError(`${what} is undefined, which JSON cannot represent`);
   return bigints > 0 ? text.replace(MARKED_BIGINT, '$1') : text;
 }
 
@@ -38,26 +52,15 @@ function problemOf(item: unknown, allowsBigint: boolean): string | undefined {
     case 'symbol':
       return `is a ${typeof item}, which JSON cannot represent`;
     case 'object':
-      return item === null || isPlainData(item) ? undefined : `is an instance of ${classOf(item)}, which JSON cannot represent: send a plain object, or define toJSON`;
+      return item === null || !hasHiddenState(item) ? undefined : `is an instance of ${classOf(item)}, which JSON cannot represent: send a plain object, or define toJSON`;
   }
   return undefined;
 }
 
-/**
- * Accepts arrays, plain objects, and instances of classes that only have public fields. Built-in types, and classes with
- * methods or accessors, can have state that JSON does not see.
- */
-function isPlainData(item: object): boolean {
-  if (Array.isArray(item)) return true;
-  // The last prototype is `Object.prototype`, which may belong to another realm, as in Jest.
-  for (let prototype = parentOf(item); prototype && parentOf(prototype); prototype = parentOf(prototype)) {
-    if (Reflect.ownKeys(prototype).some((key) => key !== 'constructor')) return false;
-  }
-  return true;
-}
-
-function parentOf(object: object): object | null {
-  return Object.getPrototypeOf(object) as object | null;
+/** The `toJSON` of an invalid `Date` returns null, as do those of Luxon, Moment and Day.js. */
+function isInvalidTime(value: unknown): boolean {
+  const { isValid } = value as { isValid?: unknown };
+  return types.isDate(value) || (typeof isValid === 'function' ? isValid.call(value) : isValid) === false;
 }
 
 function classOf(value: unknown): string {

@@ -2,7 +2,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import { PayloadError } from './errors.js';
 import { andThen, type Eventually } from './eventually.js';
-import { parse, stringify } from './json.js';
+import { parse, stringify, stringifyReturned } from './json.js';
 
 /** Types that need no conversion. The compiler could not finish converting a recursive one. */
 type Plain = string | number | boolean | null | undefined | readonly Plain[] | { readonly [key: string]: Plain };
@@ -32,23 +32,26 @@ export type SurvivesJson<Payload> = Unless<
   { 'the payload arrives as JSON, so a Date is a string: use JSON types, or give the job a schema': never }
 >;
 
-/** Like `Json`, but also removes the values that a send rejects. The depth is limited for recursive types. */
+/** Built-in types whose content JSON does not see. */
+type Opaque = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | PromiseLike<unknown> | RegExp | ArrayBufferLike | ArrayBufferView;
+
+/** Like `Json`, but also removes the values that a send rejects. It ignores methods. The depth is limited for recursive types. */
 type Arrived<Value, Depth extends unknown[] = []> = Depth['length'] extends 8
   ? Value
   : Value extends { toJSON(): infer Converted }
     ? unknown extends Converted
       ? Value
       : Converted
-    : Value extends bigint | symbol | ((...args: never[]) => unknown)
+    : Value extends bigint | symbol | Opaque
       ? null
-      : Value extends Plain
+      : Value extends Plain | ((...args: never[]) => unknown)
         ? Value
         : Value extends object
           ? { [Key in keyof Value]: Arrived<Value[Key], [...Depth, unknown]> }
           : Value;
 
 export function encodeResult(kind: string, result: unknown): string {
-  return stringify(result, `the result of job ${JSON.stringify(kind)}`, false);
+  return stringifyReturned(result, `the result of job ${JSON.stringify(kind)}`, false);
 }
 
 export function decodeResult(kind: string, text: string | null): unknown {
@@ -76,8 +79,8 @@ export class Codec {
     this.#schema = schema;
   }
 
-  serialize(payload: unknown = {}): string {
-    return stringify(payload, this.#what, this.#schema !== undefined);
+  serialize(payload: unknown = {}, write = stringify): string {
+    return write(payload, this.#what, this.#schema !== undefined);
   }
 
   /** Also decodes the result, so that the sender gets the error that would dead-letter the job. */

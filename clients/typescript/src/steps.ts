@@ -10,7 +10,7 @@ import { nextTurn } from './channel.js';
 import { type Connection, isConnection, sqlStatesOf } from './connection.js';
 import { type Duration, seconds } from './duration.js';
 import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspended } from './errors.js';
-import { parse, UNSTORABLE } from './json.js';
+import { parse, stringifyReturned, UNSTORABLE } from './json.js';
 import { checkPrepared, encodeAll, type Message, Prepared } from './message.js';
 import { checkOptions } from './options.js';
 import { causesOf } from './outcome.js';
@@ -105,7 +105,7 @@ export class Steps {
     if (stored) return stored.value;
     try {
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
-      const value = await permanently(() => codec.serialize(returned ?? null));
+      const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
       if (save) return await this.#saveIn(save, name, value);
       await this.#ask({ type: 'save', name, value });
       return this.#known.get(name)?.value ?? value;

@@ -26,6 +26,15 @@ class Account {
     return this.#balance;
   }
 }
+class Wallet extends Account {
+  currency = 'EUR';
+}
+class Secret {
+  #text = 'a';
+  reveal() {
+    return this.#text;
+  }
+}
 const OPAQUE = [
   new Error('no'),
   new URLSearchParams('a=1'),
@@ -38,7 +47,13 @@ const OPAQUE = [
   Promise.resolve(),
   new WeakMap(),
   new Account(),
-  [undefined],
+  new Wallet(),
+  new Secret(),
+  new (class Declined extends Error {
+    code = 402;
+  })(),
+  Object.create({ inherited: 1 }),
+  new Number(NaN),
 ];
 
 test('objects whose state JSON cannot see are rejected', async () => {

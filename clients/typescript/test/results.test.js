@@ -39,6 +39,26 @@ test('a return value is encoded only on request', async () => {
   await assert.rejects(job.result(pool, wanted.msgId, wait), { state: 'dead', message: /the result of job "job" is an instance of Map/ });
 });
 
+test('a finished job keeps a result that has methods, functions or undefined elements', async () => {
+  class Invoice {
+    cents = 5;
+    format() {}
+  }
+  const handlers = [
+    () => Promise.all([Promise.resolve(), Promise.resolve()]),
+    () => new Invoice(),
+    () => ({ cents: 5, format() {} }),
+    () => pool.query('SELECT 1 AS n'),
+    (ctx) => ctx.step('query', () => pool.query('SELECT 1 AS n')),
+  ];
+  const { job, work } = await setUp('odd', (index, ctx) => handlers[index](ctx));
+  const sent = await job.enqueueBatch(pool, handlers.keys());
+  await work();
+
+  const results = await Promise.all(sent.map(({ msgId }) => job.result(pool, msgId, wait)));
+  assert.deepEqual(results.map((result) => result.rows ?? result), [[null, null], { cents: 5 }, { cents: 5 }, [{ n: 1 }], [{ n: 1 }]]);
+});
+
 test('complete stores a result', async () => {
   const { job, work } = await setUp('completed', (_, { complete }) => complete(pool, { id: 7 }).then(() => 'too late'));
   const { msgId } = await job.enqueue(pool);

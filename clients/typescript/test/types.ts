@@ -95,6 +95,14 @@ app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }) =>
 app.job('date', ({ at }: { at: Date }) => at.getTime());
 // @ts-expect-error: The handler would receive strings.
 app.job('dates', { queue: 'q' }, (payload: { at?: Date[] }, ctx) => ctx.attempt);
+declare class Invoice {
+  cents: number;
+  lines: Invoice[];
+  format(): string;
+}
+app.job('entity', (invoice: Invoice) => invoice.cents);
+// @ts-expect-error: JSON has no Set.
+app.job('set', (payload: { ids: Set<number> }) => payload.ids.size);
 // @ts-expect-error: JSON has no Map.
 app.job('map', (payload: Map<string, number>) => payload.size);
 // @ts-expect-error: A bigint needs a schema.
