@@ -157,8 +157,8 @@ export class Attempt implements Context {
   #stepMethods(): StepMethods {
     this.#steps ??= new Steps({
       ask: (request) => this.#requests.ask(this.#frame.id, request),
-      saverIn: (connection) => {
-        const run = bindIfInTransaction(connection);
+      saverIn: async (connection) => {
+        const run = await bindIfInTransaction(connection);
         return async (name, value) => {
           const [row] = (await run(SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string }];
           return row;

@@ -26,26 +26,20 @@ export function whenReady<Value, Result>(
   send: (run: Query, value: Value) => Promise<Result>,
 ): Promise<Result> {
   if (!(value instanceof Promise)) return send(directly(connection), value);
-  const run = bind(connection, outsideTransactions);
-  return value.then((ready: Value) => send(run, ready));
+  return Promise.all([bind(connection, outsideTransactions), value]).then(([run, ready]) => send(run, ready));
 }
 
 /** For a step, whose function may begin the transaction. If none is open now, the statement runs in any. */
-export function bindIfInTransaction(connection: Connection): Query {
+export function bindIfInTransaction(connection: Connection): Promise<Query> {
   return bind(connection, directly);
 }
 
-function bind(connection: Connection, otherwise: (connection: Connection, token: string) => Query): Query {
+async function bind(connection: Connection, otherwise: (connection: Connection, token: string) => Query): Promise<Query> {
   if (isPgPool(connection)) return directly(connection);
   const token = randomUUID();
   // A local setting outlives its statement only in a transaction.
-  const marking = Promise.all([query(connection, ADD_TOKEN, [token]), query<{ found: boolean }>(connection, HAS_TOKEN, [token])]);
-  // The call may end without a statement.
-  marking.catch(() => undefined);
-  return async (sql, values) => {
-    const [, [row]] = await marking;
-    return (row?.found ? guarded(connection, token, '> 0', HAS_ENDED) : otherwise(connection, token))(sql, values);
-  };
+  const [, [row]] = await Promise.all([query(connection, ADD_TOKEN, [token]), query<{ found: boolean }>(connection, HAS_TOKEN, [token])]);
+  return row?.found ? guarded(connection, token, '> 0', HAS_ENDED) : otherwise(connection, token);
 }
 
 function directly(connection: Connection): Query {

@@ -26,7 +26,7 @@ type Save = (name: string, value: string) => Promise<{ outcome: string; stored: 
 export interface Store {
   ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error'>>;
   /** Binds the save to the connection's current transaction. */
-  saverIn(connection: Connection): Save;
+  saverIn(connection: Connection): Promise<Save>;
   throwIfCancelled(): void;
 }
 
@@ -93,17 +93,19 @@ export class Steps {
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
     this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const save = connection && !this.#known.has(name) ? this.#store.saverIn(connection) : undefined;
-    const text = await this.#track(this.#checkpoint(name, run, codec, save));
+    const text = await this.#track(this.#checkpoint(name, run, codec, connection));
     return permanently(() => codec.decode(text));
   }
 
   /** Returns the JSON text of a checkpoint, after saving it if there is none. */
-  async #checkpoint(name: string, run: () => unknown, codec: Codec, save: Save | undefined): Promise<string> {
+  async #checkpoint(name: string, run: () => unknown, codec: Codec, connection: Connection | undefined): Promise<string> {
+    const binding = connection && !this.#known.has(name) ? quiet(this.#store.saverIn(connection)) : undefined;
     await this.#load();
     const stored = this.#stored(name, 'checkpoint');
     if (stored) return stored.value;
     try {
+      // node-postgres warns if the function's statements queue up behind those of the binding.
+      const save = binding && (await binding);
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
       const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
       if (save) return await this.#saveIn(save, name, value);
@@ -234,7 +236,7 @@ export class Steps {
 }
 
 /** A handler can begin several steps, and then await one at a time. The others' errors must not crash the process. */
-function quiet(step: Promise<unknown>): Promise<unknown> {
+function quiet<Value>(step: Promise<Value>): Promise<Value> {
   step.catch(() => undefined);
   return step;
 }

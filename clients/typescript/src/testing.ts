@@ -63,7 +63,7 @@ export async function run<Payload>(
 function stepsWithoutDatabase(): StepMethods {
   const { step } = new Steps({
     ask: () => Promise.resolve({}),
-    saverIn: () => (_name, stored) => Promise.resolve({ outcome: 'saved', stored }),
+    saverIn: () => Promise.resolve((_name, stored) => Promise.resolve({ outcome: 'saved', stored })),
     throwIfCancelled: () => undefined,
   }).methods;
   const sleep: StepMethods['sleep'] = (_name, duration) => Promise.resolve().then(() => void seconds('duration', duration));
