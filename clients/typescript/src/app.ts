@@ -1,12 +1,12 @@
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import type { DeclaredJob } from './declaration.js';
-import { migrate } from './engine.js';
+import { migrate, type MigrateOptions } from './engine.js';
 import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
-import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type ScheduleFor } from './job.js';
+import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type Owner, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
 import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
 import type { SurvivesJson } from './payload.js';
@@ -68,7 +68,7 @@ export class App {
   job(kind: string, second: JobOptions | Handler<unknown>, third?: Handler<unknown>): Job {
     if (typeof second === 'function' && third) throw new TypeError(`job ${inspect(kind)} takes its handler last`);
     const [options, handler] = typeof second === 'function' ? [{}, second] : [second, third];
-    return this.#add(new Definition(kind, options, checkHandler(kind, handler), this.#middleware));
+    return this.#add(new Definition(kind, options, checkHandler(kind, handler), this.#owner()));
   }
 
   /** Attaches the handler of a declared job. The returned job also works with the test helper `run`. */
@@ -80,7 +80,11 @@ export class App {
     const job: unknown = declared;
     if (!(job instanceof Definition)) throw new TypeError('the first argument of app.handle must be a job that declareJob has returned');
     const checked = checkOptions('app.handle', options, ['onDeadLetter']) as JobOptions;
-    return this.#add(job.withHandler(checkHandler(job.kind, handler), checked, this.#middleware)) as Job<Payload, Result, Received>;
+    return this.#add(job.withHandler(checkHandler(job.kind, handler), checked, this.#owner())) as Job<Payload, Result, Received>;
+  }
+
+  #owner(): Owner {
+    return { middleware: this.#middleware, logger: this.#hooks.logger };
   }
 
   #add(job: Definition): Job {
@@ -97,8 +101,9 @@ export class App {
   }
 
   /** Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions. */
-  async migrate(): Promise<void> {
-    await migrate(databaseOf(this.#options.database ?? this.#options.databaseUrl), stringify(await this.#manifest(), 'the option', true));
+  async migrate(options: MigrateOptions = {}): Promise<void> {
+    const { database, manifest } = await this[APPLICATION]();
+    await migrate(database, stringify(manifest, 'the option', true), checkOptions('migrate', options, ['timeout']));
   }
 
   /** Runs a worker in this process until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
@@ -142,5 +147,6 @@ export class App {
 
 function checkHandler(kind: string, handler: unknown): Handler<unknown> {
   if (typeof handler !== 'function') throw new TypeError(`job ${inspect(kind)} needs a handler function as its last argument`);
+  if (types.isGeneratorFunction(handler)) throw new TypeError(`the handler of job ${inspect(kind)} is a generator, whose body would never run: use an async function`);
   return handler as Handler<unknown>;
 }

@@ -11,23 +11,29 @@ import { resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pathToFileURL } from 'node:url';
+import { inspect } from 'node:util';
 
-import { describeExit, startProgram } from './engine.js';
+import { type Duration, seconds } from './duration.js';
+import { describeExit, type MigrateOptions, startProgram } from './engine.js';
 import { EngineError } from './errors.js';
 import { type Description, type Part, TAKE_PART } from './handler-process.js';
 import { SIGNALS } from './signals.js';
 import { APPLICATION, type Application, type WorkerOptions } from './worker.js';
 
-const USAGE = `Usage: vtq-postgres migrate FILE[:EXPORT]
+const USAGE = `Usage: vtq-postgres migrate FILE[:EXPORT] [--timeout DURATION]
        vtq-postgres start FILE[:EXPORT] [OPTIONS]
 
-FILE is a module that exports an App. EXPORT defaults to app, and then to the default export.
+FILE is a module that exports an App, a promise of one, or a function that returns either.
+EXPORT defaults to app, and then to the default export.
 
 Commands:
   migrate  Install the schema, and the app's queues, schedules and subscriptions
   start    Run a worker, which replaces a handler process when a job is stuck or crashes it
 
-Options:
+Options of migrate:
+  --timeout DURATION  Fail when other sessions have blocked the migration for this long (default: 10m)
+
+Options of start:
   --queues QUEUES    Such as "orders: 20; emails" (default: all with a job)
   --concurrency N    Concurrent jobs in each queue (default: 10)
   --processes N      Handler processes, which share the concurrency (default: 1)
@@ -37,10 +43,12 @@ Options:
 
 Other options are passed to \`vtq start\`.`;
 
+const INVALID = `the arguments are not valid\n\n${USAGE}`;
+
 class UsageError extends Error {}
 
 interface LoadedApp {
-  migrate(): Promise<void>;
+  migrate(options: MigrateOptions): Promise<void>;
   [APPLICATION]?(): Promise<Application>;
   [TAKE_PART](part: Part): Promise<void>;
 }
@@ -48,10 +56,11 @@ interface LoadedApp {
 async function main([command, path, ...flags]: string[]): Promise<void> {
   if ([command, path, ...flags].some((word) => word === '--help' || word === '-h')) {
     console.log(USAGE);
-  } else if (path === undefined || path.startsWith('-') || !(command === 'start' || (command === 'migrate' && flags.length === 0))) {
-    throw new UsageError(`the arguments are not valid\n\n${USAGE}`);
+  } else if (path === undefined || path.startsWith('-') || !(command === 'start' || command === 'migrate')) {
+    throw new UsageError(INVALID);
   } else if (command === 'migrate') {
-    await (await load(path, { needsJobs: false })).migrate();
+    const options = migrateOptionsOf(flags);
+    await (await load(path, { needsJobs: false })).migrate(options);
     // The module may have opened a pool.
     process.exit(0);
   } else {
@@ -93,6 +102,17 @@ async function launch(): Promise<number> {
   return exit.code ?? 0;
 }
 
+function migrateOptionsOf(words: string[]): MigrateOptions {
+  if (words.length === 0) return {};
+  const timeout = /^--timeout[= ](\S+)$/.exec(words.join(' '))?.[1];
+  if (timeout === undefined) throw new UsageError(INVALID);
+  try {
+    return { timeout: seconds('--timeout', /^[\d.]+$/.test(timeout) ? Number(timeout) : (timeout as Duration)) };
+  } catch (error) {
+    throw new UsageError((error as Error).message);
+  }
+}
+
 function optionsOf(words: string[]): WorkerOptions {
   const flags: string[] = [];
   const values = { '--queues': [] as string[], '--concurrency': [] as string[] };
@@ -112,15 +132,26 @@ async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp>
   if (!existsSync(file)) throw new UsageError(`the file ${file} does not exist`);
   const module = (await import(pathToFileURL(resolve(file)).href)) as Record<string, Record<string, unknown> | undefined>;
   // The exports of a CommonJS module can also be properties of its default export.
-  const candidates = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
-  const app = candidates.find((candidate) => TAKE_PART in Object(candidate));
-  if (!app) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
-  const application = await (app as LoadedApp)[APPLICATION]?.();
+  const candidates: unknown[] = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
+  const exported = candidates.find(isApp) ?? candidates.find(isDeferred);
+  if (!exported) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
+  const app: unknown = await (typeof exported === 'function' ? exported() : exported);
+  if (!isApp(app)) throw new UsageError(`the export ${name ?? 'app'} of ${file} has produced ${inspect(app, { depth: 0 })}: it must produce an App`);
+  const application = await app[APPLICATION]?.();
   // An app can configure the queues of a worker in another language.
   if (application?.jobs.size === 0 && (needsJobs || application.manifest.queues.length === 0)) {
     throw new UsageError(`the App in ${file} has no job: that file must import every module that calls app.job or app.handle`);
   }
-  return app as LoadedApp;
+  return app;
+}
+
+function isApp(value: unknown): value is LoadedApp {
+  return TAKE_PART in Object(value);
+}
+
+/** An Express application is also a function named `app`, but it has parameters. */
+function isDeferred(value: unknown): value is Promise<unknown> | (() => unknown) {
+  return value instanceof Promise || (typeof value === 'function' && value.length === 0);
 }
 
 main(process.argv.slice(2)).catch((error: unknown) => {

@@ -4,6 +4,7 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { shareValue } from './copies.js';
 import { Definition, type Handler, type Job, type JobOptions, type ScheduleFor } from './job.js';
 import type { Json, SurvivesJson } from './payload.js';
 
@@ -21,7 +22,7 @@ type Input<Schema extends StandardSchemaV1> = StandardSchemaV1.InferInput<Schema
 type Output<Schema extends StandardSchemaV1> = StandardSchemaV1.InferOutput<Schema>;
 
 /** The declarations in this process, by queue and kind. A worker checks that it has their handlers. */
-export const declarations = new Map<string, Definition>();
+export const declarations = shareValue('declarations', new Map<string, Definition>());
 
 /** Declares a job with schemas. `job.result` validates the stored result with `resultSchema`, and returns its output. */
 export function declareJob<Schema extends StandardSchemaV1, ResultSchema extends StandardSchemaV1>(
@@ -42,7 +43,7 @@ export function declareJob(kind: string, options: object = {}): Job {
   if (typeof options !== 'object' || 'onDeadLetter' in options) {
     throw new TypeError(`the declaration of job ${inspect(kind)} takes only options: pass its handler and onDeadLetter to app.handle`);
   }
-  const job = new Definition(kind, options, undefined, []);
+  const job = new Definition(kind, options, undefined, { middleware: [] });
   declarations.set(JSON.stringify([job.queue, kind]), job);
   return job;
 }

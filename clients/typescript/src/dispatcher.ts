@@ -130,7 +130,9 @@ export class Dispatcher {
       const job = this.#find(frame);
       // A replacement process may have loaded code that differs from the worker's manifest.
       if (!job) throw new Error(`this process has no handler for the kind ${frame.kind}`);
-      const decoded = job.codec.decode(frame.payload);
+      const decoded = job.codec.decode(frame.payload, (keys) => {
+        this.reporter.droppedKeys(ctx, keys);
+      });
       const payload: unknown = decoded instanceof Promise ? await decoded : decoded;
       isDecoded = true;
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));

@@ -15,3 +15,8 @@ export function seconds(name: string, duration: Duration): number {
   }
   return result;
 }
+
+/** Returns the value for a flag of the `vtq` program. */
+export function milliseconds(name: string, duration: Duration): string {
+  return `${Math.ceil(seconds(name, duration) * 1000)}ms`;
+}

@@ -4,14 +4,21 @@ import { type ChildProcess, spawn, type SpawnOptions, type StdioOptions } from '
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 
+import { type Duration, milliseconds } from './duration.js';
 import { EngineError } from './errors.js';
 import { binary, explainFailedStart } from './program.js';
 import type { Certificates, Database } from './settings.js';
 
 const DATABASE_VARIABLES = ['DATABASE_URL', 'VTQ_SHARD_URLS', 'PGHOST', 'PGHOSTADDR', 'PGPORT', 'PGDATABASE', 'PGSERVICE'];
 const URL_FLAG = /^--(database-url|shard-urls)/;
+
+export interface MigrateOptions {
+  /** The migration fails when other sessions have blocked it for this long. The default is 10 minutes. */
+  timeout?: Duration;
+}
 
 export interface Exit {
   code: number | null;
@@ -72,11 +79,25 @@ export function describeExit({ code, signal }: Exit): string {
   return signal ? `vtq was killed by ${signal}` : `vtq exited with code ${String(code)}`;
 }
 
-export async function migrate(database: Database, manifest: string): Promise<void> {
-  const { child, exit } = startEngine(database, ['migrate', '--manifest', '-'], ['pipe', 'ignore', 'pipe']);
+export async function migrate(database: Database, manifest: string, { timeout }: MigrateOptions): Promise<void> {
+  const flags = timeout === undefined ? [] : [`--timeout=${milliseconds('timeout', timeout)}`];
+  const { child, exit } = startEngine(database, ['migrate', '--manifest', '-', ...flags], ['pipe', 'ignore', 'pipe']);
   // If the program exits without reading its input, the exit status reports why.
   child.stdin?.on('error', () => undefined).end(manifest);
-  const [status, errors] = await Promise.all([exit, child.stderr ? text(child.stderr) : '']);
+  const [status, errors] = await Promise.all([exit, child.stderr ? relayProgress(child.stderr) : '']);
   if (status.code !== 0) throw new EngineError(`could not migrate: ${errors.trim() || describeExit(status)}`);
-  process.stderr.write(errors);
+}
+
+/** Prints the lines before the program's error as they arrive. Returns the error, or else all lines. */
+async function relayProgress(input: Readable): Promise<string> {
+  let [progress, error] = ['', ''];
+  for await (const line of createInterface({ input })) {
+    if (error || line.startsWith('error:')) {
+      error += `${line}\n`;
+    } else {
+      progress += `${line}\n`;
+      process.stderr.write(`${line}\n`);
+    }
+  }
+  return error || progress;
 }

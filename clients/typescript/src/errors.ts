@@ -1,3 +1,4 @@
+import { shareClass } from './copies.js';
 import { type Duration, seconds } from './duration.js';
 
 /** The outcome that a handler requests with an error. */
@@ -10,7 +11,7 @@ const TAG = /^vtq:(permanent|retry|defer)(?::([\d.e+-]+))?$/;
 const TAG_IN_STACK = /^[\w$]+ \[([^\]\n]+)\]/;
 
 /**
- * `instanceof` fails for a second copy of this package, and for an error from another thread or process. So the request
+ * `instanceof` fails for an older copy of this package, and for an error from another thread or process. So the request
  * is a property, which JSON preserves, and is in the stack's first line, which `structuredClone` preserves.
  */
 function tag(error: Error, { outcome, seconds }: Request): void {
@@ -115,7 +116,7 @@ export class PayloadError extends Error {
 /** A job has no result. */
 export class ResultError extends Error {
   override name = 'ResultError';
-  /** The state from `vtq.results`, such as `dead`, `cancelled` or `unknown`. */
+  /** The state from `vtq.results`, such as `dead`, `cancelled` or `unknown`. It is `other_kind` if the ID is that of another kind of job. */
   readonly state: string;
 
   constructor(message: string, state: string) {
@@ -133,3 +134,6 @@ export class LeaseLost extends Error {
 export class EngineError extends Error {
   override name = 'EngineError';
 }
+
+const CLASSES = { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter, StepTimeout, Suspended, WaitError };
+for (const [name, shared] of Object.entries(CLASSES)) shareClass(name, shared);

@@ -41,10 +41,10 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
   }
   const integrations = await loadIntegrations();
   // The engine sends no job before it has the manifest.
-  await startUp(app.hooks);
+  const hooks = await startUp(app.hooks);
   const socket = new Socket({ fd });
   const channel = new Channel(socket);
-  const dispatcher = new Dispatcher(app.jobs, app.hooks, integrations, channel);
+  const dispatcher = new Dispatcher(app.jobs, hooks, integrations, channel);
   // The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
   onStopRequest(() => {
     channel.sendNow('{"type":"stop"}');

@@ -1,21 +1,20 @@
 // Reports the worker's events to the application: to its logger, to Sentry and to its hooks.
 
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 
 import type { Context } from './context.js';
+import { type Logger, warnOnce } from './logger.js';
 import { reportOf } from './outcome.js';
 import type { LogFrame, RecordedOutcome } from './protocol.js';
 import { captureFailure, type Sentry } from './sentry.js';
 
-type LogMethod = (fields: Record<string, unknown>, message: string) => unknown;
-
-/** A logger with the methods of pino. */
-export type Logger = Record<LogFrame['level'], LogMethod>;
-
 type ProcessHooks = (() => unknown) | readonly (() => unknown)[];
 
 export interface Hooks {
-  /** Awaited in each process that runs handlers, before its first job. An error stops the worker. */
+  /**
+   * Awaited in each process that runs handlers, before its first job. An error stops the worker.
+   * A generator runs until its first `yield`, and continues after the `onShutdown` hooks.
+   */
   onStartup?: ProcessHooks;
   /** Awaited in each process that runs handlers, after its last job. Several hooks run in reverse order. */
   onShutdown?: ProcessHooks;
@@ -59,8 +58,30 @@ export function hooksOf(options: Hooks): Hooks {
   return Object.fromEntries(Object.entries(options).filter(([name]) => HOOK_OPTIONS.includes(name)));
 }
 
-export async function startUp(hooks: Hooks): Promise<void> {
-  for (const hook of listOf(hooks.onStartup)) await hook();
+/** Runs the startup hooks. Returns the hooks with which to shut down, which include the rest of each generator. */
+export async function startUp(hooks: Hooks): Promise<Hooks> {
+  const rests: (() => unknown)[] = [];
+  try {
+    for (const hook of listOf(hooks.onStartup)) {
+      const returned = await hook();
+      if (!isGenerator(returned)) continue;
+      await returned.next();
+      rests.push(() => finish(returned));
+    }
+  } catch (error) {
+    await new Reporter({ ...hooks, onShutdown: rests }, undefined).shutDown();
+    throw error;
+  }
+  return { ...hooks, onShutdown: [...rests, ...listOf(hooks.onShutdown)] };
+}
+
+function isGenerator(value: unknown): value is Generator | AsyncGenerator {
+  return types.isGeneratorObject(value);
+}
+
+/** Runs a generator to its end, and ignores any other value. */
+async function finish(returned: unknown): Promise<void> {
+  if (isGenerator(returned)) while (!(await returned.next()).done);
 }
 
 function listOf(hooks: ProcessHooks = []): (() => unknown)[] {
@@ -83,6 +104,13 @@ export class Reporter {
     } catch (thrown) {
       console.error(`vtq: the logger failed: ${describe(thrown)}`);
     }
+  }
+
+  droppedKeys({ queue, kind }: Context, keys: string[]): void {
+    const text =
+      `job ${kind} (${queue}) runs without these keys of its payload, which its schema removes: ${keys.join(', ').slice(0, 500)}. ` +
+      'Deploy workers before the code that sends a new key (repeats are not logged)';
+    warnOnce(this.#hooks.logger, { event: 'unknown_arguments', queue, kind, keys }, text);
   }
 
   async ready(): Promise<void> {
@@ -120,7 +148,7 @@ export class Reporter {
 
   async #call(name: string, hook: () => unknown): Promise<void> {
     try {
-      await hook();
+      await finish(await hook());
     } catch (err) {
       if (this.#hooks.logger) this.log({ level: 'error', event: 'hook_failed', text: `${name} failed`, fields: { err } });
       else console.error(`vtq: ${name} failed: ${describe(err)}`);

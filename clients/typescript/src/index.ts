@@ -1,8 +1,10 @@
 export { App, type AppOptions } from './app.js';
 export type { BatchSummary, Context } from './context.js';
+export type { MigrateOptions } from './engine.js';
 export { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepTimeout, Suspended } from './errors.js';
-export type { Hooks, Logger } from './hooks.js';
+export type { Hooks } from './hooks.js';
 export type { Handler, JobOptions, Middleware } from './job.js';
+export type { Logger } from './logger.js';
 export type { QueueOptions } from './options.js';
 export type { RecordedOutcome } from './protocol.js';
 export * from './sender.js';

@@ -5,12 +5,14 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { whenReady } from './binding.js';
 import { type Connection, executorOf } from './connection.js';
 import type { Context } from './context.js';
+import { shareClass } from './copies.js';
 import { type Duration, seconds } from './duration.js';
 import { Suspended } from './errors.js';
 import { andThen, type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders, mergeHeaders } from './headers.js';
 import { checkId } from './id.js';
 import { stringify } from './json.js';
+import type { Logger } from './logger.js';
 import { type Message, Prepared } from './message.js';
 import {
   checkOptions,
@@ -34,7 +36,10 @@ import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
 
-/** Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true. */
+/**
+ * Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true.
+ * A return value other than `undefined` replaces the job's result.
+ */
 export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
 /** The send options are defaults for each of the job's messages. */
@@ -118,6 +123,12 @@ const SCHEDULE_OPTIONS = ['cron', 'name', 'timezone', 'payload', 'missed', 'miss
 /** The arguments of a send as they were at the call, or the error in them. `texts` are the serialized payloads. */
 type Snapshot = (Encoded | { error: unknown }) & { texts: string[] };
 
+/** What a job uses of its app. */
+export interface Owner {
+  middleware: readonly Middleware[];
+  logger?: Logger | undefined;
+}
+
 type DefinitionOptions = JobOptions & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
 
 export class Definition implements Job {
@@ -131,13 +142,13 @@ export class Definition implements Job {
   readonly #options: DefinitionOptions;
   readonly #handler: Handler<unknown> | undefined;
   readonly #onDeadLetter: JobOptions['onDeadLetter'];
-  readonly #middleware: readonly Middleware[];
+  readonly #owner: Owner;
 
   constructor(
     kind: string,
     options: DefinitionOptions,
     handler: Handler<unknown> | undefined,
-    middleware: readonly Middleware[],
+    owner: Owner,
   ) {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
@@ -168,7 +179,7 @@ export class Definition implements Job {
     this.#schema = schema;
     this.#handler = handler;
     this.#onDeadLetter = onDeadLetter;
-    this.#middleware = middleware;
+    this.#owner = owner;
   }
 
   async enqueue(connection: Connection, payload: unknown, options?: SendOptions): Promise<Sent> {
@@ -183,7 +194,7 @@ export class Definition implements Job {
     if (typeof payloads === 'string' || !(Symbol.iterator in Object(payloads))) {
       throw new TypeError('enqueueBatch takes an array or another iterable of payloads: use enqueue for one payload');
     }
-    return whenReady(connection, this.encode(this.snapshot(payloads, options), ambientHeaders()), send);
+    return whenReady(connection, this.encode(this.snapshot(payloads, options), ambientHeaders()), (run, encoded) => send(run, [encoded]));
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
@@ -197,7 +208,7 @@ export class Definition implements Job {
     if (options?.timeout === undefined) throw new TypeError("result needs a timeout, such as { timeout: '30s' }");
     const { timeout, signal } = checkOptions('result', options, ['timeout', 'signal']);
     const id = checkId('msgId', msgId);
-    const text = await waitForResult(connection, this.queueName(), id, seconds('timeout', timeout), signal);
+    const text = await waitForResult(connection, { ...this.#scope(), msgId: id }, seconds('timeout', timeout), signal);
     const { resultSchema } = this.#options;
     if (!resultSchema) return decodeResult(this.kind, text);
     return new Codec(`the result of job ${JSON.stringify(this.kind)}`, resultSchema).decode(text ?? MISSING);
@@ -232,8 +243,8 @@ export class Definition implements Job {
   }
 
   /** Returns a copy of a declared job that has a handler. */
-  withHandler(handler: Handler<unknown>, options: Pick<JobOptions, 'onDeadLetter'>, middleware: readonly Middleware[]): Definition {
-    return new Definition(this.kind, { ...this.#options, ...options }, handler, middleware);
+  withHandler(handler: Handler<unknown>, options: Pick<JobOptions, 'onDeadLetter'>, owner: Owner): Definition {
+    return new Definition(this.kind, { ...this.#options, ...options }, handler, owner);
   }
 
   async progress(connection: Connection, msgId: string): Promise<Progress | undefined> {
@@ -244,7 +255,7 @@ export class Definition implements Job {
     if (typeof queue !== 'string' || isPattern(queue) || !matches(this.queue, queue)) {
       throw new TypeError(`job ${inspect(this.kind)} needs the name of a queue that matches ${inspect(this.queue)}, not ${inspect(queue)}`);
     }
-    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#middleware);
+    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#owner);
   }
 
   /** Returns the job's queue, which must not be a pattern. */
@@ -267,7 +278,12 @@ export class Definition implements Job {
         texts.push(this.codec.serialize(payload));
         return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload) };
       });
-      return { ...this.#scope(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, texts };
+      // The database rejects these options in a send without a unique key.
+      if (typeof uniqueKey === 'function' && !messages.some((message) => 'uniqueKey' in message.keys)) {
+        for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
+      }
+      const { logger } = this.#owner;
+      return { ...this.#scope(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, logger, texts };
     } catch (error) {
       return { error, texts };
     }
@@ -286,19 +302,20 @@ export class Definition implements Job {
   /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */
   run(payload: unknown, ctx: Context, saveContext?: () => void, index = 0): unknown {
     if (!this.#handler) throw new TypeError(`job ${inspect(this.kind)} is only declared: use the job that app.handle returns`);
-    const middleware = this.#middleware[index];
+    const middleware = this.#owner.middleware[index];
     if (middleware) {
       saveContext?.();
+      let result: unknown;
       const next = async (): Promise<unknown> => {
         try {
-          return await this.run(payload, ctx, saveContext, index + 1);
+          return (result = await this.run(payload, ctx, saveContext, index + 1));
         } catch (error) {
           // Middleware would log or trace it as a failure.
           if (error instanceof Suspended) return undefined;
           throw error;
         }
       };
-      return middleware(ctx, next, payload);
+      return Promise.resolve(middleware(ctx, next, payload)).then((returned) => (returned === undefined ? result : returned));
     }
     try {
       return this.#handler.call(undefined, payload, ctx);
@@ -332,3 +349,5 @@ export class Definition implements Job {
     return this.#topics.map((pattern) => ({ ...messageToSql(this.defaults), queue: this.queue, pattern, kind: this.kind }));
   }
 }
+
+shareClass('Definition', Definition);

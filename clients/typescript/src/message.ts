@@ -2,6 +2,7 @@
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { shareClass } from './copies.js';
 import { type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders } from './headers.js';
 import type { Encoded } from './send.js';
@@ -31,6 +32,8 @@ export class Prepared implements Message {
     this.encode = encode;
   }
 }
+
+shareClass('Prepared', Prepared);
 
 /** Throws unless the value is a result of `job.prepare`. `what` names it in the error. */
 export function checkPrepared(what: string, message: Message): Prepared {

@@ -5,6 +5,7 @@ import { inspect } from 'node:util';
 import { type Connection, query } from './connection.js';
 import { checkId } from './id.js';
 import { parse, stringify } from './json.js';
+import { ANY_STATE } from './kinds.js';
 import { checkOptions } from './options.js';
 import { KIND_HEADER } from './protocol.js';
 
@@ -44,8 +45,6 @@ export interface Scope {
 
 type Row = Omit<JobInfo, 'enqueuedAt' | 'payload' | 'headers'> & Record<'enqueuedAt' | 'payload' | 'headers', string>;
 
-const STATES = '{"state": ["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted", "expired", "superseded", "done"]}';
-
 const errorSql = (name: string, code: string, message: string): string =>
   `CASE WHEN coalesce(${name}, ${message}) IS NOT NULL THEN json_build_object('class', ${name}, 'code', ${code}, 'message', ${message}) END`;
 
@@ -60,7 +59,7 @@ const LOOKUP = `(${deadSql('1')})
 UNION ALL
 SELECT f.msg_id::text, f.state, f.attempts, f.enqueued_at, f.message::text, coalesce(f.headers, '{}')::text,
   ${errorSql('f.error_class', 'f.error_code', 'f.error_message')}, NULL, NULL
-FROM vtq.find($1::text, $2::text::jsonb || '${STATES}', 1) AS f`;
+FROM vtq.find($1::text, $2::text::jsonb || '${ANY_STATE}', 1) AS f`;
 
 const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text::bigint');
 

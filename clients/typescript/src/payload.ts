@@ -1,5 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { droppedKeys } from './dropped-keys.js';
 import { PayloadError } from './errors.js';
 import { andThen, type Eventually } from './eventually.js';
 import { parse, stringify, stringifyReturned } from './json.js';
@@ -90,11 +91,14 @@ export class Codec {
     return text;
   }
 
-  /** Returns the payload, or a promise of it if the job's schema is asynchronous. */
-  decode(text: string): unknown {
+  /** Returns the payload, or a promise of it if the job's schema is asynchronous. `onDropped` gets the keys that the schema has removed. */
+  decode(text: string, onDropped?: (keys: string[]) => void): unknown {
     if (!this.#schema) return parse(text, this.#rejectInexact);
     const standard = this.#schema['~standard'];
-    return andThen(validate(standard, parse(text)), (result) => {
+    const input = parse(text);
+    return andThen(validate(standard, input), (result) => {
+      const dropped = onDropped && !result.issues ? droppedKeys(input, result.value) : [];
+      if (dropped.length > 0) onDropped?.(dropped);
       if (!result.issues || text !== this.#missing) return this.#valueOf(result);
       return andThen(validate(standard, undefined), (second) => this.#valueOf(second.issues ? result : second));
     });

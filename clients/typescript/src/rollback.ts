@@ -51,11 +51,16 @@ async function inTransaction(db: Connection, work: Work): Promise<unknown> {
   if (hasMethod(db, '$transaction')) return methods.$transaction(work, PRISMA_LIMITS);
   // The method `begin` of a Sequelize transaction takes no callback.
   if (hasMethod(db, 'begin') && !hasMethod(db, 'afterCommit')) return methods.begin(work);
+  // A Kysely transaction has no nested transactions, so it gets a savepoint.
+  if (Reflect.get(db, 'isTransaction') === true && hasMethod(db, 'executeQuery')) return withStatements(db, work);
   if (hasMethod(db, 'executeQuery')) return (methods.transaction() as unknown as { execute(work: Work): unknown }).execute(work);
   if (hasMethod(db, 'transaction')) return methods.transaction(work);
   // A TypeORM query runner must know of the transaction, or its manager would commit.
   if ('manager' in db) return inTransaction(db.manager as Connection, work);
+  return withStatements(db, work);
+}
 
+async function withStatements(db: Connection, work: Work): Promise<unknown> {
   const pooled = isPgPool(db) ? await (db as unknown as { connect(): Promise<Connection & { release(): void }> }).connect() : undefined;
   const execute = executorOf(pooled ?? db);
   try {

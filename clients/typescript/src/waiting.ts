@@ -4,6 +4,7 @@
 
 import { type Connection, query } from './connection.js';
 import { ResultError } from './errors.js';
+import { kindsSql } from './kinds.js';
 
 // Fake timers in an application's tests replace the global functions.
 const { setTimeout, clearTimeout } = globalThis;
@@ -13,14 +14,21 @@ const MIN_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 250;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-const CHECK = `SELECT json_build_object(
+/** `vtq.find` fails for a queue that was renamed, and for a role that may read only the results. */
+const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%I', $1::text || suffix)), 'SELECT') IS TRUE)
+  FROM unnest(ARRAY['', '_archive', '_attempts']) AS suffix)`;
+
+/** A job's kind is read when its wait begins, because its queue may keep no archive. A replacement can change it until the end. */
+const CHECK = `WITH ended AS MATERIALIZED (SELECT * FROM vtq.results($1::text, $2::text::bigint[]) AS r WHERE r.state <> 'pending'),
+asked AS (SELECT $3::text::bigint[] || ARRAY(SELECT msg_id FROM ended) AS ids)
+SELECT json_build_object(
   'hasWrites', pg_current_xact_id_if_assigned() IS NOT NULL,
   'snapshotAt', CASE WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN now() END,
-  'ended', (
-    SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error))
-    FROM vtq.results($1::text, $2::text::bigint[]) AS r WHERE r.state <> 'pending'
-  )
-)::text AS response`;
+  'ended', (SELECT json_object_agg(e.msg_id, json_build_array(e.state, e.result::text, e.error)) FROM ended AS e),
+  'kinds', CASE WHEN cardinality(a.ids) > 0 AND ${CAN_FIND} THEN (
+    SELECT json_object_agg(k.msg_id, k.kind) FROM (${kindsSql('$1::text', 'a.ids')}) AS k
+  ) END
+)::text AS response FROM asked AS a`;
 
 type Ended = [state: string, result: string | null, error: string | null];
 
@@ -29,11 +37,17 @@ interface Response {
   /** The start of the transaction, if all its statements share one snapshot. */
   snapshotAt: string | null;
   ended: Record<string, Ended> | null;
+  kinds: Record<string, string | null> | null;
 }
 
-interface Waiter {
+interface Target {
   queue: string;
+  kind: string;
   msgId: string;
+}
+
+interface Waiter extends Target {
+  isNew: boolean;
   resolve: (ended: Ended) => void;
   reject: (error: unknown) => void;
 }
@@ -41,18 +55,13 @@ interface Waiter {
 const pollers = new WeakMap<Connection, Poller>();
 
 /** Returns the JSON text of a message's result, or null if its handler returned nothing. */
-export async function waitForResult(
-  connection: Connection,
-  queue: string,
-  msgId: string,
-  seconds: number,
-  signal: AbortSignal | undefined,
-): Promise<string | null> {
+export async function waitForResult(connection: Connection, target: Target, seconds: number, signal: AbortSignal | undefined): Promise<string | null> {
+  const { queue, msgId } = target;
   signal?.throwIfAborted();
   const ended =
     seconds === 0
-      ? (await check(connection, queue, [msgId])).ended?.[msgId]
-      : await poll(connection, queue, msgId, seconds, signal);
+      ? endOf(target, await check(connection, queue, [{ msgId, isNew: true }]))
+      : await poll(connection, target, seconds, signal);
   if (!ended) {
     signal?.throwIfAborted();
     throw new DOMException(`job ${queue}/${msgId} has not ended within ${seconds} s`, 'TimeoutError');
@@ -64,18 +73,12 @@ export async function waitForResult(
 }
 
 /** Returns `undefined` after the timeout, or when the signal aborts. */
-async function poll(
-  connection: Connection,
-  queue: string,
-  msgId: string,
-  seconds: number,
-  signal: AbortSignal | undefined,
-): Promise<Ended | undefined> {
+async function poll(connection: Connection, target: Target, seconds: number, signal: AbortSignal | undefined): Promise<Ended | undefined> {
   const poller = pollers.get(connection) ?? new Poller(connection);
   pollers.set(connection, poller);
   let cleanUp!: () => void;
   return new Promise<Ended | undefined>((resolve, reject) => {
-    const waiter = { queue, msgId, resolve, reject };
+    const waiter = { ...target, isNew: true, resolve, reject };
     const stop = (): void => {
       resolve(undefined);
     };
@@ -92,9 +95,16 @@ async function poll(
   });
 }
 
-async function check(connection: Connection, queue: string, msgIds: string[]): Promise<Response> {
-  const [row] = (await query(connection, CHECK, [queue, `{${msgIds.join(',')}}`])) as [{ response: string }];
+async function check(connection: Connection, queue: string, waiters: Pick<Waiter, 'msgId' | 'isNew'>[]): Promise<Response> {
+  const ids = [waiters, waiters.filter(({ isNew }) => isNew)].map((some) => `{${some.map(({ msgId }) => msgId).join()}}`);
+  const [row] = (await query(connection, CHECK, [queue, ...ids])) as [{ response: string }];
   return JSON.parse(row.response) as Response;
+}
+
+function endOf({ kind, msgId }: Target, { ended, kinds }: Response): Ended | undefined {
+  const found = kinds?.[msgId] ?? kind;
+  if (found === kind) return ended?.[msgId];
+  return ['other_kind', null, `its kind is ${found}, not ${kind}. A unique key applies to its whole queue: begin each key with its job's kind`];
 }
 
 /** Runs while it has waiters. */
@@ -140,9 +150,11 @@ class Poller {
     const waiters = [...(this.#queues.get(queue) ?? [])];
     if (waiters.length === 0) return;
     try {
-      const { hasWrites, snapshotAt, ended } = await check(this.#connection, queue, waiters.map(({ msgId }) => msgId));
+      const response = await check(this.#connection, queue, waiters);
+      const { hasWrites, snapshotAt } = response;
       for (const waiter of waiters) {
-        const end = ended?.[waiter.msgId];
+        waiter.isNew = false;
+        const end = endOf(waiter, response);
         if (end) waiter.resolve(end);
       }
       const isStale = snapshotAt !== null && snapshotAt === this.#snapshotAt;

@@ -6,7 +6,7 @@ import { inspect } from 'node:util';
 import { Channel } from './channel.js';
 import { declarations } from './declaration.js';
 import { Dispatcher, type Integrations, type Jobs, loadIntegrations } from './dispatcher.js';
-import { type Duration, seconds } from './duration.js';
+import { type Duration, milliseconds } from './duration.js';
 import { describeExit, type Exit, startEngine, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf, Reporter, startUp } from './hooks.js';
@@ -79,11 +79,11 @@ async function work(app: Application, options: WorkerOptions): Promise<Summary> 
   if (options.signal?.aborted) return { ...NO_OUTCOMES };
 
   warnWithoutDatabase(app.database, args);
-  await startUp(app.hooks);
+  const hooks = await startUp(app.hooks);
   try {
     return options.signal?.aborted ? { ...NO_OUTCOMES } : await serve(app, args, integrations, options.signal);
   } finally {
-    await new Reporter(app.hooks, undefined).shutDown();
+    await new Reporter(hooks, undefined).shutDown();
   }
 }
 
@@ -142,10 +142,6 @@ function checkDeclarations(pools: string, jobs: Jobs): void {
         'import the module that calls app.handle for it, or give the job a queue that this worker does not process',
     );
   }
-}
-
-function milliseconds(name: string, duration: Duration): string {
-  return `${Math.ceil(seconds(name, duration) * 1000)}ms`;
 }
 
 function poolsOf(queues: NonNullable<WorkerOptions['queues']>, concurrency: number, jobs: Jobs): string {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
-import { readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
 import { build } from 'esbuild';
-import { App, declareJob } from 'vtq-postgres';
+import { App, declareJob, fanOut, PayloadError } from 'vtq-postgres';
 import * as sender from 'vtq-postgres/sender';
 import { drain, enqueued, run } from 'vtq-postgres/testing';
 import { z } from 'zod';
@@ -58,6 +58,28 @@ test('z.void() accepts a missing payload in a send, a schedule and a stored mess
 
   assert.deepEqual(received, [undefined, undefined]);
   await assert.rejects(job.enqueue(pool, { id: 1 }), { name: 'PayloadError' });
+});
+
+test('jobs that another copy of the package has declared are handled, prepared and checked', async () => {
+  await cp(join(import.meta.dirname, '../dist'), join(directory, 'copy'), { recursive: true });
+  const copy = await import(join(directory, 'copy/sender.js'));
+  const [parent, child] = ['parent', 'child'].map((kind) => copy.declareJob(kind, { queue: 'copied', schema: z.number() }));
+  const seen = [];
+  const app = new App({ databaseUrl, onError: (error) => seen.push(error.name) });
+  app.middleware((_, next) => next().catch(() => seen.push('a suspension reached the middleware')));
+  app.handle(parent, async (n, ctx) => seen.push(await ctx.call('child', [child.prepare(n)])));
+  await assert.rejects(drain(app), /job 'child' is declared/);
+  app.handle(child, (n) => 2 * n);
+  await app.migrate();
+
+  await fanOut(pool, [parent.prepare(21)]);
+  await rows(`SELECT vtq.send('copied', '"text"'::jsonb, '{"vtq_kind": "child"}'::jsonb)`);
+  await drain(app);
+
+  assert.deepEqual(new Set(seen), new Set(['PayloadError', [42]]));
+  assert.deepEqual((await child.deadLetters(pool)).map(({ reason }) => reason), ['undecodable']);
+  await assert.rejects(child.enqueue(pool, 'text'), PayloadError);
+  assert.ok(!(new PayloadError() instanceof class extends PayloadError {}));
 });
 
 const IMPORTS = {

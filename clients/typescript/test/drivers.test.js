@@ -98,6 +98,8 @@ for (const [queue, open] of Object.entries(libraries)) {
 
     assert.deepEqual([result, ...received], [payload, payload, payload]);
     assert.equal(await member.progress(db, msgId), undefined);
+    const keyed = await member.enqueueBatch(db, [1, 2], { uniqueKey: 'key' });
+    assert.deepEqual(keyed.map(({ outcome }) => outcome), ['sent', 'skipped']);
     assert.equal((await batchStatus(db, sealed)).state, 'succeeded');
     assert.equal((await batchStatus(db, opened)).name, payload.snake_case);
   });
@@ -129,8 +131,6 @@ for (const [queue, open] of Object.entries(libraries)) {
   });
 
   test(`${queue} rolls back a nested withRollback separately`, async (t) => {
-    // Kysely has no nested transactions.
-    if (queue === 'kysely') return;
     const { db, close } = await open(main);
     t.after(() => close?.());
     const app = new App({ databaseUrl });

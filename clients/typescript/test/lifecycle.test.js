@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -6,13 +8,14 @@ import { after, test } from 'node:test';
 import { App } from 'vtq-postgres';
 import { drain } from 'vtq-postgres/testing';
 
-import { command, database, scratchDirectory } from './support.js';
+import { command, database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool } = await database();
 const cwd = await scratchDirectory('lifecycle-');
 after(() => rm(cwd, { recursive: true }));
 const env = { ...process.env, DATABASE_URL: databaseUrl };
-const cli = (...args) => command(process.execPath, [join(import.meta.dirname, '../dist/command.js'), ...args], { cwd, env });
+const COMMAND = join(import.meta.dirname, '../dist/command.js');
+const cli = (...args) => command(process.execPath, [COMMAND, ...args], { cwd, env });
 const write = (name, text) => writeFile(join(cwd, name), `import { App } from 'vtq-postgres';\n${text}`);
 
 async function enqueue(queue, payloads, hooks, handler = () => {}) {
@@ -31,6 +34,54 @@ test('app.run awaits startup hooks in order, and shutdown hooks in reverse', asy
   await drain(app);
 
   assert.deepEqual(events, ['a', 'b', 'job', 'B', 'A']);
+});
+
+test('a startup hook that is a generator surrounds the jobs, and also ends if a later hook fails', async () => {
+  const events = [];
+  async function* lifespan() {
+    events.push('open');
+    yield;
+    events.push('close');
+  }
+  const { app } = await enqueue('lifespan', [1], { onStartup: lifespan, onShutdown: () => events.push('down') }, () => events.push('job'));
+
+  await drain(app);
+  await assert.rejects(drain(app, { onStartup: [lifespan, assert.fail] }), assert.AssertionError);
+
+  assert.deepEqual(events, ['open', 'job', 'down', 'close', 'open', 'close']);
+  assert.throws(() => app.job('generator', lifespan), /the handler of job 'generator' is a generator/);
+});
+
+test('the commands await an exported promise or factory', async () => {
+  const build = (queue) => `const build = async () => { const app = new App(); app.job('job', { queue: '${queue}' }, () => console.log('ran')); return app; };`;
+  await write('promise.js', `${build('promise')} export const app = build();`);
+  await write('factory.js', `${build('factory')} export default build;`);
+  await write('wrong.js', 'export const app = async () => 7;');
+
+  for (const name of ['promise', 'factory']) {
+    await cli('migrate', `${name}.js`);
+    await new App().job('job', { queue: name }, () => {}).enqueue(pool);
+    assert.equal(await cli('start', `${name}.js`, '--once'), 'ran\n');
+  }
+  await assert.rejects(cli('start', 'wrong.js'), /the export app of wrong\.js has produced 7: it must produce an App/);
+});
+
+test('a blocked migrate names the session while it waits, and ends at its timeout', async (t) => {
+  await write('blocked.js', 'export const app = new App({ queues: { blocked: {} } });');
+  const blocker = await pool.connect();
+  t.after(() => blocker.release(true));
+  await blocker.query('BEGIN; LOCK vtq._queue');
+
+  await assert.rejects(cli('migrate', 'blocked.js', '--timeout', 'soon'), /error: --timeout is 'soon': it must be/);
+  const child = spawn(process.execPath, [COMMAND, 'migrate', 'blocked.js'], { cwd, env, stdio: ['ignore', 'ignore', 'pipe'] });
+  const exit = once(child, 'exit');
+  let errors = '';
+  child.stderr.on('data', (text) => (errors += text));
+  await assert.rejects(cli('migrate', 'blocked.js', '--timeout=100ms'), /error: could not migrate/);
+  await until(() => errors.includes(String(blocker.processID)));
+  await blocker.query('ROLLBACK');
+
+  assert.deepEqual(await exit, [0, null]);
 });
 
 test('each handler process runs the hooks, also a replacement', async () => {

@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Sql } from 'postgres';
 import type { Sequelize } from 'sequelize';
 import type { DataSource } from 'typeorm';
-import { App, createBatch, declareJob, fanOut, type Handler, type Job, type JobOptions, type Schedule } from 'vtq-postgres';
+import { App, type Context, createBatch, declareJob, fanOut, type Handler, type Job, type JobOptions, type Schedule } from 'vtq-postgres';
 import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -91,6 +91,10 @@ await app.job('void', { schema: z.void(), schedule: '@daily' }, () => 1).enqueue
 await mail.enqueue(pool, { email: 1 });
 // @ts-expect-error: The payload has no such property.
 app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }) => user.email);
+// @ts-expect-error: The compiler knows the payload's type in the options only if `ctx` has an annotation.
+app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }, ctx: Context) => ctx.attempt);
+// @ts-expect-error: An explicit type argument has the same effect.
+app.job<{ email: string }>('typo', { uniqueKey: (user) => user.mail }, (user, ctx) => ctx.attempt);
 // @ts-expect-error: The handler would receive a string.
 app.job('date', ({ at }: { at: Date }) => at.getTime());
 // @ts-expect-error: The handler would receive strings.

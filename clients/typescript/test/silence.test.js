@@ -1,0 +1,119 @@
+// Work that is dropped or changed causes a warning or an error.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { test } from 'node:test';
+
+import { App, declareJob } from 'vtq-postgres';
+import { drain, enqueued, run, runJobs } from 'vtq-postgres/testing';
+import { z } from 'zod';
+
+import { database } from './support.js';
+
+const { databaseUrl, pool, rows } = await database();
+const nothing = () => {};
+const wait = { timeout: 120 };
+
+function newApp(options) {
+  const warnings = [];
+  const logger = { debug: nothing, info: nothing, error: nothing, warn: (fields, text) => warnings.push({ ...fields, text }) };
+  return { app: new App({ databaseUrl, logger, ...options }), warnings };
+}
+
+async function twoKinds(queue, queueOptions = {}) {
+  const { app, warnings } = newApp({ queues: { [queue]: queueOptions } });
+  const [welcome, invoice] = ['welcome', 'invoice'].map((kind) => app.job(kind, { queue, uniqueKey: String, keepResult: true }, () => kind));
+  await app.migrate();
+  return { app, warnings, welcome, invoice };
+}
+
+test("a send that meets another kind's unique key warns once for each outcome", async () => {
+  const { warnings, welcome, invoice } = await twoKinds('keys');
+  await welcome.enqueue(pool, 'retrying', { backoff: { kind: 'fixed', base: '1h' } });
+  await rows("SELECT vtq.fail('keys', msg_id, read_ct) FROM vtq.read('keys')");
+  await welcome.enqueueBatch(pool, ['ann', 'ann', 'bob', 'eve']);
+  assert.deepEqual(warnings, []);
+
+  assert.deepEqual(await invoice.enqueue(pool, 'ann'), { msgId: '2', outcome: 'skipped' });
+  await invoice.enqueueBatch(pool, ['kim', 'eve']);
+  for (const key of ['bob', 'retrying']) await invoice.enqueue(pool, key, { onConflict: 'replace' });
+
+  assert.deepEqual(warnings.map(({ kind, other_kind, outcome }) => [kind, other_kind, outcome]), ['skipped', 'replaced', 'superseded'].map((outcome) => ['invoice', 'welcome', outcome]));
+  assert.match(warnings[0].text, /^job invoice was not enqueued, because it has the unique key of a job of the kind welcome \(keys\/2\)/);
+});
+
+test('the grant send_unique suffices for that warning, which a declared job prints', async (t) => {
+  const { welcome } = await twoKinds('granted');
+  const { msgId } = await welcome.enqueue(pool, 'ann');
+  const [client, role] = [await pool.connect(), `sender_${randomUUID().slice(0, 8)}`];
+  t.after(() => client.release(true));
+  const warn = t.mock.method(console, 'warn', nothing);
+  const job = declareJob('declared', { queue: 'granted' });
+  await client.query(`BEGIN; CREATE ROLE ${role}; SELECT vtq.grant('granted', '${role}', 'send_unique'); SET LOCAL ROLE ${role}`);
+
+  await job.enqueue(client, {}, { uniqueKey: 'ann' });
+
+  assert.match(warn.mock.calls[0].arguments[0], /^vtq: job declared was not enqueued.* welcome/);
+  await assert.rejects(job.result(client, msgId, { timeout: 0 }), { state: 'other_kind' });
+});
+
+test('a result never comes from another kind, before or after its job has run', async () => {
+  const { app, welcome, invoice } = await twoKinds('results');
+  await welcome.enqueue(pool, 'ann');
+  const { msgId } = await invoice.enqueue(pool, 'ann');
+  const error = { name: 'ResultError', state: 'other_kind', message: /its kind is welcome, not invoice/ };
+  await assert.rejects(invoice.result(pool, msgId, wait), error);
+
+  await runJobs(pool, app);
+
+  for (const options of [wait, { timeout: 0 }]) await assert.rejects(invoice.result(pool, msgId, options), error);
+  assert.equal(await welcome.result(pool, msgId, wait), 'welcome');
+});
+
+test('a result is still returned if its kind cannot be looked up', async (t) => {
+  const { app, welcome } = await twoKinds('hidden');
+  const { msgId } = await welcome.enqueue(pool, 'ann');
+  await runJobs(pool, app);
+  const [client, role] = [await pool.connect(), `worker_${randomUUID().slice(0, 8)}`];
+  t.after(() => client.release(true));
+
+  await client.query(`BEGIN; CREATE ROLE ${role}; SELECT vtq.grant('hidden', '${role}', 'work'); SET LOCAL ROLE ${role}`);
+
+  assert.equal(await welcome.result(client, msgId, { timeout: 0 }), 'welcome');
+});
+
+test('a key function that returns undefined means no key', async () => {
+  const { app } = newApp();
+  const options = { queue: 'keyless', uniqueKey: ({ key }) => key, uniqueUntil: 'started', onConflict: 'replace' };
+  const job = app.job('job', options, nothing);
+  await app.migrate();
+
+  await job.enqueue(pool, {});
+  await job.enqueueBatch(pool, [{}, {}]);
+  await job.enqueueBatch(pool, [{ key: 'a', n: 1 }, {}, { key: 'a', n: 2 }]);
+
+  assert.deepEqual(await enqueued(pool, job), [{}, {}, {}, { key: 'a', n: 2 }, {}]);
+});
+
+test('a worker warns once about the keys that its schema removes, but not about those that it renames', async () => {
+  const { app, warnings } = newApp();
+  const schema = z.object({ days: z.number(), rules: z.array(z.object({ id: z.number() })), limit: z.number().default(1) });
+  const purge = app.job('purge', { queue: 'old', schema }, nothing);
+  const renamed = app.job('renamed', { queue: 'old', schema: z.object({ user_id: z.number() }).transform(({ user_id }) => ({ userId: user_id })) }, nothing);
+  await app.migrate();
+  await purge.enqueueBatch(pool, Array(2).fill({ days: 7, dryRun: true, rules: [{ id: 1, except: 2 }] }));
+  await renamed.enqueue(pool, { user_id: 1 });
+
+  assert.equal((await drain(app)).done, 3);
+
+  assert.deepEqual(warnings.map(({ event, kind, keys }) => [event, kind, keys.sort()]), [['unknown_arguments', 'purge', ['dryRun', 'rules.0.except']]]);
+});
+
+test("middleware that returns nothing keeps the handler's result, and any other value replaces it", async () => {
+  const app = new App();
+  const job = app.job('job', () => 7);
+  app.middleware((_, next, payload) => next().then((result) => (payload === 'replace' ? null : result)));
+  app.middleware(async (_, next) => void (await next()));
+
+  assert.deepEqual([await run(job, 'keep'), await run(job, 'replace')], [7, null]);
+});
