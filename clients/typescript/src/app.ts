@@ -6,7 +6,7 @@ import type { DeclaredJob } from './declaration.js';
 import { migrate, type MigrateOptions } from './engine.js';
 import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
-import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type Owner, type ScheduleFor } from './job.js';
+import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type Owner, type Queues, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
 import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
 import type { SurvivesJson } from './payload.js';
@@ -50,7 +50,7 @@ export class App {
   /** Defines a job whose payload is validated by a Standard Schema, such as one from Zod or Valibot. */
   job<Schema extends StandardSchemaV1, Result = unknown, Given = Schedule>(
     kind: string,
-    options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>> &
+    options: JobOptions<StandardSchemaV1.InferInput<Schema>, StandardSchemaV1.InferOutput<Schema>, Queues> &
       InferSchedule<Given> &
       NoInfer<ScheduleFor<StandardSchemaV1.InferInput<Schema>, Given>> & { schema: Schema },
     handler: Handler<StandardSchemaV1.InferOutput<Schema>, Result>,
@@ -58,14 +58,14 @@ export class App {
   /** Defines a job whose payload has the type of the handler's first parameter. */
   job<Payload = void, Result = unknown, Known = SoFar<Payload>, Given = Schedule>(
     kind: string & NoInfer<SurvivesJson<Payload>>,
-    options: JobOptions<NoInfer<Known>> & InferSchedule<Given> & NoInfer<ScheduleFor<Payload, Given>>,
+    options: JobOptions<NoInfer<Known>, NoInfer<Known>, Queues> & InferSchedule<Given> & NoInfer<ScheduleFor<Payload, Given>>,
     handler: Handler<Payload, Result>,
   ): Job<Payload, Awaited<Result>>;
   job<Payload = void, Result = unknown>(
     kind: string & NoInfer<SurvivesJson<Payload>>,
     handler: Handler<Payload, Result>,
   ): Job<Payload, Awaited<Result>>;
-  job(kind: string, second: JobOptions | Handler<unknown>, third?: Handler<unknown>): Job {
+  job(kind: string, second: JobOptions<unknown, unknown, Queues> | Handler<unknown>, third?: Handler<unknown>): Job {
     if (typeof second === 'function' && third) throw new TypeError(`job ${inspect(kind)} takes its handler last`);
     const [options, handler] = typeof second === 'function' ? [{}, second] : [second, third];
     return this.#add(new Definition(kind, options, checkHandler(kind, handler), this.#owner()));
@@ -88,10 +88,9 @@ export class App {
   }
 
   #add(job: Definition): Job {
-    const { kind } = job;
-    const kinds = this.#jobs.get(job.queue) ?? new Map<string, Definition>();
-    if (kinds.has(kind)) throw new TypeError(`queue ${inspect(job.queue)} already has a job of the kind ${inspect(kind)}`);
-    this.#jobs.set(job.queue, kinds.set(kind, job));
+    const taken = job.queues.find((queue) => this.#jobs.get(queue)?.has(job.kind));
+    if (taken !== undefined) throw new TypeError(`queue ${inspect(taken)} already has a job of the kind ${inspect(job.kind)}`);
+    for (const queue of job.queues) this.#jobs.set(queue, (this.#jobs.get(queue) ?? new Map<string, Definition>()).set(job.kind, job));
     return job;
   }
 
@@ -130,7 +129,7 @@ export class App {
       options: options.has(name) ? toSql(options.get(name) ?? {}) : undefined,
     }));
     const schedules = new Map<string, object>();
-    const jobs = [...this.#jobs.values()].flatMap((kinds) => [...kinds.values()]);
+    const jobs = [...new Set([...this.#jobs.values()].flatMap((kinds) => [...kinds.values()]))];
     for (const job of jobs) {
       if (!job.schedule) continue;
       const schedule = await job.describeSchedule(job.schedule);

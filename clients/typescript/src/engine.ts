@@ -4,8 +4,6 @@ import { type ChildProcess, spawn, type SpawnOptions, type StdioOptions } from '
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 
 import { type Duration, milliseconds } from './duration.js';
 import { EngineError } from './errors.js';
@@ -14,6 +12,8 @@ import type { Certificates, Database } from './settings.js';
 
 const DATABASE_VARIABLES = ['DATABASE_URL', 'VTQ_SHARD_URLS', 'PGHOST', 'PGHOSTADDR', 'PGPORT', 'PGDATABASE', 'PGSERVICE'];
 const URL_FLAG = /^--(database-url|shard-urls)/;
+/** A migration's progress is printed after this time. If the program fails earlier, the output is only in the error. */
+const ERROR_MS = 250;
 
 export interface MigrateOptions {
   /** The migration fails when other sessions have blocked it for this long. The default is 10 minutes. */
@@ -84,20 +84,19 @@ export async function migrate(database: Database, manifest: string, { timeout }:
   const { child, exit } = startEngine(database, ['migrate', '--manifest', '-', ...flags], ['pipe', 'ignore', 'pipe']);
   // If the program exits without reading its input, the exit status reports why.
   child.stdin?.on('error', () => undefined).end(manifest);
-  const [status, errors] = await Promise.all([exit, child.stderr ? relayProgress(child.stderr) : '']);
-  if (status.code !== 0) throw new EngineError(`could not migrate: ${errors.trim() || describeExit(status)}`);
-}
-
-/** Prints the lines before the program's error as they arrive. Returns the error, or else all lines. */
-async function relayProgress(input: Readable): Promise<string> {
-  let [progress, error] = ['', ''];
-  for await (const line of createInterface({ input })) {
-    if (error || line.startsWith('error:')) {
-      error += `${line}\n`;
-    } else {
-      progress += `${line}\n`;
-      process.stderr.write(`${line}\n`);
-    }
-  }
-  return error || progress;
+  let [output, printed] = ['', 0];
+  const print = (end: number): void => {
+    process.stderr.write(output.slice(printed, end));
+    printed = end;
+  };
+  const timers: NodeJS.Timeout[] = [];
+  child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
+    output += chunk;
+    timers.push(setTimeout(print, ERROR_MS, output.length));
+  });
+  const status = await exit.finally(() => {
+    timers.forEach(clearTimeout);
+  });
+  if (status.code !== 0) throw new EngineError(`could not migrate: ${output.trim() || describeExit(status)}`);
+  print(output.length);
 }

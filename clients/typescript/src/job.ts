@@ -9,9 +9,8 @@ import { shareClass } from './copies.js';
 import { type Duration, seconds } from './duration.js';
 import { Suspended } from './errors.js';
 import { andThen, type Eventually, mapInOrder } from './eventually.js';
-import { ambientHeaders, mergeHeaders } from './headers.js';
+import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
-import { stringify } from './json.js';
 import type { Logger } from './logger.js';
 import { type Message, Prepared } from './message.js';
 import {
@@ -30,7 +29,6 @@ import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type Jo
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
-import { KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
 import { waitForResult } from './waiting.js';
 
@@ -42,11 +40,16 @@ export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context
  */
 export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
+export type Queues = string | readonly string[];
+
 /** The send options are defaults for each of the job's messages. */
-export interface JobOptions<Payload = unknown, Decoded = Payload>
+export interface JobOptions<Payload = unknown, Decoded = Payload, Queue extends Queues = string>
   extends Omit<SendOptions<Payload>, (typeof TIME_OPTIONS)[number] | 'batchId'> {
-  /** A name, or a pattern such as `tenant_*`. The default is `default`. */
-  queue?: string;
+  /**
+   * A name, a pattern such as `tenant_*`, or an array of them. The default is `default`.
+   * Workers run the job in all of them. A call uses the first, unless `inQueue` selects another.
+   */
+  queue?: Queue;
   /** A cron expression, or a schedule with more settings. */
   schedule?: string | Schedule<Payload>;
   /** The patterns of the topics that the job receives. */
@@ -85,7 +88,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   enqueue(connection: Connection, payload: Payload, options?: SendOptions<Payload>): Promise<Sent>;
   /** Enqueues jobs atomically in one statement, and returns their IDs in input order. */
   enqueueBatch(connection: Connection, payloads: Iterable<Payload>, options?: SendOptions<Payload>): Promise<Sent[]>;
-  /** Returns a child job, or a member or a follow-up for a batch. It is validated when it is sent. */
+  /** Returns a job for `enqueueBatch`, a child job, or a member or a follow-up for a batch. It is validated when it is sent. */
   prepare(payload: Payload, options?: SendOptions<Payload>): Message<Received>;
   /**
    * Waits for a job that was enqueued with `keepResult`, and returns the handler's return value. Rejects with
@@ -94,7 +97,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   result(connection: Connection, msgId: string, options: WaitOptions): Promise<Received>;
   /** Returns the latest progress, or `undefined` unless a running attempt has reported some. */
   progress(connection: Connection, msgId: string): Promise<Progress | undefined>;
-  /** Returns a copy of a job that is defined on a queue pattern, for one of the matching queues. */
+  /** Returns a copy of the job for one of its queues, or for a queue that matches its pattern. */
   inQueue(queue: string): Job<Payload, Result, Received>;
   /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
@@ -129,11 +132,13 @@ export interface Owner {
   logger?: Logger | undefined;
 }
 
-type DefinitionOptions = JobOptions & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
+type DefinitionOptions = JobOptions<unknown, unknown, Queues> & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
 
 export class Definition implements Job {
   readonly kind: string;
   readonly queue: string;
+  /** The names and patterns that `inQueue` can select. The first is `queue`. */
+  readonly queues: readonly string[];
   readonly codec: Codec;
   readonly defaults: SendOptions;
   readonly schedule: Schedule | undefined;
@@ -158,23 +163,21 @@ export class Definition implements Job {
     if ([schema, resultSchema].some((each) => each && !('~standard' in each))) {
       throw new TypeError(`the schema of ${what} must implement Standard Schema`);
     }
-    for (const feature of ['schedule', 'subscribe'] as const) {
-      if (options[feature] === undefined) continue;
-      const other = isPattern(queue) ? 'a queue pattern' : Object.keys(defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
-      if (other) throw new TypeError(`${what} cannot have both ${feature} and ${other}`);
+    const queues: unknown[] = [...new Set([queue].flat())];
+    if (queues.length === 0 || !queues.every((each) => typeof each === 'string')) {
+      throw new TypeError(`the queue of ${what} is ${inspect(queue)}: it must be a name, a pattern, or an array of them`);
     }
     // Reports an invalid duration now, instead of at the first send.
     toSql({ ...defaults, headers: undefined });
     if (typeof defaults.keepResult !== 'boolean') seconds('keepResult', defaults.keepResult ?? 0);
 
     this.kind = kind;
-    this.queue = queue;
+    this.queues = queues;
+    this.queue = queues[0] as string;
     this.codec = new Codec(`the payload of job ${JSON.stringify(kind)}`, schema);
     this.defaults = defaults;
-    this.schedule =
-      typeof schedule === 'string'
-        ? { cron: schedule }
-        : schedule && checkOptions(`the schedule of ${what}`, schedule, SCHEDULE_OPTIONS);
+    this.schedule = schedule ? this.#checkSchedule(schedule) : undefined;
+    if (subscribe !== undefined) this.#checkStored('subscribe');
     this.#topics = typeof subscribe === 'string' ? [subscribe] : (subscribe ?? []);
     this.#schema = schema;
     this.#handler = handler;
@@ -252,8 +255,11 @@ export class Definition implements Job {
   }
 
   inQueue(queue: string): Job {
-    if (typeof queue !== 'string' || isPattern(queue) || !matches(this.queue, queue)) {
-      throw new TypeError(`job ${inspect(this.kind)} needs the name of a queue that matches ${inspect(this.queue)}, not ${inspect(queue)}`);
+    if (typeof queue !== 'string' || isPattern(queue) || !this.queues.some((own) => matches(own, queue))) {
+      throw new TypeError(
+        `job ${inspect(this.kind)} needs the name of a queue that matches ${this.queues.map((own) => inspect(own)).join(' or ')}, not ${inspect(queue)}: ` +
+          'workers run it only there. To add a queue, define the job with an array in the option queue',
+      );
     }
     return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#owner);
   }
@@ -270,8 +276,6 @@ export class Definition implements Job {
     try {
       const { headers: given, uniqueKey, groupKey, exclusiveKey, ...merged } = { ...this.defaults, ...checkOptions('a send', options, SEND_OPTIONS) };
       if (options.visibleAt) merged.delay = options.delay;
-      const headers: Record<string, unknown> = { ...this.defaults.headers, ...given };
-      if (KIND_HEADER in headers) throw new TypeError(`the header ${KIND_HEADER} is reserved for the job's kind`);
       if (merged.batchId !== undefined) merged.batchId = checkId('batchId', merged.batchId);
       const keys = { uniqueKey, groupKey, exclusiveKey };
       const messages = Array.from(payloads, (payload) => {
@@ -283,7 +287,7 @@ export class Definition implements Job {
         for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
       }
       const { logger } = this.#owner;
-      return { ...this.#scope(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, logger, texts };
+      return { ...this.#scope(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
     } catch (error) {
       return { error, texts };
     }
@@ -336,12 +340,25 @@ export class Definition implements Job {
     await this.#onDeadLetter(payload, error, ctx);
   }
 
-  /** Returns the job's entry in the manifest's schedules. */
-  async describeSchedule({ payload, name = this.kind, ...schedule }: Schedule): Promise<{ name: string }> {
+  /** Returns a schedule of the job as an entry of the manifest. */
+  describeSchedule(given: string | Schedule): Eventually<{ name: string }> {
+    const { payload, name = this.kind, ...schedule } = this.#checkSchedule(given);
     const { headers, delay, priority, maxAttempts, backoff, timeout } = this.defaults;
-    const message = { queue: this.queue, kind: this.kind, payload: await this.codec.encode(payload), headers };
-    const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload) };
-    return { ...toSql(schedule), ...messageToSql(options), ...message, name };
+    return andThen(this.codec.encode(payload), (text) => {
+      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload) };
+      return { ...toSql(schedule), ...messageToSql(options), ...this.#scope(), payload: text, headers, name };
+    });
+  }
+
+  #checkSchedule(schedule: string | Schedule): Schedule {
+    this.#checkStored('schedule');
+    return typeof schedule === 'string' ? { cron: schedule } : checkOptions(`the schedule of job ${inspect(this.kind)}`, { ...schedule }, SCHEDULE_OPTIONS);
+  }
+
+  /** Rejects the options that a schedule or a subscription would lose. */
+  #checkStored(feature: keyof typeof STORED_OPTIONS): void {
+    const other = isPattern(this.queue) ? 'a queue pattern' : Object.keys(this.defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
+    if (other) throw new TypeError(`job ${inspect(this.kind)} cannot have both ${feature} and ${other}`);
   }
 
   /** Returns the job's entries in the manifest's subscriptions. */

@@ -1,13 +1,15 @@
-// Prepared jobs, which are sent later as part of a batch or as the children of a job.
+// Prepared jobs, which are sent later: together, as part of a batch, or as the children of a job.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { whenReady } from './binding.js';
+import { type Connection, executorOf } from './connection.js';
 import { shareClass } from './copies.js';
 import { type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders } from './headers.js';
-import type { Encoded } from './send.js';
+import { type Encoded, send, type Sent } from './send.js';
 
-/** A job with its payload and options, for a batch or a parent job. `job.prepare` creates it. */
+/** A job with its payload and options, for `enqueueBatch`, a batch or a parent job. `job.prepare` creates it. */
 export interface Message<Received = unknown> {
   readonly kind: string;
   readonly queue: string;
@@ -34,6 +36,13 @@ export class Prepared implements Message {
 }
 
 shareClass('Prepared', Prepared);
+
+/** Enqueues the results of `job.prepare` atomically in one statement, and returns their IDs in input order. */
+export async function enqueueBatch(connection: Connection, messages: Iterable<Message>): Promise<Sent[]> {
+  executorOf(connection);
+  if (!(Symbol.iterator in Object(messages))) throw new TypeError('enqueueBatch takes an array or another iterable of the results of job.prepare');
+  return whenReady(connection, encodeAll(Array.from(messages, (message) => checkPrepared('each element', message))), send);
+}
 
 /** Throws unless the value is a result of `job.prepare`. `what` names it in the error. */
 export function checkPrepared(what: string, message: Message): Prepared {

@@ -131,6 +131,11 @@ export function messageToSql({ backoff, timeout, ...options }: SendOptions<never
   return toSql({ ...options, policy: backoff === undefined && timeout === undefined ? undefined : { backoff, timeout } });
 }
 
+export function isoTime(name: string, value: unknown): string {
+  if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
+  throw new TypeError(`${name} is ${inspect(value)}: it must be a valid Date`);
+}
+
 function snakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
@@ -139,10 +144,7 @@ function valueToSql(name: string, value: unknown): unknown {
   if (value === null) return null;
   if (Array.isArray(value)) return value.map((item) => valueToSql(name, item));
   if (DURATIONS.test(name)) return seconds(name, value as Duration);
-  if ((TIME_OPTIONS as readonly string[]).includes(name)) {
-    if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
-    throw new TypeError(`${name} is ${inspect(value)}: it must be a valid Date`);
-  }
+  if ((TIME_OPTIONS as readonly string[]).includes(name)) return isoTime(name, value);
   // JSON would turn these into null, which selects the default.
   if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${name} is ${value}: it must be finite`);
   return typeof value === 'object' ? toSql(value) : value;

@@ -85,10 +85,9 @@ export class Codec {
   }
 
   /** Also decodes the result, so that the sender gets the error that would dead-letter the job. */
-  async encode(payload: unknown): Promise<string> {
+  encode(payload: unknown): Eventually<string> {
     const text = this.serialize(payload);
-    if (this.#schema) await this.decode(text);
-    return text;
+    return andThen(this.#schema && this.decode(text), () => text);
   }
 
   /** Returns the payload, or a promise of it if the job's schema is asynchronous. `onDropped` gets the keys that the schema has removed. */

@@ -2,8 +2,6 @@
 
 import type * as OpenTelemetry from '@opentelemetry/api';
 
-import type { Context } from './context.js';
-
 export type Tracing = typeof OpenTelemetry | undefined;
 
 let loading: Promise<Tracing> | undefined;
@@ -39,7 +37,7 @@ export function traceHeaders(): Record<string, string> {
 }
 
 /** Calls `run` in the trace of the job's sender. */
-export function inSendersTrace(tracing: Tracing, ctx: Context, run: () => unknown): unknown {
+export function inSendersTrace(tracing: Tracing, ctx: { headers: object }, run: () => unknown): unknown {
   // Without a registered propagator, there is no reason to parse the headers.
   if (!tracing?.propagation.fields().length) return run();
   return tracing.context.with(tracing.propagation.extract(tracing.ROOT_CONTEXT, ctx.headers), run);

@@ -126,7 +126,7 @@ export function argumentsOf(options: WorkerOptions, jobs: Jobs): string[] {
 
 export function checkHasJobs(jobs: Jobs): void {
   if (jobs.size > 0) return;
-  const names = Array.from(declarations.values(), ({ kind }) => inspect(kind)).join(', ');
+  const names = [...new Set(Array.from(declarations.values(), ({ kind }) => inspect(kind)))].join(', ');
   const declared = names && `. These jobs are only declared: ${names}`;
   throw new TypeError(`the app has no job: define a job with app.job or app.handle, and import every module that does so${declared}`);
 }

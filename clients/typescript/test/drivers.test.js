@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { App, batchStatus, cancelBatch, createBatch, fanOut, publish, sealBatch } from 'vtq-postgres';
+import { App, batchStatus, cancelBatch, createBatch, enqueueBatch, fanOut, metrics, pause, publish, resume, scheduleAdd, scheduleRemove, sealBatch } from 'vtq-postgres';
 import { drain, enqueued, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -98,8 +98,10 @@ for (const [queue, open] of Object.entries(libraries)) {
 
     assert.deepEqual([result, ...received], [payload, payload, payload]);
     assert.equal(await member.progress(db, msgId), undefined);
-    const keyed = await member.enqueueBatch(db, [1, 2], { uniqueKey: 'key' });
+    const keyed = await enqueueBatch(db, [1, 2].map((n) => member.prepare(n, { uniqueKey: 'key' })));
     assert.deepEqual(keyed.map(({ outcome }) => outcome), ['sent', 'skipped']);
+    assert.deepEqual([await pause(db, options.queue), (await metrics(db, options.queue)).ready, await resume(db, options.queue)], [true, 1, true]);
+    assert.deepEqual([await scheduleAdd(db, summary, { name: queue, cron: '0 0 1 1 *', payload }), await scheduleRemove(db, queue)], [true, true]);
     assert.equal((await batchStatus(db, sealed)).state, 'succeeded');
     assert.equal((await batchStatus(db, opened)).name, payload.snake_case);
   });

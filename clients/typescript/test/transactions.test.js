@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { trace } from '@opentelemetry/api';
 import { NodeTracerProvider } from '@opentelemetry/sdk-trace-node';
-import { App, cancelBatch, createBatch, fanOut, publish, sealBatch } from 'vtq-postgres';
+import { App, cancelBatch, createBatch, enqueueBatch, fanOut, pause, publish, resume, scheduleAdd, scheduleRemove, sealBatch } from 'vtq-postgres';
 import { drain, enqueued } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -19,7 +19,7 @@ const { databaseUrl, pool, rows } = main;
 const nothing = () => {};
 const schemaAfter = (wait) => ({ '~standard': { version: 1, vendor: 'test', validate: (value) => wait().then(() => ({ value })) } });
 
-const app = new App({ databaseUrl, queues: { steps: {} } });
+const app = new App({ databaseUrl, queues: { steps: {}, paused: {} } });
 const plain = app.job('plain', { subscribe: 'topic' }, nothing);
 const jobs = {
   'no schema': plain,
@@ -33,9 +33,14 @@ const dead = await plain.enqueue(pool, 0);
 await rows("SELECT vtq.dead_letter('default', msg_id, read_ct) FROM vtq.read('default')");
 const queued = await plain.enqueue(pool, 0);
 const batchId = await createBatch(pool);
+await scheduleAdd(pool, plain, '0 0 1 1 *');
+await pause(pool, 'paused');
 
 const CALLS = {
   publish: (tx) => publish(tx, 'topic', 1),
+  pause: (tx) => pause(tx, 'default'),
+  resume: (tx) => resume(tx, 'paused'),
+  scheduleRemove: (tx) => scheduleRemove(tx, 'plain'),
   sealBatch: (tx) => sealBatch(tx, batchId),
   signal: (tx) => plain.signal(tx, queued.msgId, 'go'),
   cancel: (tx) => plain.cancel(tx, queued.msgId),
@@ -47,6 +52,8 @@ for (const [name, job] of Object.entries(jobs)) {
   Object.assign(CALLS, {
     [`enqueue with ${name}`]: (tx) => job.enqueue(tx, 1),
     [`enqueueBatch with ${name}`]: (tx) => job.enqueueBatch(tx, [1, 2]),
+    [`enqueueBatch of prepared jobs with ${name}`]: (tx) => enqueueBatch(tx, [plain.prepare(1), job.prepare(2, { uniqueKey: name })]),
+    [`scheduleAdd with ${name}`]: (tx) => scheduleAdd(tx, job, { name, cron: '0 0 1 1 *', payload: 1 }),
     [`fanOut with ${name}`]: (tx) => fanOut(tx, [plain.prepare(1), job.prepare(2)]),
     [`createBatch with ${name}`]: (tx) => createBatch(tx, { onEnd: job.prepare(1) }),
   });
@@ -54,7 +61,8 @@ for (const [name, job] of Object.entries(jobs)) {
 
 const state = () =>
   rows(`SELECT ARRAY(SELECT msg_id FROM vtq.default) AS queued, ARRAY(SELECT msg_id FROM vtq.default_dlq) AS dead,
-    ARRAY(SELECT state FROM vtq.batches()) AS batches, ARRAY(SELECT name FROM vtq.steps('default', ${queued.msgId})) AS signals`);
+    ARRAY(SELECT state FROM vtq.batches()) AS batches, ARRAY(SELECT name FROM vtq.steps('default', ${queued.msgId})) AS signals,
+    ARRAY(SELECT name FROM vtq.schedule_list()) AS schedules, ARRAY(SELECT m.paused_until FROM unnest('{default,paused}'::text[]) AS q, vtq.metrics(q) AS m) AS pauses`);
 
 /** Starts the calls in a transaction, rolls it back at once, and waits until they have ended. */
 async function abandon(transaction, calls) {

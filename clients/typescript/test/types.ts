@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Sql } from 'postgres';
 import type { Sequelize } from 'sequelize';
 import type { DataSource } from 'typeorm';
-import { App, type Context, createBatch, declareJob, fanOut, type Handler, type Job, type JobOptions, type Schedule } from 'vtq-postgres';
+import { App, type Context, createBatch, declareJob, enqueueBatch, fanOut, type Handler, type Job, type JobOptions, type Schedule, scheduleAdd } from 'vtq-postgres';
 import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -181,3 +181,15 @@ const parent = app.job('parent', async (_: unknown, ctx) => {
   await ctx.call('jobs', [report]);
 });
 (await parent.signal(pool, '1', 'approved')) satisfies 'stored' | 'duplicate' | 'too_late' | 'unknown';
+
+await enqueueBatch(pool, [charge.prepare({ id: 1 }), report.prepare()]);
+app.job('several', { queue: ['normal', 'urgent'] }, (id: number) => id).inQueue('urgent');
+app.handle(declareJob('several', { queue: ['normal', 'urgent'], schema }), () => 1);
+options.queue satisfies string | undefined;
+await scheduleAdd(pool, report, '@daily');
+await scheduleAdd(pool, charge, { name: 'charge/1', cron: '@daily', payload: { id: 1 } });
+// @ts-expect-error: The schedule lacks the payload.
+await scheduleAdd(pool, charge, '@daily');
+// @ts-expect-error: The payload has the wrong type.
+await scheduleAdd(pool, charge, { cron: '@daily', payload: { id: '1' } });
+export const handWritten = { attempt: 2 } as Context;
