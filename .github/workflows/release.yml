@@ -12,8 +12,10 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
-      - name: Check that the tag matches Cargo.toml
-        run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Check that the tag matches Cargo.toml and package.json
+        run: |
+          grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep -qxF "  \"version\": \"${GITHUB_REF_NAME#v}\"," clients/typescript/package.json
 
   program:
     needs: version
@@ -66,7 +68,8 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes ./*.tar.gz ./*.whl ./*.tgz SHA256SUMS
+          IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$IS_PRERELEASE" ./*.tar.gz ./*.whl ./*.tgz SHA256SUMS
 
   image:
     needs: packages
@@ -111,6 +114,8 @@ jobs:
           name: release
       - run: mkdir dist && mv ./*.whl dist
       - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          skip-existing: true
 
   npm:
     needs: github
@@ -118,16 +123,18 @@ jobs:
     runs-on: ubuntu-latest
     environment: release
     permissions:
+      contents: read
       id-token: write
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
           name: release
+          path: dist
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - name: Publish the programs, and then the package that depends on them
-        run: for tarball in ./vtq-postgres-[a-z]*.tgz ./vtq-postgres-[0-9]*.tgz; do npm publish "$tarball"; done
+      - run: clients/typescript/scripts/publish dist
 
   crates:
     needs: github

@@ -57,6 +57,12 @@ test('the same package.json and lock file install only the program of another pl
   assert.deepEqual(programs, [`vtq-postgres-${OTHER.join('-')}`]);
 });
 
+test('the package contains the texts of its licences', async () => {
+  const names = await readdir(join(cwd, 'node_modules/vtq-postgres'));
+
+  assert.deepEqual(names.filter((name) => name.startsWith('LICENSE')), ['LICENSE-APACHE', 'LICENSE-MIT']);
+});
+
 test('import and require share one copy of each class', async () => {
   const script = `import('vtq-postgres').then(({ App }) => console.log(App === require('vtq-postgres').App))`;
 
