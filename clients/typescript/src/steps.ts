@@ -104,7 +104,7 @@ export class Steps {
     const stored = this.#stored(name, 'checkpoint');
     if (stored) return stored.value;
     try {
-      // node-postgres warns if the function's statements queue up behind those of the binding.
+      // node-postgres warns if the function's statements queue up behind the binding's statements.
       const save = binding && (await binding);
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
       const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));

@@ -38,6 +38,7 @@ test("the examples of the guide and the README compile and run", async (t) => {
     'Welcome, ann@example.com',
     '5 words',
     'done',
+    'Paused: true, delayed: 1',
     'Starting invoice, attempt 2',
     'Account 9007199254740993 owes 19.99 on 1970-01-01T00:00:00.000Z',
     'Starting welcome, attempt 1',
