@@ -1,8 +1,8 @@
 import { AsyncResource } from 'node:async_hooks';
 
 import { Announcer } from './announcer.js';
+import { Attempt } from './attempt.js';
 import type { Link } from './channel.js';
-import { Attempt } from './context.js';
 import { AttemptError, PayloadError, PermanentError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
 import type { Definition } from './job.js';
@@ -130,7 +130,9 @@ export class Dispatcher {
       const job = this.#find(frame);
       // A replacement process may have loaded code that differs from the worker's manifest.
       if (!job) throw new Error(`this process has no handler for the kind ${frame.kind}`);
-      const decoded = job.codec.decode(frame.payload);
+      const decoded = job.codec.decode(frame.payload, (keys) => {
+        this.reporter.droppedKeys(ctx, keys);
+      });
       const payload: unknown = decoded instanceof Promise ? await decoded : decoded;
       isDecoded = true;
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));

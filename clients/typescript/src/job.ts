@@ -2,12 +2,17 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { whenReady } from './binding.js';
 import { type Connection, executorOf } from './connection.js';
 import type { Context } from './context.js';
+import { shareClass } from './copies.js';
 import { type Duration, seconds } from './duration.js';
 import { Suspended } from './errors.js';
+import { andThen, type Eventually, mapInOrder } from './eventually.js';
+import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
-import { stringify } from './json.js';
+import type { Logger } from './logger.js';
+import { type Message, Prepared } from './message.js';
 import {
   checkOptions,
   copyOf,
@@ -24,21 +29,27 @@ import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type Jo
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
-import { KIND_HEADER } from './protocol.js';
 import { type Encoded, keysOf, send, type Sent } from './send.js';
-import { withTraceHeaders } from './tracing.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
 
-/** Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true. */
+/**
+ * Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true.
+ * A return value other than `undefined` replaces the job's result.
+ */
 export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
+export type Queues = string | readonly string[];
+
 /** The send options are defaults for each of the job's messages. */
-export interface JobOptions<Payload = unknown, Decoded = Payload>
+export interface JobOptions<Payload = unknown, Decoded = Payload, Queue extends Queues = string>
   extends Omit<SendOptions<Payload>, (typeof TIME_OPTIONS)[number] | 'batchId'> {
-  /** A name, or a pattern such as `tenant_*`. The default is `default`. */
-  queue?: string;
+  /**
+   * A name, a pattern such as `tenant_*`, or an array of them. The default is `default`.
+   * Workers run the job in all of them. A call uses the first, unless `inQueue` selects another.
+   */
+  queue?: Queue;
   /** A cron expression, or a schedule with more settings. */
   schedule?: string | Schedule<Payload>;
   /** The patterns of the topics that the job receives. */
@@ -69,16 +80,6 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
-/** A job with its payload and options, for a batch or a parent job. `job.prepare` creates it. */
-export interface Message<Received = unknown> {
-  readonly kind: string;
-  readonly queue: string;
-  /** Distinguishes a message from a job. */
-  readonly payload: unknown;
-  /** Only carries the type of the job's result. */
-  readonly '~result'?: Received;
-}
-
 /** A kind of job, as defined by `App.job` or `declareJob`. */
 export interface Job<Payload = unknown, Result = unknown, Received = Json<Result>> {
   readonly kind: string;
@@ -87,7 +88,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   enqueue(connection: Connection, payload: Payload, options?: SendOptions<Payload>): Promise<Sent>;
   /** Enqueues jobs atomically in one statement, and returns their IDs in input order. */
   enqueueBatch(connection: Connection, payloads: Iterable<Payload>, options?: SendOptions<Payload>): Promise<Sent[]>;
-  /** Returns a child job, or a member or a follow-up for a batch. It is validated when it is sent. */
+  /** Returns a job for `enqueueBatch`, a child job, or a member or a follow-up for a batch. It is validated when it is sent. */
   prepare(payload: Payload, options?: SendOptions<Payload>): Message<Received>;
   /**
    * Waits for a job that was enqueued with `keepResult`, and returns the handler's return value. Rejects with
@@ -96,7 +97,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   result(connection: Connection, msgId: string, options: WaitOptions): Promise<Received>;
   /** Returns the latest progress, or `undefined` unless a running attempt has reported some. */
   progress(connection: Connection, msgId: string): Promise<Progress | undefined>;
-  /** Returns a copy of a job that is defined on a queue pattern, for one of the matching queues. */
+  /** Returns a copy of the job for one of its queues, or for a queue that matches its pattern. */
   inQueue(queue: string): Job<Payload, Result, Received>;
   /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
@@ -125,29 +126,19 @@ const SCHEDULE_OPTIONS = ['cron', 'name', 'timezone', 'payload', 'missed', 'miss
 /** The arguments of a send as they were at the call, or the error in them. `texts` are the serialized payloads. */
 type Snapshot = (Encoded | { error: unknown }) & { texts: string[] };
 
-export class Prepared implements Message {
-  readonly kind: string;
-  readonly queue: string;
-  readonly payload: unknown;
-  readonly resultSchema: StandardSchemaV1 | undefined;
-  readonly encode: () => Promise<Encoded>;
-
-  constructor(job: Definition, payload: unknown, options: SendOptions | undefined, resultSchema: StandardSchemaV1 | undefined) {
-    this.kind = job.kind;
-    this.queue = job.queueName();
-    this.payload = payload;
-    this.resultSchema = resultSchema;
-    // The caller may change the payload after this call. An error is reported when the batch is created.
-    const encoding = job.snapshot([payload], options);
-    this.encode = () => job.encode(encoding);
-  }
+/** What a job uses of its app. */
+export interface Owner {
+  middleware: readonly Middleware[];
+  logger?: Logger | undefined;
 }
 
-type DefinitionOptions = JobOptions & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
+type DefinitionOptions = JobOptions<unknown, unknown, Queues> & { schema?: StandardSchemaV1; resultSchema?: StandardSchemaV1 };
 
 export class Definition implements Job {
   readonly kind: string;
   readonly queue: string;
+  /** The names and patterns that `inQueue` can select. The first is `queue`. */
+  readonly queues: readonly string[];
   readonly codec: Codec;
   readonly defaults: SendOptions;
   readonly schedule: Schedule | undefined;
@@ -156,13 +147,13 @@ export class Definition implements Job {
   readonly #options: DefinitionOptions;
   readonly #handler: Handler<unknown> | undefined;
   readonly #onDeadLetter: JobOptions['onDeadLetter'];
-  readonly #middleware: readonly Middleware[];
+  readonly #owner: Owner;
 
   constructor(
     kind: string,
     options: DefinitionOptions,
     handler: Handler<unknown> | undefined,
-    middleware: readonly Middleware[],
+    owner: Owner,
   ) {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
@@ -172,28 +163,26 @@ export class Definition implements Job {
     if ([schema, resultSchema].some((each) => each && !('~standard' in each))) {
       throw new TypeError(`the schema of ${what} must implement Standard Schema`);
     }
-    for (const feature of ['schedule', 'subscribe'] as const) {
-      if (options[feature] === undefined) continue;
-      const other = isPattern(queue) ? 'a queue pattern' : Object.keys(defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
-      if (other) throw new TypeError(`${what} cannot have both ${feature} and ${other}`);
+    const queues: unknown[] = [...new Set([queue].flat())];
+    if (queues.length === 0 || !queues.every((each) => typeof each === 'string')) {
+      throw new TypeError(`the queue of ${what} is ${inspect(queue)}: it must be a name, a pattern, or an array of them`);
     }
     // Reports an invalid duration now, instead of at the first send.
     toSql({ ...defaults, headers: undefined });
     if (typeof defaults.keepResult !== 'boolean') seconds('keepResult', defaults.keepResult ?? 0);
 
     this.kind = kind;
-    this.queue = queue;
+    this.queues = queues;
+    this.queue = queues[0] as string;
     this.codec = new Codec(`the payload of job ${JSON.stringify(kind)}`, schema);
     this.defaults = defaults;
-    this.schedule =
-      typeof schedule === 'string'
-        ? { cron: schedule }
-        : schedule && checkOptions(`the schedule of ${what}`, schedule, SCHEDULE_OPTIONS);
+    this.schedule = schedule ? this.#checkSchedule(schedule) : undefined;
+    if (subscribe !== undefined) this.#checkStored('subscribe');
     this.#topics = typeof subscribe === 'string' ? [subscribe] : (subscribe ?? []);
     this.#schema = schema;
     this.#handler = handler;
     this.#onDeadLetter = onDeadLetter;
-    this.#middleware = middleware;
+    this.#owner = owner;
   }
 
   async enqueue(connection: Connection, payload: unknown, options?: SendOptions): Promise<Sent> {
@@ -208,11 +197,13 @@ export class Definition implements Job {
     if (typeof payloads === 'string' || !(Symbol.iterator in Object(payloads))) {
       throw new TypeError('enqueueBatch takes an array or another iterable of payloads: use enqueue for one payload');
     }
-    return send(connection, await this.encode(this.snapshot(payloads, options)));
+    return whenReady(connection, this.encode(this.snapshot(payloads, options), ambientHeaders()), (run, encoded) => send(run, [encoded]));
   }
 
   prepare(payload: unknown, options?: SendOptions): Message {
-    return new Prepared(this, payload, options, this.#options.resultSchema);
+    // The caller may change the payload after this call. An error in it is reported when the message is sent.
+    const snapshot = this.snapshot([payload], options);
+    return new Prepared({ ...this.#scope(), payload, resultSchema: this.#options.resultSchema, encode: (ambient) => this.encode(snapshot, ambient) });
   }
 
   async result(connection: Connection, msgId: string, options?: WaitOptions): Promise<unknown> {
@@ -220,7 +211,7 @@ export class Definition implements Job {
     if (options?.timeout === undefined) throw new TypeError("result needs a timeout, such as { timeout: '30s' }");
     const { timeout, signal } = checkOptions('result', options, ['timeout', 'signal']);
     const id = checkId('msgId', msgId);
-    const text = await waitForResult(connection, this.queueName(), id, seconds('timeout', timeout), signal);
+    const text = await waitForResult(connection, { ...this.#scope(), msgId: id }, seconds('timeout', timeout), signal);
     const { resultSchema } = this.#options;
     if (!resultSchema) return decodeResult(this.kind, text);
     return new Codec(`the result of job ${JSON.stringify(this.kind)}`, resultSchema).decode(text ?? MISSING);
@@ -255,8 +246,8 @@ export class Definition implements Job {
   }
 
   /** Returns a copy of a declared job that has a handler. */
-  withHandler(handler: Handler<unknown>, options: Pick<JobOptions, 'onDeadLetter'>, middleware: readonly Middleware[]): Definition {
-    return new Definition(this.kind, { ...this.#options, ...options }, handler, middleware);
+  withHandler(handler: Handler<unknown>, options: Pick<JobOptions, 'onDeadLetter'>, owner: Owner): Definition {
+    return new Definition(this.kind, { ...this.#options, ...options }, handler, owner);
   }
 
   async progress(connection: Connection, msgId: string): Promise<Progress | undefined> {
@@ -264,10 +255,13 @@ export class Definition implements Job {
   }
 
   inQueue(queue: string): Job {
-    if (typeof queue !== 'string' || isPattern(queue) || !matches(this.queue, queue)) {
-      throw new TypeError(`job ${inspect(this.kind)} needs the name of a queue that matches ${inspect(this.queue)}, not ${inspect(queue)}`);
+    if (typeof queue !== 'string' || isPattern(queue) || !this.queues.some((own) => matches(own, queue))) {
+      throw new TypeError(
+        `job ${inspect(this.kind)} needs the name of a queue that matches ${this.queues.map((own) => inspect(own)).join(' or ')}, not ${inspect(queue)}: ` +
+          'workers run it only there. To add a queue, define the job with an array in the option queue',
+      );
     }
-    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#middleware);
+    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#owner);
   }
 
   /** Returns the job's queue, which must not be a pattern. */
@@ -282,44 +276,50 @@ export class Definition implements Job {
     try {
       const { headers: given, uniqueKey, groupKey, exclusiveKey, ...merged } = { ...this.defaults, ...checkOptions('a send', options, SEND_OPTIONS) };
       if (options.visibleAt) merged.delay = options.delay;
-      const headers: Record<string, unknown> = { ...this.defaults.headers, ...given };
-      if (KIND_HEADER in headers) throw new TypeError(`the header ${KIND_HEADER} is reserved for the job's kind`);
       if (merged.batchId !== undefined) merged.batchId = checkId('batchId', merged.batchId);
       const keys = { uniqueKey, groupKey, exclusiveKey };
       const messages = Array.from(payloads, (payload) => {
         texts.push(this.codec.serialize(payload));
         return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload) };
       });
-      return { ...this.#scope(), headers: stringify(headers, 'the header', true), options: copyOf(merged), messages, texts };
+      // The database rejects these options in a send without a unique key.
+      if (typeof uniqueKey === 'function' && !messages.some((message) => 'uniqueKey' in message.keys)) {
+        for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
+      }
+      const { logger } = this.#owner;
+      return { ...this.#scope(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
     } catch (error) {
       return { error, texts };
     }
   }
 
-  /** Validates the payloads of a snapshot, and adds the trace context. */
-  async encode(snapshot: Snapshot): Promise<Encoded> {
+  /** Validates the payloads of a snapshot, and adds the result of `ambientHeaders`. */
+  encode(snapshot: Snapshot, ambient: string): Eventually<Encoded> {
     // This comes first, because a key function can fail for a payload that the schema rejects.
-    for (const text of this.#schema ? snapshot.texts : []) await this.codec.decode(text);
-    if ('error' in snapshot) throw snapshot.error;
-    return { ...snapshot, headers: await withTraceHeaders(snapshot.headers), messages: [...snapshot.messages] };
+    const validated = mapInOrder(this.#schema ? snapshot.texts : [], (text) => this.codec.decode(text));
+    return andThen(validated, () => {
+      if ('error' in snapshot) throw snapshot.error;
+      return { ...snapshot, headers: mergeHeaders(ambient, snapshot.headers) };
+    });
   }
 
   /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */
   run(payload: unknown, ctx: Context, saveContext?: () => void, index = 0): unknown {
     if (!this.#handler) throw new TypeError(`job ${inspect(this.kind)} is only declared: use the job that app.handle returns`);
-    const middleware = this.#middleware[index];
+    const middleware = this.#owner.middleware[index];
     if (middleware) {
       saveContext?.();
+      let result: unknown;
       const next = async (): Promise<unknown> => {
         try {
-          return await this.run(payload, ctx, saveContext, index + 1);
+          return (result = await this.run(payload, ctx, saveContext, index + 1));
         } catch (error) {
           // Middleware would log or trace it as a failure.
           if (error instanceof Suspended) return undefined;
           throw error;
         }
       };
-      return middleware(ctx, next, payload);
+      return Promise.resolve(middleware(ctx, next, payload)).then((returned) => (returned === undefined ? result : returned));
     }
     try {
       return this.#handler.call(undefined, payload, ctx);
@@ -340,12 +340,25 @@ export class Definition implements Job {
     await this.#onDeadLetter(payload, error, ctx);
   }
 
-  /** Returns the job's entry in the manifest's schedules. */
-  async describeSchedule({ payload, name = this.kind, ...schedule }: Schedule): Promise<{ name: string }> {
+  /** Returns a schedule of the job as an entry of the manifest. */
+  describeSchedule(given: string | Schedule): Eventually<{ name: string }> {
+    const { payload, name = this.kind, ...schedule } = this.#checkSchedule(given);
     const { headers, delay, priority, maxAttempts, backoff, timeout } = this.defaults;
-    const message = { queue: this.queue, kind: this.kind, payload: await this.codec.encode(payload), headers };
-    const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload) };
-    return { ...toSql(schedule), ...messageToSql(options), ...message, name };
+    return andThen(this.codec.encode(payload), (text) => {
+      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload) };
+      return { ...toSql(schedule), ...messageToSql(options), ...this.#scope(), payload: text, headers, name };
+    });
+  }
+
+  #checkSchedule(schedule: string | Schedule): Schedule {
+    this.#checkStored('schedule');
+    return typeof schedule === 'string' ? { cron: schedule } : checkOptions(`the schedule of job ${inspect(this.kind)}`, { ...schedule }, SCHEDULE_OPTIONS);
+  }
+
+  /** Rejects the options that a schedule or a subscription would lose. */
+  #checkStored(feature: keyof typeof STORED_OPTIONS): void {
+    const other = isPattern(this.queue) ? 'a queue pattern' : Object.keys(this.defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
+    if (other) throw new TypeError(`job ${inspect(this.kind)} cannot have both ${feature} and ${other}`);
   }
 
   /** Returns the job's entries in the manifest's subscriptions. */
@@ -353,3 +366,5 @@ export class Definition implements Job {
     return this.#topics.map((pattern) => ({ ...messageToSql(this.defaults), queue: this.queue, pattern, kind: this.kind }));
   }
 }
+
+shareClass('Definition', Definition);

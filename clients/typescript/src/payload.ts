@@ -1,7 +1,9 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import { droppedKeys } from './dropped-keys.js';
 import { PayloadError } from './errors.js';
-import { parse, stringify } from './json.js';
+import { andThen, type Eventually } from './eventually.js';
+import { parse, stringify, stringifyReturned } from './json.js';
 
 /** Types that need no conversion. The compiler could not finish converting a recursive one. */
 type Plain = string | number | boolean | null | undefined | readonly Plain[] | { readonly [key: string]: Plain };
@@ -31,23 +33,26 @@ export type SurvivesJson<Payload> = Unless<
   { 'the payload arrives as JSON, so a Date is a string: use JSON types, or give the job a schema': never }
 >;
 
-/** Like `Json`, but also removes the values that a send rejects. The depth is limited for recursive types. */
+/** Built-in types whose content JSON does not see. */
+type Opaque = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | PromiseLike<unknown> | RegExp | ArrayBufferLike | ArrayBufferView;
+
+/** Like `Json`, but also removes the values that a send rejects. It ignores methods. The depth is limited for recursive types. */
 type Arrived<Value, Depth extends unknown[] = []> = Depth['length'] extends 8
   ? Value
   : Value extends { toJSON(): infer Converted }
     ? unknown extends Converted
       ? Value
       : Converted
-    : Value extends bigint | symbol | ((...args: never[]) => unknown)
+    : Value extends bigint | symbol | Opaque
       ? null
-      : Value extends Plain
+      : Value extends Plain | ((...args: never[]) => unknown)
         ? Value
         : Value extends object
           ? { [Key in keyof Value]: Arrived<Value[Key], [...Depth, unknown]> }
           : Value;
 
 export function encodeResult(kind: string, result: unknown): string {
-  return stringify(result, `the result of job ${JSON.stringify(kind)}`, false);
+  return stringifyReturned(result, `the result of job ${JSON.stringify(kind)}`, false);
 }
 
 export function decodeResult(kind: string, text: string | null): unknown {
@@ -75,24 +80,26 @@ export class Codec {
     this.#schema = schema;
   }
 
-  serialize(payload: unknown = {}): string {
-    return stringify(payload, this.#what, this.#schema !== undefined);
+  serialize(payload: unknown = {}, write = stringify): string {
+    return write(payload, this.#what, this.#schema !== undefined);
   }
 
   /** Also decodes the result, so that the sender gets the error that would dead-letter the job. */
-  async encode(payload: unknown): Promise<string> {
+  encode(payload: unknown): Eventually<string> {
     const text = this.serialize(payload);
-    if (this.#schema) await this.decode(text);
-    return text;
+    return andThen(this.#schema && this.decode(text), () => text);
   }
 
-  /** Returns the payload, or a promise of it if the job's schema is asynchronous. */
-  decode(text: string): unknown {
+  /** Returns the payload, or a promise of it if the job's schema is asynchronous. `onDropped` gets the keys that the schema has removed. */
+  decode(text: string, onDropped?: (keys: string[]) => void): unknown {
     if (!this.#schema) return parse(text, this.#rejectInexact);
     const standard = this.#schema['~standard'];
-    return andThen(standard.validate(parse(text)), (result) => {
+    const input = parse(text);
+    return andThen(validate(standard, input), (result) => {
+      const dropped = onDropped && !result.issues ? droppedKeys(input, result.value) : [];
+      if (dropped.length > 0) onDropped?.(dropped);
       if (!result.issues || text !== this.#missing) return this.#valueOf(result);
-      return andThen(standard.validate(undefined), (second) => this.#valueOf(second.issues ? result : second));
+      return andThen(validate(standard, undefined), (second) => this.#valueOf(second.issues ? result : second));
     });
   }
 
@@ -109,10 +116,10 @@ export class Codec {
   };
 }
 
-type Validation = StandardSchemaV1.Result<unknown>;
-
-function andThen(result: Validation | Promise<Validation>, next: (result: Validation) => unknown): unknown {
-  return 'then' in result ? Promise.resolve(result).then(next) : next(result);
+/** A schema may return a promise of another realm or library. */
+function validate(standard: StandardSchemaV1.Props, value: unknown): Eventually<StandardSchemaV1.Result<unknown>> {
+  const result = standard.validate(value);
+  return 'then' in result ? Promise.resolve(result) : result;
 }
 
 function describe({ path = [], message }: StandardSchemaV1.Issue): string {

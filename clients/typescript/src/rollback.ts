@@ -1,6 +1,6 @@
 // Gives a test a transaction that is always rolled back.
 
-import { type Connection, executorOf, hasMethod, query } from './connection.js';
+import { type Connection, executorOf, hasMethod, isPgPool, query } from './connection.js';
 
 /** The type of a library's transaction. Most have the query methods of the database object. */
 export type TransactionOf<Db> = Db extends { getQueryInterface(): unknown; transaction(): Promise<infer Transaction> }
@@ -51,12 +51,17 @@ async function inTransaction(db: Connection, work: Work): Promise<unknown> {
   if (hasMethod(db, '$transaction')) return methods.$transaction(work, PRISMA_LIMITS);
   // The method `begin` of a Sequelize transaction takes no callback.
   if (hasMethod(db, 'begin') && !hasMethod(db, 'afterCommit')) return methods.begin(work);
+  // A Kysely transaction has no nested transactions, so it gets a savepoint.
+  if (Reflect.get(db, 'isTransaction') === true && hasMethod(db, 'executeQuery')) return withStatements(db, work);
   if (hasMethod(db, 'executeQuery')) return (methods.transaction() as unknown as { execute(work: Work): unknown }).execute(work);
   if (hasMethod(db, 'transaction')) return methods.transaction(work);
   // A TypeORM query runner must know of the transaction, or its manager would commit.
   if ('manager' in db) return inTransaction(db.manager as Connection, work);
+  return withStatements(db, work);
+}
 
-  const pooled = 'totalCount' in db ? await (db as unknown as { connect(): Promise<Connection & { release(): void }> }).connect() : undefined;
+async function withStatements(db: Connection, work: Work): Promise<unknown> {
+  const pooled = isPgPool(db) ? await (db as unknown as { connect(): Promise<Connection & { release(): void }> }).connect() : undefined;
   const execute = executorOf(pooled ?? db);
   try {
     const isNested = !pooled && (await isInTransaction(db));

@@ -6,13 +6,12 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
-import { encodeMessage } from './batches.js';
 import { nextTurn } from './channel.js';
 import { type Connection, isConnection, sqlStatesOf } from './connection.js';
 import { type Duration, seconds } from './duration.js';
 import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspended } from './errors.js';
-import { type Message, Prepared } from './job.js';
-import { parse, UNSTORABLE } from './json.js';
+import { parse, stringifyReturned, UNSTORABLE } from './json.js';
+import { checkPrepared, encodeAll, type Message, Prepared } from './message.js';
 import { checkOptions } from './options.js';
 import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
@@ -20,11 +19,14 @@ import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from '
 import { describe } from './send.js';
 import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
 
+/** Calls `vtq.step_save`. */
+type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string }>;
+
 /** How the steps of a delivery reach the database. */
 export interface Store {
   ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error'>>;
-  /** Calls `vtq.step_save`. */
-  saveIn(connection: Connection, name: string, value: string): Promise<{ outcome: string; stored: string }>;
+  /** Binds the save to the connection's current transaction. */
+  saverIn(connection: Connection): Promise<Save>;
   throwIfCancelled(): void;
 }
 
@@ -97,13 +99,16 @@ export class Steps {
 
   /** Returns the JSON text of a checkpoint, after saving it if there is none. */
   async #checkpoint(name: string, run: () => unknown, codec: Codec, connection: Connection | undefined): Promise<string> {
+    const binding = connection && !this.#known.has(name) ? quiet(this.#store.saverIn(connection)) : undefined;
     await this.#load();
     const stored = this.#stored(name, 'checkpoint');
     if (stored) return stored.value;
     try {
+      // node-postgres warns if the function's statements queue up behind the binding's statements.
+      const save = binding && (await binding);
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
-      const value = await permanently(() => codec.serialize(returned ?? null));
-      if (connection) return await this.#saveIn(connection, name, value);
+      const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
+      if (save) return await this.#saveIn(save, name, value);
       await this.#ask({ type: 'save', name, value });
       return this.#known.get(name)?.value ?? value;
     } catch (error) {
@@ -113,8 +118,8 @@ export class Steps {
     }
   }
 
-  async #saveIn(connection: Connection, name: string, value: string): Promise<string> {
-    const { outcome, stored } = await this.#store.saveIn(connection, name, value).catch((error: unknown) => {
+  async #saveIn(save: Save, name: string, value: string): Promise<string> {
+    const { outcome, stored } = await save(name, value).catch((error: unknown) => {
       if (!sqlStatesOf(error).some((state) => /^(22|54)/.test(state))) throw error;
       // Drizzle's own message has the parameters instead of the reason.
       const { cause, message } = error as Error & { cause?: Partial<Error> };
@@ -150,9 +155,8 @@ export class Steps {
   async #sendChildren(name: string, messages: Message[]): Promise<void> {
     await this.#load();
     if (this.#stored(name, 'children')) return;
-    const children: string[] = [];
-    for (const message of messages) children.push(describe(await permanently(() => encodeMessage('a child', message))));
-    await this.#ask({ type: 'start', name, children: `[${children.join()}]` });
+    const children = await permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
+    await this.#ask({ type: 'start', name, children: `[${children.map(describe).join()}]` });
   }
 
   async #call(name: string, calls: Iterable<Message>, options: StepWaitOptions): Promise<unknown> {
@@ -232,7 +236,7 @@ export class Steps {
 }
 
 /** A handler can begin several steps, and then await one at a time. The others' errors must not crash the process. */
-function quiet(step: Promise<unknown>): Promise<unknown> {
+function quiet<Value>(step: Promise<Value>): Promise<Value> {
   step.catch(() => undefined);
   return step;
 }

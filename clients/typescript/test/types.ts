@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Sql } from 'postgres';
 import type { Sequelize } from 'sequelize';
 import type { DataSource } from 'typeorm';
-import { App, createBatch, declareJob, fanOut, type Handler, type Job, type JobOptions, type Schedule } from 'vtq-postgres';
+import { App, type Context, createBatch, declareJob, enqueueBatch, fanOut, type Handler, type Job, type JobOptions, type Schedule, scheduleAdd } from 'vtq-postgres';
 import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -91,10 +91,22 @@ await app.job('void', { schema: z.void(), schedule: '@daily' }, () => 1).enqueue
 await mail.enqueue(pool, { email: 1 });
 // @ts-expect-error: The payload has no such property.
 app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }) => user.email);
+// @ts-expect-error: The compiler knows the payload's type in the options only if `ctx` has an annotation.
+app.job('typo', { uniqueKey: (user) => user.mail }, (user: { email: string }, ctx: Context) => ctx.attempt);
+// @ts-expect-error: An explicit type argument has the same effect.
+app.job<{ email: string }>('typo', { uniqueKey: (user) => user.mail }, (user, ctx) => ctx.attempt);
 // @ts-expect-error: The handler would receive a string.
 app.job('date', ({ at }: { at: Date }) => at.getTime());
 // @ts-expect-error: The handler would receive strings.
 app.job('dates', { queue: 'q' }, (payload: { at?: Date[] }, ctx) => ctx.attempt);
+declare class Invoice {
+  cents: number;
+  lines: Invoice[];
+  format(): string;
+}
+app.job('entity', (invoice: Invoice) => invoice.cents);
+// @ts-expect-error: JSON has no Set.
+app.job('set', (payload: { ids: Set<number> }) => payload.ids.size);
 // @ts-expect-error: JSON has no Map.
 app.job('map', (payload: Map<string, number>) => payload.size);
 // @ts-expect-error: A bigint needs a schema.
@@ -169,3 +181,15 @@ const parent = app.job('parent', async (_: unknown, ctx) => {
   await ctx.call('jobs', [report]);
 });
 (await parent.signal(pool, '1', 'approved')) satisfies 'stored' | 'duplicate' | 'too_late' | 'unknown';
+
+await enqueueBatch(pool, [charge.prepare({ id: 1 }), report.prepare()]);
+app.job('several', { queue: ['normal', 'urgent'] }, (id: number) => id).inQueue('urgent');
+app.handle(declareJob('several', { queue: ['normal', 'urgent'], schema }), () => 1);
+options.queue satisfies string | undefined;
+await scheduleAdd(pool, report, '@daily');
+await scheduleAdd(pool, charge, { name: 'charge/1', cron: '@daily', payload: { id: 1 } });
+// @ts-expect-error: The schedule lacks the payload.
+await scheduleAdd(pool, charge, '@daily');
+// @ts-expect-error: The payload has the wrong type.
+await scheduleAdd(pool, charge, { cron: '@daily', payload: { id: '1' } });
+export const handWritten = { attempt: 2 } as Context;
