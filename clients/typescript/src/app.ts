@@ -102,7 +102,8 @@ export class App {
   /** Installs or upgrades the schema, and creates or updates the app's queues, schedules and subscriptions. */
   async migrate(options: MigrateOptions = {}): Promise<void> {
     const { database, manifest } = await this[APPLICATION]();
-    await migrate(database, stringify(manifest, 'the option', true), checkOptions('migrate', options, ['timeout']));
+    const jobs = this.#definitions().flatMap((job) => job.describeDefaults());
+    await migrate(database, stringify({ ...manifest, ...(jobs.length > 0 && { jobs }) }, 'the option', true), checkOptions('migrate', options, ['timeout']));
   }
 
   /** Runs a worker in this process until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
@@ -121,6 +122,10 @@ export class App {
     return { database, manifest: await this.#manifest(), jobs: this.#jobs, hooks: this.#hooks };
   }
 
+  #definitions(): Definition[] {
+    return [...new Set([...this.#jobs.values()].flatMap((kinds) => [...kinds.values()]))];
+  }
+
   async #manifest(): Promise<Application['manifest']> {
     const options = new Map(Object.entries(this.#options.queues ?? {}));
     const queues = Array.from(new Set([...options.keys(), ...this.#jobs.keys()]), (name) => ({
@@ -129,7 +134,7 @@ export class App {
       options: options.has(name) ? toSql(options.get(name) ?? {}) : undefined,
     }));
     const schedules = new Map<string, object>();
-    const jobs = [...new Set([...this.#jobs.values()].flatMap((kinds) => [...kinds.values()]))];
+    const jobs = this.#definitions();
     for (const job of jobs) {
       if (!job.schedule) continue;
       const schedule = await job.describeSchedule(job.schedule);

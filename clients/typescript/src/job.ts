@@ -29,7 +29,7 @@ import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type Jo
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
-import { type Encoded, keysOf, send, type Sent } from './send.js';
+import { describeOptions, type Encoded, keysOf, send, type Sent } from './send.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
@@ -359,6 +359,13 @@ export class Definition implements Job {
   #checkStored(feature: keyof typeof STORED_OPTIONS): void {
     const other = isPattern(this.queue) ? 'a queue pattern' : Object.keys(this.defaults).find((name) => !STORED_OPTIONS[feature].includes(name));
     if (other) throw new TypeError(`job ${inspect(this.kind)} cannot have both ${feature} and ${other}`);
+  }
+
+  /** Returns the job's entries in the manifest's jobs, whose options `vtq migrate` checks. */
+  describeDefaults(): object[] {
+    const withoutKeys = { ...this.defaults, headers: undefined, uniqueKey: undefined, groupKey: undefined, exclusiveKey: undefined };
+    const options = describeOptions(withoutKeys);
+    return Object.keys(options).length === 0 ? [] : this.queues.map((queue) => ({ queue, kind: this.kind, options }));
   }
 
   /** Returns the job's entries in the manifest's subscriptions. */

@@ -91,11 +91,16 @@ function ownProperties({ json, keys }: Encoded['messages'][number]): string {
   return text;
 }
 
-function sharedProperties({ queue, kind, headers, options: { keepResult, ...options } }: Encoded): string {
-  const shared = toSql({ queue, kind, ...options });
-  if (options.timeout === null) shared.timeout = 'none';
-  if (keepResult !== undefined && keepResult !== false) shared.keep_result = keepResult === true || seconds('keepResult', keepResult);
-  return `${JSON.stringify(shared).slice(1, -1)},"headers":${headers}`;
+function sharedProperties({ queue, kind, headers, options }: Encoded): string {
+  return `${JSON.stringify({ queue, kind, ...describeOptions(options) }).slice(1, -1)},"headers":${headers}`;
+}
+
+/** Converts send options to the keys of `vtq.enqueue`. */
+export function describeOptions({ keepResult, ...options }: Encoded['options']): Record<string, unknown> {
+  const described = toSql(options);
+  if (options.timeout === null) described.timeout = 'none';
+  if (keepResult !== undefined && keepResult !== false) described.keep_result = keepResult === true || seconds('keepResult', keepResult);
+  return described;
 }
 
 /** Computes the keys of one message. */

@@ -82,6 +82,29 @@ test('a result is still returned if its kind cannot be looked up', async (t) => 
   assert.equal(await welcome.result(client, msgId, { timeout: 0 }), 'welcome');
 });
 
+test('migrate rejects the options of a job that no send can use', async () => {
+  const migrate = (options) => {
+    const app = new App({ databaseUrl });
+    app.job('job', { queue: 'checked', ...options }, nothing);
+    return app.migrate();
+  };
+
+  // Each send can supply the key.
+  await migrate({ onConflict: 'replace', uniqueUntil: 'started', delay: '1m', maxWait: '5m', timeout: null, keepResult: '1h' });
+  for (const options of [{ backoff: { base: '10m' } }, { priority: 1 }, { maxAttempts: 0 }]) {
+    await assert.rejects(migrate(options), /job `job` in queue `checked` cannot be enqueued/);
+  }
+});
+
+test('migrate reports a queue option that the app no longer declares', async (t) => {
+  await new App({ databaseUrl, queues: { limited: { rate: { limit: 1, interval: '1h' } } } }).migrate();
+  const write = t.mock.method(process.stderr, 'write', () => true);
+
+  await new App({ databaseUrl, queues: { limited: {} } }).migrate();
+
+  assert.match(write.mock.calls.map((call) => call.arguments[0]).join(''), /queue `limited` .* rate/);
+});
+
 test('a key function that returns undefined means no key', async () => {
   const { app } = newApp();
   const options = { queue: 'keyless', uniqueKey: ({ key }) => key, uniqueUntil: 'started', onConflict: 'replace' };
