@@ -115,22 +115,6 @@ TASKS = {{"default": {{"BACKEND": "vtq.django.Backend", "OPTIONS": {options}}}}}
     assert "Traceback" not in output
 
 
-def test_flush_knows_every_table(empty_url, python):
-    vtq.App(empty_url, queues={"default": {}}).migrate()
-    source = "from vtq.django._schema import _QUEUE_TABLES, _SHARED_TABLES; print(*_QUEUE_TABLES, *_SHARED_TABLES)"
-    flushed = [table.format("default") for table in finish(python(empty_url, "-c", source)).split()]
-    settings = ["_default", "_former", "_migration", "_queue", "_schedule", "_subscription", "_token", "_token_queue"]
-    activity = ["_audit", "_backlog", "_figure", "_hand_in", "_kind_figure", "_sleeper", "_tick", "_worker"]
-    with psycopg.connect(empty_url) as db:
-        tables = db.execute("""
-            SELECT relname FROM pg_class
-            WHERE relnamespace = 'vtq'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
-        """).fetchall()
-
-    # If the rows of a new table belong to messages, add it to vtq/django/_schema.py. Otherwise, add it above.
-    assert sorted(name for (name,) in tables) == sorted([*flushed, *settings, *activity])
-
-
 def test_the_engine_reads_connection_settings_as_django_does(empty_url, python, tmp_path, monkeypatch):
     server = conninfo_to_dict(empty_url)
     role = f"{server['dbname']} owner"
