@@ -5,6 +5,7 @@
 mod algorithms;
 mod explain;
 mod files;
+mod identity;
 mod verify;
 
 use std::path::PathBuf;
@@ -156,15 +157,15 @@ impl TlsSettings {
             roots.revoked = self.load_revoked()?;
         }
         let verifier = Verifier::new(roots, self.mode == Mode::VerifyFull, &provider)?;
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.protocol_versions()?)
             .map_err(|e| Error::tls("cannot set up TLS").with_source(e))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match self.load_identity()? {
-            Some(identity) => builder
-                .with_client_auth_cert(identity.chain, identity.key)
-                .map_err(|e| Error::tls(format!("cannot use {}", identity.name)).with_source(e))?,
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(identity::resolver(identity, &provider)?))
+            }
             None => builder.with_no_client_auth(),
         };
         config.enable_sni = self.sends_name;

@@ -274,6 +274,37 @@ fn client_certificates() {
 }
 
 #[test]
+fn client_certificate_of_version_1_authenticates() {
+    let mut server = Server::start();
+    server.write("client-ca.crt", include_str!("fixtures/client-root.crt"));
+    server.write("pg_hba.conf", "local all all trust\nhostssl all all all cert\n");
+    server.present(Some(&self_signed("self", &[HOST])));
+    let cert = server.client_file("c.crt", include_str!("fixtures/client-v1.crt"));
+    let key = server.client_file("c.key", include_str!("fixtures/client-v1.key"));
+
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let more = format!("sslmode=require sslcert={cert} sslkey={key} ssl_max_protocol_version={version}");
+        assert_eq!(server.outcome(&server.dsn(HOST, &more)), Tls, "{version}");
+    }
+}
+
+#[test]
+fn key_of_another_client_certificate_is_refused() {
+    let mut server = Server::start();
+    server.present(Some(&self_signed("self", &[HOST])));
+    let key = server.client_file("c.key", include_str!("fixtures/manual-self.key"));
+
+    for cert in [include_str!("fixtures/client-v1.crt"), &self_signed("postgres", &[]).cert] {
+        let cert = server.client_file("c.crt", cert);
+        let dsn = server.dsn(HOST, &format!("sslmode=require sslcert={cert} sslkey={key}"));
+
+        assert_eq!(server.outcome(&dsn), Refused);
+        let text = refusal(&dsn);
+        assert!(text.ends_with(&format!("`{key}`: the key does not match the certificate")), "{text}");
+    }
+}
+
+#[test]
 fn client_keys() {
     let mut server = Server::start();
     let authority = Authority::new("root");
