@@ -25,6 +25,7 @@ mod rename;
 mod results;
 mod role;
 mod schedules;
+mod sessions;
 mod shutdown;
 mod signal;
 mod stats;

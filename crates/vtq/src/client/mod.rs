@@ -18,7 +18,7 @@ pub use self::connection::{Connection, Dedicated};
 pub(crate) use self::handler::HandlerClient;
 pub use self::options::ConnectOptions;
 pub use self::pool::Vtq;
-pub(crate) use self::pool::Watch;
+pub(crate) use self::pool::{Watch, is_alive};
 
 #[cfg(test)]
 mod tests;

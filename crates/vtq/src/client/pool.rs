@@ -348,21 +348,23 @@ fn pool(connector: Connector, size: usize, wait: Duration) -> Pool {
         .expect("a pool with timeouts has been given its runtime")
 }
 
+async fn check_health(client: &ClientWrapper, metrics: &Metrics) -> Result<(), HookError> {
+    match is_alive(client, metrics.last_used()).await {
+        true => Ok(()),
+        false => Err(HookError::message("the health check failed")),
+    }
+}
+
 /// Checks that a connection is alive before it is reused.
 ///
 /// A closed socket is detected for free. Detecting a server that has vanished takes a round trip, which only idle
 /// connections pay for.
-async fn check_health(client: &ClientWrapper, metrics: &Metrics) -> Result<(), HookError> {
+pub(crate) async fn is_alive(client: &tokio_postgres::Client, idle_for: Duration) -> bool {
     if client.is_closed() {
-        return Err(HookError::message("closed"));
+        return false;
     }
-    if metrics.last_used() < HEALTH_CHECK_AFTER {
-        return Ok(());
-    }
-    match tokio::time::timeout(HEALTH_CHECK_TIMEOUT, client.simple_query("")).await {
-        Ok(Ok(_)) => Ok(()),
-        _ => Err(HookError::message("the health check failed")),
-    }
+    idle_for < HEALTH_CHECK_AFTER
+        || matches!(tokio::time::timeout(HEALTH_CHECK_TIMEOUT, client.simple_query("")).await, Ok(Ok(_)))
 }
 
 /// A connection checked out from the pool.

@@ -22,7 +22,7 @@ use crate::worker::shared::state::Shared;
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a worker's statement waits for a lock. A locked table must not block the other queues.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Exponential backoff from 100 ms up to a limit. Each delay is jittered to 50–100 %, so that workers do not retry at
 /// the same time.
@@ -118,8 +118,8 @@ pub(super) struct Session {
 }
 
 /// A connection that was open when last checked.
-struct Open {
-    client: Arc<CachingClient>,
+pub(super) struct Open {
+    pub(super) client: Arc<CachingClient>,
     watcher: Arc<Watcher>,
 }
 
@@ -146,7 +146,7 @@ impl Watch for Watcher {
 }
 
 impl Open {
-    async fn new(shared: &Shared, lock_timeout: Duration) -> Result<Self> {
+    pub(super) async fn new(shared: &Shared, lock_timeout: Duration) -> Result<Self> {
         let watcher = Arc::new(Watcher {
             broke_at: OnceLock::new(),
             primary: OnceLock::new(),
@@ -229,7 +229,7 @@ impl Session {
     }
 
     /// Switches to a new connection.
-    fn adopt(&mut self, open: Open) {
+    pub(super) fn adopt(&mut self, open: Open) {
         if let Some(primary) = open.watcher.primary.get() {
             self.shared.connectivity.reached(primary);
             // After a failover it is unknown when renewals began to be lost, because the old primary may have kept
@@ -275,6 +275,16 @@ impl Session {
     /// Drops the connection. The next call of `client` makes a new one.
     pub(super) fn disconnect(&mut self) {
         self.open = None;
+    }
+
+    /// Gives up the connection without closing it.
+    pub(super) fn release(&mut self) -> Option<Open> {
+        self.open.take()
+    }
+
+    /// Returns whether this session has no connection although none was lost.
+    pub(super) fn is_released(&self) -> bool {
+        self.open.is_none() && self.lost_at.is_none()
     }
 
     /// Runs an operation, connecting first if necessary, and updates the connection's state from the result.

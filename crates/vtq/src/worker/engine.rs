@@ -27,6 +27,7 @@ use crate::worker::shared::served::QueueSetting;
 use crate::worker::shared::state::{Shard, Shared};
 use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::wake::WakeReason;
+use crate::worker::spare::{self, Spare};
 use crate::worker::upkeep::heartbeat;
 use crate::worker::{fetch, listen, maintain, schedule, settle};
 
@@ -73,9 +74,11 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         served.emit_pause(None, &shared.events);
     }
     let settler = tokio::spawn(settle::run(shared.clone(), reports));
-    let listener = tokio::spawn(listen::run(shared.clone()));
-    let maintainer = tokio::spawn(maintain::run(shared.clone()));
-    let scheduler = tokio::spawn(schedule::run(shared.clone()));
+    let spare = Arc::<Spare>::default();
+    let listener = tokio::spawn(listen::run(shared.clone(), spare.clone()));
+    let maintainer = tokio::spawn(maintain::run(shared.clone(), spare.clone()));
+    let scheduler = tokio::spawn(schedule::run(shared.clone(), spare.clone()));
+    let closer = tokio::spawn(spare::run(shared.clone(), spare));
     let watch = tokio::spawn(watch_for_suspensions(shared.clone()));
     let fetched = fetch::run(shared.clone()).await;
 
@@ -90,10 +93,10 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         let unrecorded = shared.deliveries().len();
         shared.tally().unrecorded = unrecorded as u64;
     }
-    for task in [&listener, &maintainer, &scheduler, &watch] {
+    for task in [&listener, &maintainer, &scheduler, &closer, &watch] {
         task.abort();
     }
-    let _ = tokio::join!(listener, maintainer, scheduler, watch);
+    let _ = tokio::join!(listener, maintainer, scheduler, closer, watch);
     // The statements that the aborted tasks left running still have to be cancelled on the server, which needs this
     // runtime.
     Vtq::all_cancelled().await;

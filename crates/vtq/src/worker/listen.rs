@@ -16,6 +16,7 @@ use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
+use crate::worker::spare::Spare;
 
 /// How long the test notification may take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +29,7 @@ const MIN_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The listener's loop: connect, LISTEN, test with a notification, and only then wake the fetcher, so that no message
 /// sent in between is missed.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
     let vtq = match &shared.settings.wake_up {
         WakeUp::Listen => shared.vtq.clone(),
         WakeUp::ListenAt(other) => other.clone(),
@@ -40,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let reached = vtq.reached();
         let ended = tokio::select! {
             () = shared.close.cancelled() => return,
-            ended = listen(&shared, &vtq, &mut retry_delay, &mut status) => ended,
+            ended = listen(&shared, &vtq, &spare, &mut retry_delay, &mut status) => ended,
         };
         if let Err(error) = ended {
             status.broken(&shared, &error);
@@ -97,7 +98,13 @@ impl Status {
 }
 
 /// Listens until the connection breaks. Behind a transaction pooler, it only waits until the next try is due.
-async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status: &mut Status) -> Result<()> {
+async fn listen(
+    shared: &Shared,
+    vtq: &Vtq,
+    spare: &Spare,
+    retry_delay: &mut RetryDelay,
+    status: &mut Status,
+) -> Result<()> {
     let Some(listener) = vtq.listener().await? else {
         let reason = "the listener is connected to a transaction pooler. Use a direct connection for LISTEN, or poll only";
         status.broken(shared, &Error::unavailable(reason));
@@ -112,7 +119,7 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
     channels.extend([own.clone(), sql::SCHEDULES.into()]);
     channels.extend(shared.has_patterns().then(|| QUEUE_CHANGES.into()));
     subscribe(&client, &channels).await?;
-    test_listener(&shared.vtq, &own, &mut notifications).await?;
+    test_listener(shared, spare, &own, &mut notifications).await?;
     *retry_delay = RetryDelay::to_connect();
     status.listening(shared);
     catch_up(shared);
@@ -150,7 +157,7 @@ async fn listen(shared: &Shared, vtq: &Vtq, retry_delay: &mut RetryDelay, status
             Ok(None) => return Err(Error::unavailable("the listener's connection was lost")),
             Err(()) => {
                 // While it waited for its own notification, the test may have discarded others.
-                if test_listener(&shared.vtq, &own, &mut notifications).await? > 0 {
+                if test_listener(shared, spare, &own, &mut notifications).await? > 0 {
                     catch_up(shared);
                 }
             }
@@ -179,13 +186,15 @@ fn catch_up(shared: &Shared) {
 /// session and deliver the notification with the result, although it drops later ones. The sending connection uses the
 /// worker's address, because the listener's address may wrongly point to another database.
 async fn test_listener(
-    vtq: &Vtq,
+    shared: &Shared,
+    spare: &Spare,
     own: &str,
     notifications: &mut mpsc::Receiver<Notification>,
 ) -> Result<usize> {
-    let notifier = vtq.session().await?;
+    let notifier = spare.take_or_open(shared).await?;
     let proof = async {
-        notify(&notifier, own).await?;
+        notify(&notifier.client, own).await?;
+        spare.keep(notifier);
         wait_for_notification(own, notifications).await
     };
     tokio::time::timeout(TEST_TIMEOUT, proof).await.unwrap_or_else(|_| {

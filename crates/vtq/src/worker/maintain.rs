@@ -1,5 +1,6 @@
 //! Periodic maintenance of retention, partitions and compaction. Any worker of a queue may run it.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,11 +9,11 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use crate::admin::maintain;
-use crate::client::CachingClient;
 use crate::error::{ErrorKind, Result, chain};
 use crate::name::QueueName;
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::state::Shared;
+use crate::worker::spare::Spare;
 
 /// The maintenance intervals of a busy and of an idle queue. Workers do not coordinate: jitter spreads them out, and
 /// the database lets only one at a time maintain a queue.
@@ -22,17 +23,32 @@ const IDLE: Duration = Duration::from_secs(300);
 const IDLE_QUEUES: usize = 50;
 /// The limit of that growth. `vtq doctor` reports a queue that has not been maintained for two hours.
 const LONGEST_IDLE: Duration = Duration::from_secs(90 * 60);
-/// With that many queues, the idle ones are maintained only at multiples of this, so that several share a connection.
-const IDLE_STEP_SECS: u64 = 60;
 /// The maximum number of 10000-row batches per round. Remaining rows are removed in the next round.
 const BATCHES: usize = 20;
 /// After this many deliveries a queue is maintained at the `BUSY` interval, however many other queues the worker has.
 const MANY: u64 = 1000;
+/// A session keeps about 0.2 MB of the server's memory for each queue that it has maintained, so it is replaced after this
+/// many different queues.
+const QUEUES_PER_SESSION: usize = 100;
+
+/// The queues that were maintained since the connection was last replaced for their number.
+#[derive(Default)]
+struct Visited(HashSet<usize>);
+
+impl Visited {
+    /// Records a queue, and returns whether it needs a new connection.
+    fn overflows_with(&mut self, queue: usize) -> bool {
+        self.0.insert(queue);
+        let overflows = self.0.len() > QUEUES_PER_SESSION;
+        if overflows {
+            self.0 = HashSet::from([queue]);
+        }
+        overflows
+    }
+}
 
 /// When a queue was last maintained.
 struct Last {
-    /// When the worker started.
-    epoch: Instant,
     at: Instant,
     /// How many of its deliveries had ended by then.
     ended_ct: u64,
@@ -41,15 +57,15 @@ struct Last {
 }
 
 impl Last {
-    fn now(shared: &Shared, queue: usize, epoch: Instant) -> Self {
+    fn now(shared: &Shared, queue: usize) -> Self {
         let ended_ct = shared.queues[queue].ended_ct.load(Ordering::Relaxed);
-        Self { epoch, at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0) }
+        Self { at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0) }
     }
 
     /// The state at the worker's start. A worker may restart more often than a long idle interval, so the first
     /// maintenance can come at any time within it.
-    fn first(shared: &Shared, queue: usize, epoch: Instant) -> Self {
-        let last = Self::now(shared, queue, epoch);
+    fn first(shared: &Shared, queue: usize) -> Self {
+        let last = Self::now(shared, queue);
         if shared.queues.current_ct() > IDLE_QUEUES { Self { part: rand::random(), ..last } } else { last }
     }
 
@@ -64,11 +80,7 @@ impl Last {
             0..MANY => BUSY.mul_f64(shared.slowdown()),
             MANY.. => BUSY,
         };
-        let mut due_at = self.at + (every * shared.pollers_of(queue)).min(LONGEST_IDLE).mul_f64(self.part);
-        if is_idle && shared.queues.current_ct() > IDLE_QUEUES {
-            let seconds = (due_at - self.epoch).as_secs() + 1;
-            due_at = self.epoch + Duration::from_secs(seconds.next_multiple_of(IDLE_STEP_SECS));
-        }
+        let due_at = self.at + (every * shared.pollers_of(queue)).min(LONGEST_IDLE).mul_f64(self.part);
         if is_idle && shared.awaits_poll(due_at.into_std()) {
             return IDLE;
         }
@@ -76,28 +88,29 @@ impl Last {
     }
 }
 
-/// The maintenance loop. It runs seldom, so it holds a connection only while it works.
-pub(super) async fn run(shared: Arc<Shared>) {
+/// The maintenance loop.
+pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
     let mut last_reported = Vec::new();
-    let epoch = Instant::now();
+    let mut visited = Visited::default();
     let mut last: Vec<Last> = Vec::new();
     loop {
-        last.extend(shared.queues.indexes().skip(last.len()).map(|queue| Last::first(&shared, queue, epoch)));
+        last.extend(shared.queues.indexes().skip(last.len()).map(|queue| Last::first(&shared, queue)));
         last_reported.resize(last.len(), None);
         let next = shared.queues.current().map(|queue| last[queue].due_in(&shared, queue)).min();
         tokio::select! {
             () = shared.close.cancelled() => return,
             () = tokio::time::sleep(next.unwrap_or(BUSY).min(BUSY)) => {}
         }
-        // The queues of one round share a connection, because opening it costs the server more than an idle queue does.
-        let mut connection = None;
         for (queue, last) in last.iter_mut().enumerate() {
             if !shared.queues[queue].is_current() || !last.due_in(&shared, queue).is_zero() {
                 continue;
             }
+            if visited.overflows_with(queue) {
+                spare.close();
+            }
             let name = &shared.queues[queue].name;
             // Other parts of the worker report an unavailable database. The next round tries again.
-            let (failure, cause) = match maintain(&shared, &mut connection, name).await {
+            let (failure, cause) = match maintain(&shared, &spare, name).await {
                 Ok(failed_steps) => (failed_steps, None),
                 // The fetcher removes this queue.
                 Err(error)
@@ -113,33 +126,26 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 let event = WorkerEvent::MaintenanceRefused { queue: name.clone(), error };
                 shared.events.emit_with_cause(event, cause.as_ref());
             }
-            *last = Last::now(&shared, queue, epoch);
+            *last = Last::now(&shared, queue);
         }
     }
 }
 
 /// Maintains a queue, and describes the steps that failed, if any.
-/// It opens a connection if `connection` is empty, and keeps it there unless a statement fails.
-async fn maintain(
-    shared: &Shared,
-    connection: &mut Option<CachingClient>,
-    name: &QueueName,
-) -> Result<Option<String>> {
+async fn maintain(shared: &Shared, spare: &Spare, name: &QueueName) -> Result<Option<String>> {
     let limit = shared.vtq.statement_limit();
-    let client = match connection.take() {
-        Some(client) => client,
-        None => shared.vtq.session().await?,
-    };
+    let open = spare.take_or_open(shared).await?;
+    let client = &*open.client;
     let mut failed_steps = None;
     for _ in 0..BATCHES {
-        let done = client.bounded(limit, "maintain a queue", maintain::maintain(&client, name)).await?;
+        let done = client.bounded(limit, "maintain a queue", maintain::maintain(client, name)).await?;
         failed_steps = done.get("errors").and_then(Value::as_object).map(describe);
         let is_full = |key: &str| done.get(key).and_then(Value::as_u64) == Some(10_000);
         if !is_full("attempts_removed") && !is_full("dead_removed") && !is_full("results_expired") {
             break;
         }
     }
-    *connection = Some(client);
+    spare.keep(open);
     Ok(failed_steps)
 }
 
@@ -153,10 +159,20 @@ fn describe(errors: &Map<String, Value>) -> String {
 mod tests {
     use super::*;
 
+    #[test]
+    fn connection_is_replaced_only_after_many_different_queues() {
+        let replacements = |queues: usize| {
+            let mut visited = Visited::default();
+            (0..queues).cycle().take(1000).filter(|queue| visited.overflows_with(*queue)).count()
+        };
+
+        assert_eq!([100, 101, 1000].map(replacements), [0, 9, 9]);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn queue_is_maintained_early_only_for_its_own_activity() {
         let (shared, _) = Shared::example();
-        let last = Last::now(&shared, 0, Instant::now());
+        let last = Last::now(&shared, 0);
 
         shared.tally().done = MANY;
         assert!(last.due_in(&shared, 0) >= IDLE / 2);

@@ -27,6 +27,7 @@ mod schedule;
 mod settle;
 mod shards;
 mod shared;
+mod spare;
 mod upkeep;
 
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
