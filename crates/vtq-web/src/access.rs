@@ -15,7 +15,8 @@ use vtq::{MessageId, QueueName};
 pub(crate) use self::fields::Field;
 pub(crate) use self::reveal::Reveal;
 use crate::audit::{Audit, Entry};
-use crate::{Rights, lock};
+use crate::mutex::lock;
+use crate::rights::Rights;
 
 /// An authenticated caller, or an anonymous one.
 #[derive(Debug, Clone)]
@@ -209,16 +210,6 @@ impl Access {
             let entry = Entry { is_traffic: true, ..self.entry(action, Some(queue), ids, json!({})) };
             self.record(entry).await;
         }
-    }
-
-    /// Reveals the stored text of these messages. `ids` is empty for text that describes the queue as a whole.
-    pub(crate) fn reveal<'a>(&'a self, queue: &'a str, ids: &'a [MessageId]) -> Reveal<'a> {
-        Reveal { access: self, queue: Some(queue), ids }
-    }
-
-    /// Reveals stored text of the queue in the request's path. Without one, it needs access to all queues.
-    pub(crate) fn reveal_in_path(&self) -> Reveal<'_> {
-        Reveal { access: self, queue: self.queue.as_ref().map(QueueName::as_str), ids: &[] }
     }
 
     fn reveals(&self, action: &'static str, queue: Option<&str>, ids: &[MessageId]) -> bool {

@@ -13,6 +13,7 @@ mod queues;
 mod results;
 mod send;
 mod signals;
+mod state;
 mod webhooks;
 mod work;
 
@@ -24,28 +25,16 @@ use axum::routing::get;
 use axum::{Extension, Router, middleware};
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
-use vtq::Vtq;
 use vtq::admin::Scope;
 
 use self::long_poll::LongPolls;
 pub(crate) use self::problem::Problem;
+use self::state::Api;
+pub(crate) use self::state::PATH;
 use crate::auth::Auth;
 use crate::guard::{Guard, set_security_headers};
 use crate::shutdown::Shutdown;
 use crate::watch::Watch;
-
-pub(crate) const PATH: &str = "/api/v1";
-
-/// The state that the handlers share.
-#[derive(Debug)]
-struct Api {
-    vtq: Vtq,
-    watch: Arc<Watch>,
-    guard: Arc<Guard>,
-    auth: Arc<Auth>,
-    long_polls: LongPolls,
-    shutdown: Shutdown,
-}
 
 /// All routes, relative to [`PATH`].
 pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {

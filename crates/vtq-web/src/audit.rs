@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 use vtq::admin::Act;
 use vtq::{MessageId, Outgoing, Queue, Vtq};
 
-use crate::lock;
+use crate::mutex::lock;
 use crate::query_error::QueryError;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

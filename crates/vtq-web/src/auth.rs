@@ -17,7 +17,8 @@ use vtq::{QueueName, Vtq};
 
 use crate::access::{Access, Caller, Kind};
 use crate::audit::{Audit, DEFAULT_RETENTION};
-use crate::{Rights, lock};
+use crate::mutex::lock;
+use crate::rights::Rights;
 
 /// How callers are identified, as configured on a `Page`.
 #[derive(Debug, Clone)]

@@ -9,9 +9,11 @@ mod guard;
 mod health;
 mod mcp;
 mod metrics;
+mod mutex;
 mod proxy;
 mod query_error;
 mod redrive;
+mod rights;
 mod routes;
 mod search;
 mod server;
@@ -23,7 +25,7 @@ mod watch;
 mod words;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderName;
@@ -34,20 +36,12 @@ use vtq::worker::WorkerHealth;
 
 pub use crate::mcp::serve_assistant;
 pub use crate::proxy::PathPrefix;
+pub use crate::rights::Rights;
 
 use crate::auth::{Auth, AuthOptions, TrustedProxy};
 use crate::guard::Guard;
 use crate::shutdown::Shutdown;
 use crate::watch::Watch;
-
-/// What a visitor may do in addition to viewing statistics.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Rights {
-    /// Allows viewing payloads, headers and error messages, which may quote a payload.
-    pub may_read: bool,
-    /// Allows changes: pausing and resuming queues, retrying, cancelling and purging messages, and undoing operations.
-    pub may_act: bool,
-}
 
 /// A builder for the web UI and the HTTP API. Both accept the [named tokens](Vtq::create_token) of the database.
 #[derive(Debug, Clone)]
@@ -168,9 +162,4 @@ impl Page {
             .layer(middleware::from_fn_with_state(shutdown, shutdown::run_to_completion))
             .layer(middleware::map_request(unread_body::discard_later))
     }
-}
-
-/// Locks a mutex and ignores poisoning, because partly updated statistics are still worth showing.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -20,10 +20,10 @@ use vtq::admin::{Cause, DeadLetter, FoundMessage, MessageFilter, Payload, Redriv
 use vtq::schedule::ScheduleInfo;
 use vtq::{Reason, Vtq};
 
-use crate::Rights;
 use crate::access::Access;
 use crate::audit::explain_by_actor;
 use crate::query_error::QueryError;
+use crate::rights::Rights;
 use crate::watch::{QueueSnapshot, Watch};
 
 const INSTRUCTIONS: &str = "\

@@ -2,13 +2,13 @@
 
 mod findings;
 mod format;
+mod gauge;
 mod lost;
 mod quantiles;
 mod shards;
 mod totals;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -18,13 +18,13 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::time::{Instant, timeout_at};
 use vtq::admin::{DeadLetterCounts, HealthState};
 use vtq::worker::WorkerHealth;
 
 use self::format::Format;
+use self::gauge::{Number, flag};
 use crate::query_error::QueryError;
 use crate::watch::outage::HOUR;
 use crate::watch::{QueueSnapshot, Snapshot, Watch};
@@ -32,7 +32,6 @@ use crate::watch::{QueueSnapshot, Snapshot, Watch};
 /// How long a scrape waits for its queries. Prometheus gives up after 10 s by default, and would then learn nothing.
 const SCRAPE_LIMIT: Duration = Duration::from_secs(8);
 
-type Number = Gauge<f64, AtomicU64>;
 type Value = fn(&QueueSnapshot) -> Option<f64>;
 
 #[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -282,8 +281,4 @@ fn register_each<'a>(
         }
     }
     registry.register(name, help, family);
-}
-
-fn flag(is_set: bool) -> f64 {
-    f64::from(u8::from(is_set))
 }

@@ -5,6 +5,7 @@ mod bulk;
 mod changes;
 mod dead;
 mod message;
+mod page;
 mod queue;
 mod rejection;
 mod schedule;
@@ -31,12 +32,12 @@ use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
 use crate::shutdown::Shutdown;
 use crate::view::queue_list::Selection;
-use crate::view::{self, View, Visitor};
+use crate::view::{self, Visitor};
 use crate::watch::{Snapshot, Watch};
 use crate::words::Clock;
 use crate::{api, health, mcp, metrics, sign_in};
 
-use self::changes::done;
+use self::page::render;
 use self::rejection::Rejection;
 
 /// How long the overview waits for doctor's findings before it is shown without them.
@@ -171,11 +172,6 @@ async fn render_rejection(
             (rejection.status, page).into_response()
         }
     }
-}
-
-/// Renders a view as a full page.
-fn render(watch: &Watch, visitor: &Visitor, view: &View) -> Response {
-    view::frame(view, &watch.database(), visitor, false).into_response()
 }
 
 /// Renders the last snapshot, greyed out, while the database is unavailable.

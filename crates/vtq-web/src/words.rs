@@ -149,6 +149,16 @@ fn timestamp(at: DateTime<Utc>) -> Timestamp {
     Timestamp::from_microsecond(at.timestamp_micros()).unwrap_or(Timestamp::MAX)
 }
 
+/// Returns a worker's ID without its random part: `HOST:PID`. The name of a SQL worker is unchanged.
+pub(crate) fn worker_name(id: &str) -> &str {
+    id.rsplit_once(':').filter(|(name, _)| name.contains(':')).map_or(id, |(name, _)| name)
+}
+
+/// Returns a message's state, or a list of states, in the words of the pages.
+pub(crate) fn state_name(state: &str) -> String {
+    state.replace('_', " ").replace("superseded", "replaced").replace(',', " or ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

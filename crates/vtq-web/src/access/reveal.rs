@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use serde_json::Value;
-use vtq::MessageId;
 use vtq::admin::mask_secrets;
+use vtq::{MessageId, QueueName};
 
 use super::Access;
 use super::fields::{Class, Field, classify};
@@ -12,10 +12,22 @@ use super::fields::{Class, Field, classify};
 /// Reveals the stored text of some messages to a caller who may read it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reveal<'a> {
-    pub(super) access: &'a Access,
+    access: &'a Access,
     /// `None` for text from any queue.
-    pub(super) queue: Option<&'a str>,
-    pub(super) ids: &'a [MessageId],
+    queue: Option<&'a str>,
+    ids: &'a [MessageId],
+}
+
+impl Access {
+    /// Reveals the stored text of these messages. `ids` is empty for text that describes the queue as a whole.
+    pub(crate) fn reveal<'a>(&'a self, queue: &'a str, ids: &'a [MessageId]) -> Reveal<'a> {
+        Reveal { access: self, queue: Some(queue), ids }
+    }
+
+    /// Reveals stored text of the queue in the request's path. Without one, it needs access to all queues.
+    pub(crate) fn reveal_in_path(&self) -> Reveal<'_> {
+        Reveal { access: self, queue: self.queue.as_ref().map(QueueName::as_str), ids: &[] }
+    }
 }
 
 impl Reveal<'_> {

@@ -11,8 +11,8 @@ use axum::response::{IntoResponse, Response};
 use vtq::Queue;
 use vtq::admin::Scope;
 
-use super::Api;
 use super::problem::Problem;
+use super::state::{Api, PATH};
 use crate::access::{Access, Caller};
 use crate::auth::{Challenge, basic_password, bearer};
 
@@ -87,7 +87,7 @@ async fn run(api: &Api, scope: Scope, request: Request, next: Next) -> Result<Re
             return Err(Problem::unauthorized(Challenge::MissingToken, detail));
         }
     };
-    let access = api.auth.access(caller, &format!("{}{}", super::PATH, parts.uri.path()), None);
+    let access = api.auth.access(caller, &format!("{}{}", PATH, parts.uri.path()), None);
     access.require_scope(scope)?;
     let params = RawPathParams::from_request_parts(&mut parts, &()).await;
     let params = params.map_err(|rejection| Problem::invalid(rejection.body_text()))?;

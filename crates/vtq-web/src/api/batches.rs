@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use vtq::admin::Scope;
 
-use super::Api;
 use super::extract::{Json, Path};
 use super::problem::Problem;
+use super::state::Api;
 use crate::access::Access;
 
 #[derive(Deserialize, IntoParams)]

@@ -11,10 +11,10 @@ use utoipa::{IntoParams, ToSchema};
 use vtq::admin::{RedriveFilter, RedriveOptions, Scope, Undo};
 use vtq::{KIND_HEADER, Reason};
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam, optional_seconds, query, set, within};
 use super::problem::Problem;
+use super::state::Api;
 use crate::access::{Field, Recorded};
 
 const MAX_LISTED: u16 = 1_000;

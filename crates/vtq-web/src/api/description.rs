@@ -9,9 +9,10 @@ use utoipa::openapi::{ComponentsBuilder, InfoBuilder, OpenApi, OpenApiBuilder, R
 use vtq::admin::Scope;
 
 use super::extract::{self, Json};
+use super::long_poll;
 use super::problem::{self, Problem};
+use super::state::PATH;
 use super::webhooks::Webhook;
-use super::{PATH, long_poll};
 use crate::PathPrefix;
 
 pub(super) fn preamble() -> OpenApi {

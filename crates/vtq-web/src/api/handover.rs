@@ -10,8 +10,8 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 use vtq::Lease;
 
-use super::Api;
 use super::authorize::Target;
+use super::state::Api;
 use crate::query_error::QueryError;
 
 /// Releases its leases when it is dropped, unless the response has been sent.

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::extract::within;
 use super::problem::Problem;
-use crate::lock;
+use crate::mutex::lock;
 use crate::shutdown::StopWaiting;
 
 pub(super) const MAX_LONG_POLLS: usize = 2_000;

@@ -11,10 +11,10 @@ use serde_json::json;
 use utoipa::ToSchema;
 use vtq::admin::{Exact, Metrics, QueueHealth, Scope};
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam};
 use super::problem::Problem;
+use super::state::Api;
 use crate::access::{Access, Field};
 
 /// A queue's health and message counts. Counts above 5000 are estimates, and a count that cannot be read is null.

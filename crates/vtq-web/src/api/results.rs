@@ -11,10 +11,10 @@ use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, query};
 use super::problem::Problem;
+use super::state::Api;
 use crate::access::Field;
 use crate::shutdown::StopWaiting;
 

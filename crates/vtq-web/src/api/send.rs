@@ -16,10 +16,10 @@ use vtq::{KIND_HEADER, Outgoing, SendOutcome, SendReport};
 
 use self::idempotency::{Idempotency, IdempotencyParam};
 use self::options::SendOptions;
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, QueueParam, Text, parse, query, set, within};
 use super::problem::Problem;
+use super::state::Api;
 
 const MAX_BULK_MESSAGES: usize = 10_000;
 

@@ -9,10 +9,10 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 use vtq::steps::SignalOutcome;
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, Text};
 use super::problem::Problem;
+use super::state::Api;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]

@@ -12,11 +12,11 @@ use serde_json::Map;
 use utoipa::{IntoParams, ToSchema};
 use vtq::{KIND_HEADER, Outgoing, SendOptions};
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Bytes, Json, QueueParam, query};
 use super::problem::Problem;
 use super::send::{Sent, announce};
+use super::state::Api;
 
 /// How long a delivery's ID stays in use after its message succeeds. Sources repeat a delivery for up to several days.
 const DELIVERY_ID_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);

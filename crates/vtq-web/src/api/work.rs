@@ -13,11 +13,11 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 use vtq::{Failure, Fate, Lease, Message, Queue, ReadOptions, Reason, Settled};
 
-use super::Api;
 use super::authorize::Target;
 use super::extract::{Json, Path, QueueParam, optional_seconds, seconds, set, within};
 use super::handover::Handover;
 use super::problem::Problem;
+use super::state::Api;
 use crate::shutdown::StopWaiting;
 
 const MAX_READ_MESSAGES: usize = 100;

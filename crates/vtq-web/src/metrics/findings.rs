@@ -4,7 +4,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use vtq::admin::{Diagnosis, Severity};
 
-use super::Number;
+use super::gauge::Number;
 use crate::watch::Snapshot;
 
 /// Counts the findings by code, severity and queue. If doctor could not run, that is the only finding.

@@ -4,7 +4,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use vtq::admin::{DifferenceKind, ShardDifference};
 
-use super::{Number, flag};
+use super::gauge::{Number, flag};
 
 type Gauges = Family<[(&'static str, String); 1], Number>;
 

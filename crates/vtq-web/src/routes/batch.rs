@@ -8,7 +8,8 @@ use axum::response::Response;
 use vtq::ErrorKind;
 use vtq::batch::BatchFilter;
 
-use super::{Rejection, render};
+use super::page::render;
+use super::rejection::Rejection;
 use crate::search::criteria::Params;
 use crate::view::{Visitor, batches};
 use crate::watch::Watch;

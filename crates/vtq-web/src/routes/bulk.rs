@@ -11,8 +11,10 @@ use serde_json::json;
 use vtq::admin::Scope;
 use vtq::{MessageId, Queue, QueueName};
 
+use super::changes::done;
+use super::page::render;
+use super::rejection::Rejection;
 use super::search::check_filters;
-use super::{Rejection, done, render};
 use crate::query_error::QueryError;
 use crate::search::bulk::{self, Operation, Tally};
 use crate::search::criteria::{Filter, Params, Search};

@@ -9,8 +9,10 @@ use serde::Deserialize;
 use serde_json::json;
 use vtq::admin::{Exact, RedriveFilter, RedriveStatus};
 
+use super::changes::done;
+use super::page::render;
 use super::queue::may_act;
-use super::{Rejection, done, render};
+use super::rejection::Rejection;
 use crate::redrive::{Redrive, Rest, Trial, filter_for};
 use crate::search::bulk::{Operation, Tally};
 use crate::search::criteria::Filter;

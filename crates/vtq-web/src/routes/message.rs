@@ -9,7 +9,9 @@ use serde::Deserialize;
 use serde_json::json;
 use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Resent, Undo};
 
-use super::{Rejection, done, render};
+use super::changes::done;
+use super::page::render;
+use super::rejection::Rejection;
 use crate::access::Field;
 use crate::audit::explain_by_actor;
 use crate::view::Visitor;

@@ -9,7 +9,9 @@ use serde_json::json;
 use vtq::Queue;
 use vtq::admin::Scope;
 
-use super::{Rejection, done, render};
+use super::changes::done;
+use super::page::render;
+use super::rejection::Rejection;
 use crate::audit::acts_by_actor;
 use crate::search::bulk::{self, Tally};
 use crate::view::history::Selection;

@@ -8,7 +8,9 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Rejection, done, render};
+use super::changes::done;
+use super::page::render;
+use super::rejection::Rejection;
 use crate::search::criteria::Params;
 use crate::view::{self, PAUSE_REASON, Visitor};
 use crate::watch::Watch;

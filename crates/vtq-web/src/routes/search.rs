@@ -9,7 +9,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use vtq::admin::Scope;
 use vtq::{ErrorKind, Queue};
 
-use super::{Rejection, render};
+use super::page::render;
+use super::rejection::Rejection;
 use crate::access::Field;
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{self, Cursor, Matches, Total};

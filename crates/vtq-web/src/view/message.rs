@@ -11,11 +11,10 @@ use vtq::{MessageId, Reason};
 
 use super::error_text::{self, class_prefix, with_class};
 use super::payload::{self, Contents};
-use super::workers::short_name;
 use super::{View, Visitor, act_button, steps};
 use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Search};
-use crate::words::{capitalize, count, duration, number};
+use crate::words::{capitalize, count, duration, number, worker_name};
 
 /// How many of the most recent deliveries are shown.
 pub(crate) const MAX_SHOWN_ATTEMPTS: usize = 50;
@@ -293,7 +292,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let (clock, facts) = (&visitor.clock, data.facts);
     let (holder, operation) = (&facts["holder"], &facts["operation"]);
     let worker =
-        |id: &Value| html! { @if let Some(id) = id.as_str() { " on worker " b { (short_name(id)) } } };
+        |id: &Value| html! { @if let Some(id) = id.as_str() { " on worker " b { (worker_name(id)) } } };
     html! {
         @if data.is_dead() { (cause_of_death(data)) }
         @else if let Some(since) = instant(&holder["since"]) {
@@ -431,7 +430,7 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
         .timestamp("enqueued_at")
         .or_else(|| data.letter("enqueued_at").and_then(Value::as_str).and_then(|text| text.parse().ok()));
     let line = |at: DateTime<Utc>, text: Markup, who: &str, more: Markup| {
-        html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (short_name(who)) } (more) } }
+        html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (worker_name(who)) } (more) } }
     };
     let is_same_error = |pair: &[Attempt]| {
         let error = |one: &Attempt| {

@@ -27,8 +27,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::Rights;
 use crate::access::{Access, Kind};
+use crate::rights::Rights;
 use crate::words::Clock;
 
 /// If a snapshot is older than this, the page shows when it was taken.

@@ -9,7 +9,7 @@ use super::Visitor;
 use super::error_text::cut;
 use crate::access::Field;
 use crate::watch::jobs::{MAX_RUNNING, Running};
-use crate::words::duration;
+use crate::words::{duration, worker_name};
 
 /// The overview lists a job once it has run for this long.
 const LONG: Duration = Duration::from_secs(60);
@@ -60,7 +60,7 @@ fn row(queue: &str, job: &RunningMessage, visitor: &Visitor) -> Markup {
             td { a.m href=(format!("/q/{queue}/{}", job.id)) { (queue) "/" (job.id) } }
             td.z[job.kind.is_none()] { bdi { (cut(job.kind.as_deref().unwrap_or("–"), 60)) } }
             td.n.when data-l="run time" { (duration(visitor.clock.since(job.started_at))) }
-            td.z[job.worker_id.is_none()] { span.m { (job.worker_id.as_deref().map_or("–", super::workers::short_name)) } }
+            td.z[job.worker_id.is_none()] { span.m { (job.worker_id.as_deref().map_or("–", worker_name)) } }
             td.why {
                 @match job.state.as_str() {
                     "stopping" => span.retry { "interrupted, stopping" },

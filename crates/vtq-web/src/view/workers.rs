@@ -41,11 +41,6 @@ pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Vis
     View { tab: Tab::Workers, ..View::new(title, body, "vtq status") }
 }
 
-/// Returns a worker's ID without its random part: `HOST:PID`. The name of a SQL worker is unchanged.
-pub(super) fn short_name(id: &str) -> &str {
-    id.rsplit_once(':').filter(|(name, _)| name.contains(':')).map_or(id, |(name, _)| name)
-}
-
 /// Renders the stuck handlers of one queue or of all, if there are any.
 pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visitor: &Visitor) -> Markup {
     let all =

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::lock;
+use crate::mutex::lock;
 use crate::query_error::QueryError;
 
 /// The minimum time for which a result is cached.

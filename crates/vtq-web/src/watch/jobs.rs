@@ -7,8 +7,8 @@ use vtq::admin::{Backlog, MessageFilter, RunningMessage};
 use vtq::{Queue, Vtq};
 
 use super::cache::Cached;
-use super::{QueueSnapshot, Snapshot};
-use crate::lock;
+use super::snapshot::{QueueSnapshot, Snapshot};
+use crate::mutex::lock;
 
 /// The most running jobs that a page lists.
 pub(crate) const MAX_RUNNING: u16 = 50;

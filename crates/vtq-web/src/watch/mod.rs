@@ -5,6 +5,7 @@ pub(crate) mod done;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod outage;
+mod snapshot;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -14,9 +15,8 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::{sleep, timeout};
 use vtq::admin::{
-    Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, HealthState, KindTotals, Metrics,
-    QueueHealth, RedriveFilter, ShardDifference, Simulation, Throughput, TimeToDeadLetter, Totals,
-    WorkerInfo, WorkerState,
+    Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, KindTotals, RedriveFilter,
+    ShardDifference, Simulation, TimeToDeadLetter, Totals,
 };
 use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
@@ -25,72 +25,11 @@ use self::cache::{Cached, REFRESH_WAIT};
 use self::done::Span;
 use self::history::{History, Period};
 use self::outage::{Hour, Outage};
-use crate::lock;
+use self::snapshot::serving;
+pub(crate) use self::snapshot::{QueueSnapshot, Snapshot};
+use crate::mutex::lock;
 use crate::query_error::QueryError;
 use crate::redrive::{Driver, filter_for};
-
-/// The state of all queues at one point in time.
-#[derive(Debug)]
-pub(crate) struct Snapshot {
-    pub(crate) at: DateTime<Utc>,
-    /// In order of name.
-    pub(crate) queues: Vec<QueueSnapshot>,
-    pub(crate) workers: Vec<WorkerInfo>,
-}
-
-/// The state of one queue at one point in time.
-#[derive(Debug)]
-pub(crate) struct QueueSnapshot {
-    pub(crate) metrics: Metrics,
-    pub(crate) health: QueueHealth,
-    pub(crate) hour: Hour,
-    pub(crate) throughput: Option<Throughput>,
-    /// The number of workers that process the queue.
-    pub(crate) workers: usize,
-    pub(crate) outage: Option<Outage>,
-}
-
-impl QueueSnapshot {
-    pub(crate) fn name(&self) -> &str {
-        &self.metrics.queue
-    }
-
-    /// How many messages were completed in the last minute, if known.
-    pub(crate) fn done_last_minute(&self) -> Option<u64> {
-        self.throughput.as_ref()?.done
-    }
-
-    /// How many messages are not due yet or wait for their turn. The pages show the two as one number.
-    pub(crate) fn delayed_or_waiting(&self) -> Option<u64> {
-        Some(self.metrics.delayed? + self.metrics.waiting?)
-    }
-
-    /// Whether any message was completed since a timestamp.
-    pub(crate) fn was_done_since(&self, at: DateTime<Utc>) -> bool {
-        self.throughput.as_ref().and_then(|throughput| throughput.last_done_at).is_some_and(|last| last > at)
-    }
-
-    /// Whether the queue's counts are known and complete.
-    pub(crate) fn is_readable(&self) -> bool {
-        self.metrics.error.is_none() && self.health.state != HealthState::Unreadable
-    }
-}
-
-impl Snapshot {
-    pub(crate) fn queue(&self, name: &str) -> Option<&QueueSnapshot> {
-        self.queues.iter().find(|queue| queue.name() == name)
-    }
-
-    /// Returns the queue that a finding is about.
-    pub(crate) fn queue_of(&self, finding: &Diagnosis) -> Option<&QueueSnapshot> {
-        self.queue(finding.object.strip_prefix("queue ")?)
-    }
-
-    /// Returns the running workers that process a queue.
-    pub(crate) fn serving<'a>(&'a self, queue: &'a str) -> impl Iterator<Item = &'a WorkerInfo> {
-        serving(&self.workers, queue)
-    }
-}
 
 /// The dead letters of one queue, grouped by cause.
 #[derive(Debug)]
@@ -130,10 +69,6 @@ impl DlqSummary {
     pub(crate) fn enough_attempts(&self, outage: &Outage) -> Option<usize> {
         self.runs_after.iter().position(|after| *after >= outage.duration()).map(|run| run + 2)
     }
-}
-
-fn serving<'a>(workers: &'a [WorkerInfo], queue: &'a str) -> impl Iterator<Item = &'a WorkerInfo> {
-    workers.iter().filter(move |worker| worker.state() == WorkerState::Running && worker.serves(queue))
 }
 
 /// Sample dead letters of a cause, and the fields that its messages have in common.

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::search::bulk::Operation;
 use crate::search::criteria::{FIELDS, Params, Search};
 use crate::view::{self, Tab, View, Visitor};
-use crate::words::{count, pluralize};
+use crate::words::{count, pluralize, state_name};
 
 fn noun(search: &Search) -> &'static str {
     if search.is_dead() { "dead letter" } else { "message" }
@@ -133,7 +133,7 @@ pub(crate) fn confirmation(
             }
         }
         dl.facts.first.narrow {
-            @if let Some(state) = &search.state { dt { "State" } dd { (super::state_name(state)) } }
+            @if let Some(state) = &search.state { dt { "State" } dd { (state_name(state)) } }
             @for field in FIELDS { @for value in search.values(field) { dt { (field.label) } dd { bdi { (value) } } } }
             @for (queue, matches) in counts { dt { (view::queue_link(queue)) } dd { (pluralize(*matches, noun(search))) } }
         }

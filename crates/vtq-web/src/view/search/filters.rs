@@ -4,6 +4,7 @@ use maud::{Markup, html};
 
 use crate::search::criteria::{DEAD, FIELDS, Field, Search};
 use crate::view::Visitor;
+use crate::words::state_name;
 
 /// The values of the parameter `state`, with their labels.
 const STATES: [(&str, &str); 11] = [
@@ -49,7 +50,7 @@ pub(super) fn form(search: &Search, queues: &[String], visitor: &Visitor) -> Mar
                     "State"
                     select name="state" {
                         @for (value, label) in STATES { option value=(value) selected[value == state] { (label) } }
-                        @if !STATES.iter().any(|(value, _)| *value == state) { option value=(state) selected { (super::state_name(state)) } }
+                        @if !STATES.iter().any(|(value, _)| *value == state) { option value=(state) selected { (state_name(state)) } }
                     }
                 }
                 @for field in main { (inputs(search, field)) }

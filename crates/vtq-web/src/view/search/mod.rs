@@ -11,7 +11,7 @@ use super::{Tab, View, Visitor, backlog, error_text};
 use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{Matches, Row, Total};
-use crate::words::{capitalize, pluralize};
+use crate::words::{capitalize, pluralize, state_name};
 
 /// The data of the search page.
 #[derive(Debug)]
@@ -53,10 +53,6 @@ fn title(search: &Search) -> String {
         Some(DEAD) => format!("Dead letters of {queue}"),
         Some(state) => format!("Messages in {queue}: {}", state_name(state)),
     }
-}
-
-fn state_name(state: &str) -> String {
-    state.replace('_', " ").replace("superseded", "replaced").replace(',', " or ")
 }
 
 /// Returns the command that lists the same matches. `vtq messages` takes one queue.
