@@ -2,17 +2,26 @@
 
 use std::path::PathBuf;
 
+use crate::account::Account;
 use crate::conf::Settings;
-use crate::{Cluster, Error};
+use crate::locate::Binaries;
+use crate::{Cluster, Error, fetch};
 
 /// Options of a new cluster; [`start`](Builder::start) makes it.
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct Builder {
-    pub(crate) settings: Settings,
-    pub(crate) bin_dir: Option<PathBuf>,
-    pub(crate) base_dir: Option<PathBuf>,
-    pub(crate) may_fetch: bool,
+    settings: Settings,
+    bin_dir: Option<PathBuf>,
+    base_dir: Option<PathBuf>,
+    may_fetch: bool,
+}
+
+impl Cluster {
+    /// Returns a builder with the default options.
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
 }
 
 impl Builder {
@@ -65,6 +74,14 @@ impl Builder {
     /// [`Error::is_not_installed`] if there is no PostgreSQL 14 or newer; otherwise a setting that is refused, no
     /// usable folder, or a server that does not start, with the last lines of its log as the cause.
     pub fn start(self) -> Result<Cluster, Error> {
-        Cluster::create(self)
+        let account = Account::choose()?;
+        let binaries = match Binaries::configured(self.bin_dir.as_deref(), &account)? {
+            Some(binaries) => binaries,
+            None if self.may_fetch => {
+                Binaries::search(&account).or_else(|missing| fetch::private_copy(&account, &missing))?
+            }
+            None => Binaries::search(&account)?,
+        };
+        Cluster::create(account, binaries, self.base_dir.as_deref(), self.settings)
     }
 }

@@ -14,7 +14,7 @@ use crate::folder::Folder;
 use crate::locate::{Binaries, on_path};
 use crate::server::{self, Launch, Server};
 use crate::watchdog::Watchdog;
-use crate::{Builder, Error, Kept, initdb, shell};
+use crate::{Error, Kept, initdb, shell};
 
 /// Another program may take a port between our asking for a free one and the server's binding it.
 const PORT_TRIES: u32 = 5;
@@ -63,18 +63,15 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns a builder with the default options.
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
-    pub(crate) fn create(builder: Builder) -> Result<Self, Error> {
-        let account = Account::choose()?;
-        let binaries = Binaries::find(&builder, &account)?;
-        let folder = Folder::create(builder.base_dir.as_deref(), &account)?;
+    pub(crate) fn create(
+        account: Account,
+        binaries: Binaries,
+        base_dir: Option<&Path>,
+        settings: Settings,
+    ) -> Result<Self, Error> {
+        let folder = Folder::create(base_dir, &account)?;
         let watchdog = Watchdog::start(folder.path())?;
         let password = initdb::random_password()?;
-        let settings = builder.settings;
         let mut cluster =
             Self { server: None, folder, watchdog, account, binaries, settings, password, port: 0 };
         initdb::Run {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::account::Account;
-use crate::{Builder, Error, fetch, install};
+use crate::{Error, install};
 
 /// Oldest major version that vtq supports.
 pub(crate) const OLDEST: u32 = 14;
@@ -34,22 +34,18 @@ pub(crate) struct Binaries {
 }
 
 impl Binaries {
-    /// Uses the builder's `bin_dir` if it is set, else `VTQ_PG_BIN` if that is set. Otherwise it searches the system, and
-    /// then downloads a private copy if the builder allows that.
-    pub(crate) fn find(builder: &Builder, account: &Account) -> Result<Self, Error> {
+    /// Uses `bin_dir` if it is set, else `VTQ_PG_BIN`. Returns `None` if neither is set.
+    pub(crate) fn configured(bin_dir: Option<&Path>, account: &Account) -> Result<Option<Self>, Error> {
         let is_blank = |value: &OsString| value.to_string_lossy().trim().is_empty();
         let variable = env::var_os(VARIABLE).filter(|value| !is_blank(value)).map(PathBuf::from);
-        let (named, by) = match (builder.bin_dir.as_deref(), &variable) {
+        let (named, by) = match (bin_dir, &variable) {
             (Some(folder), _) => (folder, "bin_dir"),
             (None, Some(folder)) => (folder.as_path(), VARIABLE),
-            (None, None) if builder.may_fetch => {
-                return Self::search(account).or_else(|missing| fetch::private_copy(account, &missing));
-            }
-            (None, None) => return Self::search(account),
+            (None, None) => return Ok(None),
         };
         for folder in inside(named) {
             match probe(&folder, account) {
-                Ok(major) => return Ok(Self { folder, major }),
+                Ok(major) => return Ok(Some(Self { folder, major })),
                 Err(Rejection::Absent) => continue,
                 Err(Rejection::Unusable(why)) => return Err(Error::new(format!("{by}: {why}"))),
             }
@@ -68,7 +64,8 @@ impl Binaries {
         }
     }
 
-    fn search(account: &Account) -> Result<Self, Error> {
+    /// Searches the system.
+    pub(crate) fn search(account: &Account) -> Result<Self, Error> {
         let mut unusable = Vec::new();
         for folder in candidates() {
             match probe(&folder, account) {
@@ -216,7 +213,7 @@ mod tests {
     fn a_named_folder_without_binaries_is_an_error_that_names_it() {
         let empty = tempfile::tempdir().unwrap();
 
-        let error = Binaries::find(&Builder::default().bin_dir(empty.path()), &Account::Own).unwrap_err();
+        let error = Binaries::configured(Some(empty.path()), &Account::Own).unwrap_err();
 
         assert!(error.is_not_installed());
         assert_eq!(
