@@ -12,7 +12,7 @@ use vtq::batch::{Batch, FollowUp};
 use vtq::worker::{Capsule, handler_fn};
 use vtq::{Outgoing, QueueOptions, SendOptions, Vtq, Worker};
 
-use super::percentiles;
+use super::percentiles::percentiles;
 use crate::args::Args;
 use crate::body::Body;
 use crate::cluster::{Bench, connect};

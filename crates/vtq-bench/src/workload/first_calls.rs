@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tokio_postgres::types::{Json, Type};
 
-use super::percentiles;
+use super::percentiles::percentiles;
 use crate::args::Args;
 use crate::body::Body;
 use crate::cluster::{Bench, connect};

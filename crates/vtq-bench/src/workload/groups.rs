@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use tokio::task::JoinSet;
 
-use super::percentiles;
+use super::percentiles::percentiles;
 use crate::args::Args;
 use crate::cluster::{Bench, connect};
 use crate::load::batches;

@@ -9,6 +9,7 @@ mod http;
 mod long;
 mod memory;
 mod metrics;
+mod percentiles;
 mod pgmq;
 mod pickup;
 mod processes;
@@ -18,14 +19,12 @@ mod sends;
 mod steady;
 mod throughput;
 
-use std::time::Duration;
-
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 
 use crate::args::{Args, Workload};
 use crate::cluster::Bench;
-use crate::measurement::{Measurements, Metric, Section};
+use crate::measurement::{Measurements, Section};
 use crate::peer::Peer;
 use crate::pipe;
 
@@ -77,13 +76,6 @@ impl Workload {
     fn name(self) -> String {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
-}
-
-/// Returns the median and the 99th percentile. `times` must not be empty.
-fn percentiles(mut times: Vec<Duration>) -> [(Metric, f64); 2] {
-    times.sort_unstable();
-    let at = |part: f64| times[((times.len() - 1) as f64 * part) as usize].as_secs_f64() * 1000.0;
-    [(Metric::P50, at(0.5)), (Metric::P99, at(0.99))]
 }
 
 fn chosen(args: &Args) -> Vec<Workload> {

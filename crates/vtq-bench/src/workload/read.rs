@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::percentiles;
+use super::percentiles::percentiles;
 use crate::args::Args;
 use crate::backlog::Backlog;
 use crate::body::Body;
