@@ -1,4 +1,4 @@
-//! The source files of the libraries and of the CLI form no import cycle, parent and child modules included.
+//! The source files of each crate in `crates/` form no import cycle, parent and child modules included.
 //! The CLI's commands do not import each other, and `vtq-connect` keeps a small interface.
 //!
 //! A file depends on the file that defines an item which it names, in a `use` or by a path, macro arguments included.
@@ -9,18 +9,20 @@ mod released_api;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 #[test]
-fn library_has_no_import_cycle() {
-    assert_eq!(find_cycle(Path::new("src"), "lib.rs"), None);
-}
+fn no_crate_has_an_import_cycle() {
+    let sources = fs::read_dir("..").unwrap().map(|folder| folder.unwrap().path().join("src"));
+    let roots = sources.flat_map(|src| ["lib.rs", "main.rs"].map(|root| (src.clone(), root)));
+    let roots: Vec<_> = roots.filter(|(src, root)| src.join(root).exists()).collect();
+    assert!(roots.contains(&("../vtq-cli/src".into(), "main.rs")), "{roots:?}");
 
-#[test]
-fn connect_crate_has_no_import_cycle() {
-    assert_eq!(find_cycle(Path::new("../vtq-connect/src"), "lib.rs"), None);
+    let cycle =
+        |(src, root): &(PathBuf, &str)| Some(format!("{}: {}", src.display(), find_cycle(src, root)?));
+    assert_eq!(roots.iter().filter_map(cycle).collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
@@ -49,11 +51,6 @@ fn connect_crate_owns_tls_and_does_not_depend_on_vtq() {
     for name in ["p521", "rustls", "rustls-native-certs", "x509-cert"].map(String::from) {
         assert!(connect.contains(&name) && !library.contains(&name), "{name}");
     }
-}
-
-#[test]
-fn cli_has_no_import_cycle() {
-    assert_eq!(find_cycle(Path::new("../vtq-cli/src"), "main.rs"), None);
 }
 
 #[test]
