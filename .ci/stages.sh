@@ -194,6 +194,14 @@ stage_upgrade() {
         env VTQ_PREVIOUS="$cache/vtq-previous" VTQ="$cache/vtq-trial" tests/drills/upgrade
 }
 
+stage_compatibility() {
+    packages base python node
+    build_program
+    step 'build cargo-semver-checks' 20m bash .ci/fetch-semver-checks "$cache"
+    step 'earlier releases: package tests, examples and Rust API' 40m env PATH="$cache/semver-checks/bin:$PATH" \
+        VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
+}
+
 stage_release() {
     local tools=(env PATH="$cache/release-tools/bin:$PATH" VTQ_CLIENTS="$cache/clients")
     packages base python node release

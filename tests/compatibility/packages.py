@@ -1,0 +1,123 @@
+"""Runs a release's own package tests against the work tree's packages and program.
+
+Those tests also run the release's examples, and the code in its README and manual.
+"""
+
+import contextlib
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+from xml.etree import ElementTree
+
+from accepted import Report
+from releases import CACHE, ROOT, commit, extract, git
+
+VTQ = Path(os.environ.get("VTQ") or ROOT / "target/debug/vtq").resolve()
+# The files of tests in each package, and the command that runs one of them.
+LANGUAGES = {
+    "python": ("tests/test_*.py", "tests/python -m pytest -q -p no:cacheprovider --junit-xml={junit}"),
+    "typescript": (
+        "test/*.test.js",
+        "scripts/node --import={here}/timeout.mjs --test --test-reporter=spec --test-reporter-destination=stdout"
+        " --test-reporter=junit --test-reporter-destination={junit}",
+    ),
+}
+# What a user of the release has written or copied, besides each directory of examples/.
+FROM_RELEASE = ["clients/python/tests", "clients/typescript/test", "docs/manual", "README.md"]
+# These install the dependencies of the work tree's package. The TypeScript package has its own outside test/.
+FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requirements.txt"]
+
+
+@contextlib.contextmanager
+def server() -> Iterator[str]:
+    """Runs the demo's temporary server, and yields its URL."""
+    command = [str(VTQ), "demo", "--keep"]
+    with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as demo:
+        try:
+            assert demo.stderr
+            output = ""
+            while not (found := re.search("DATABASE_URL='([^']+)'", output)):
+                output += (line := demo.stderr.readline())
+                if not line:
+                    raise SystemExit(f"the demo's server did not start:\n{output}")
+            yield prepare(found[1])
+        finally:
+            demo.terminate()
+
+
+def prepare(socket_url: str) -> str:
+    """Returns the server's URL for TCP, because some drivers accept none for a socket."""
+    password = secrets.token_hex()
+    script = f"ALTER ROLE postgres PASSWORD '{password}'; ALTER SYSTEM SET fsync = off; SELECT pg_reload_conf()"
+    command = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", socket_url]
+    subprocess.run(command, input=script.encode(), env=environment(), check=True, stdout=subprocess.DEVNULL)
+    return f"postgresql://postgres:{password}@127.0.0.1:{urlsplit(socket_url).port}/postgres"
+
+
+def environment(**variables: str) -> dict[str, str]:
+    """Returns an environment that does not point at the developer's database."""
+    inherited = {name: value for name, value in os.environ.items() if not re.match("PG|DATABASE_URL$|VTQ$", name)}
+    return inherited | {"VTQ_BINARY": str(VTQ), "VTQ_CLIENTS": str(CACHE)} | variables
+
+
+def test(release: str, language: str, url: str) -> Report:
+    pattern, command = LANGUAGES[language]
+    with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree, ThreadPoolExecutor(2) as pool:
+        combine(release, Path(tree))
+        package = Path(tree, "clients", language)
+        # The largest files start first, so that both threads finish at about the same time.
+        files = sorted(package.glob(pattern), key=lambda file: -file.stat().st_size)
+        reports = list(pool.map(partial(run, command.split(), package, url), files))
+    failures = {name: output for report in reports for name, output in report.failures.items()}
+    return Report(sum(report.passed for report in reports), failures)
+
+
+def combine(release: str, tree: Path) -> None:
+    """Copies the work tree, and replaces its tests, examples and manual with those of a release."""
+    copy(tree, ".")
+    examples = git("ls-tree", "-d", "--name-only", commit(release), "examples/").decode().split()
+    for path in FROM_RELEASE + examples:
+        if (tree / path).is_dir():
+            shutil.rmtree(tree / path)
+    extract(release, tree, *FROM_RELEASE, *examples)
+    copy(tree, *FROM_WORK_TREE)
+
+
+def copy(tree: Path, *paths: str) -> None:
+    for name in git("ls-files", "-z", "--cached", "--others", "--exclude-standard", *paths).decode().split("\0"):
+        if (ROOT / name).is_file():
+            (tree / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(ROOT / name, tree / name)
+
+
+def run(command: list[str], package: Path, url: str, file: Path) -> Report:
+    """Runs one file of tests. A skipped test counts as a failure, because it shows nothing."""
+    with tempfile.NamedTemporaryFile(suffix=".xml") as junit:
+        words = [word.format(junit=junit.name, here=Path(__file__).resolve().parent) for word in command]
+        words.append(str(file.relative_to(package)))
+        process = subprocess.run(words, cwd=package, env=environment(DATABASE_URL=url), capture_output=True, text=True)
+        results = Path(junit.name).read_text()
+    # Node.js copies control characters, which XML forbids, from a test's output.
+    cases = ElementTree.fromstring(re.sub(r"[\x00-\x08\x0b-\x1f]", "", results) or "<none/>").iter("testcase")
+    report = Report()
+    for case in cases:
+        faults = [child for child in case if child.tag in ("failure", "error", "skipped")]
+        name = case.attrib["name"]
+        if not faults:
+            report.passed += 1
+        # If a file fails outside of its tests, the runner names a test after it.
+        elif not name.endswith((file.name, f".{file.stem}")):
+            report.failures[f"{file.name}: {name}"] = "\n".join(fault.text or fault.tag for fault in faults)
+        else:
+            report.failures[file.name] = process.stdout + process.stderr
+    if process.returncode != 0 and not report.failures:
+        report.failures[file.name] = process.stdout + process.stderr
+    return report

@@ -1,0 +1,32 @@
+"""The releases, and their files."""
+
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+# The latest release comes first.
+RELEASES = {
+    "0.2.0": "a94571f08835f072d03e15c665170a48fcdbcdd4",
+    "0.1.0": "0c172f96a6517d13813302c7efb692c3146ec70c",
+}
+ROOT = Path(__file__).resolve().parents[2]
+CACHE = Path(os.environ.get("VTQ_CLIENTS") or Path(tempfile.gettempdir(), "vtq-clients")).resolve()
+
+
+def git(*arguments: str) -> bytes:
+    return subprocess.run(["git", *arguments], cwd=ROOT, check=True, stdout=subprocess.PIPE).stdout
+
+
+def commit(release: str) -> str:
+    """Returns the commit of a release, and fetches it if the clone is shallow."""
+    name = RELEASES[release]
+    if subprocess.run(["git", "cat-file", "-e", name], cwd=ROOT, stderr=subprocess.DEVNULL).returncode != 0:
+        git("fetch", "--quiet", "--depth", "1", "origin", name)
+    return name
+
+
+def extract(release: str, directory: Path, *paths: str) -> None:
+    """Writes these paths of a release into a directory, or all of them if none is given."""
+    directory.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", directory], input=git("archive", commit(release), *paths), check=True)

@@ -1,0 +1,54 @@
+#!/usr/bin/env python3
+"""Checks that programs written for earlier releases work with the work tree.
+
+It fails for a difference that accepted.toml does not list, and for a listed one that no longer occurs.
+VTQ is the program to test (default: target/debug/vtq). Downloads and builds are kept in the directory VTQ_CLIENTS.
+"""
+
+import argparse
+import contextlib
+import sys
+import time
+
+# The work tree must stay unchanged.
+sys.dont_write_bytecode = True
+
+import accepted  # noqa: E402
+import crates  # noqa: E402
+import packages  # noqa: E402
+from releases import RELEASES  # noqa: E402
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--release", choices=RELEASES, help="default: each of them")
+    parser.add_argument("--language", choices=[*packages.LANGUAGES, "rust"], help="default: each of them")
+    arguments = parser.parse_args()
+    checks = [(release, language) for release in RELEASES for language in packages.LANGUAGES]
+    # The crates of each release were compared with those of the one before it.
+    checks.append((next(iter(RELEASES)), "rust"))
+    checks = [(r, lang) for r, lang in checks if arguments.release in (None, r) and arguments.language in (None, lang)]
+    if not checks:
+        parser.error("the Rust crates are compared with the latest release only")
+
+    differences = accepted.load()
+    problems = []
+    with contextlib.ExitStack() as stack:
+        url = stack.enter_context(packages.server()) if arguments.language != "rust" else ""
+        for release, language in checks:
+            started = time.monotonic()
+            report = crates.compare(release) if language == "rust" else packages.test(release, language, url)
+            found = accepted.problems(differences, release, language, report)
+            problems += found
+            print(
+                f"{release} {language}: {report.passed} passed, {len(report.failures)} failed,",
+                f"{len(found)} problems, {time.monotonic() - started:.0f} s",
+                flush=True,
+            )
+    for problem in problems:
+        print(f"\n{problem}")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
