@@ -41,5 +41,7 @@ def problems(differences: list[Difference], release: str, language: str, report:
             found.append(f"not in {LIST.name}: {name}\n{output}")
         elif listed[name] not in output:
             found.append(f"fails without the output `{listed[name]}` that {LIST.name} expects: {name}\n{output}")
-    found += [f"no longer fails, so remove it from {LIST.name}: {name}" for name in listed if name not in report.failures]
+    found += [
+        f"no longer fails, so remove it from {LIST.name}: {name}" for name in listed if name not in report.failures
+    ]
     return [f"{release} {language}: {problem}" for problem in found]

@@ -26,8 +26,10 @@ LANGUAGES = {
     "python": ("tests/test_*.py", "tests/python -m pytest -q -p no:cacheprovider --junit-xml={junit}"),
     "typescript": (
         "test/*.test.js",
-        "scripts/node --import={here}/timeout.mjs --test --test-reporter=spec --test-reporter-destination=stdout"
-        " --test-reporter=junit --test-reporter-destination={junit}",
+        (
+            "scripts/node --import={here}/timeout.mjs --test --test-reporter=spec --test-reporter-destination=stdout"
+            " --test-reporter=junit --test-reporter-destination={junit}"
+        ),
     ),
 }
 # What a user of the release has written or copied, besides each directory of examples/.
@@ -40,7 +42,9 @@ FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requireme
 def server() -> Iterator[str]:
     """Runs the demo's temporary server, and yields its URL."""
     command = [str(VTQ), "demo", "--keep"]
-    with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as demo:
+    with subprocess.Popen(
+        command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+    ) as demo:
         try:
             assert demo.stderr
             output = ""
@@ -103,7 +107,9 @@ def run(command: list[str], package: Path, url: str, file: Path) -> Report:
     with tempfile.NamedTemporaryFile(suffix=".xml") as junit:
         words = [word.format(junit=junit.name, here=Path(__file__).resolve().parent) for word in command]
         words.append(str(file.relative_to(package)))
-        process = subprocess.run(words, cwd=package, env=environment(DATABASE_URL=url), capture_output=True, text=True)
+        process = subprocess.run(
+            words, check=False, cwd=package, env=environment(DATABASE_URL=url), capture_output=True, text=True
+        )
         results = Path(junit.name).read_text()
     # Node.js copies control characters, which XML forbids, from a test's output.
     cases = ElementTree.fromstring(re.sub(r"[\x00-\x08\x0b-\x1f]", "", results) or "<none/>").iter("testcase")

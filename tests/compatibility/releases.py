@@ -21,7 +21,10 @@ def git(*arguments: str) -> bytes:
 def commit(release: str) -> str:
     """Returns the commit of a release, and fetches it if the clone is shallow."""
     name = RELEASES[release]
-    if subprocess.run(["git", "cat-file", "-e", name], cwd=ROOT, stderr=subprocess.DEVNULL).returncode != 0:
+    if (
+        subprocess.run(["git", "cat-file", "-e", name], check=False, cwd=ROOT, stderr=subprocess.DEVNULL).returncode
+        != 0
+    ):
         git("fetch", "--quiet", "--depth", "1", "origin", name)
     return name
 

@@ -13,10 +13,10 @@ import time
 # The work tree must stay unchanged.
 sys.dont_write_bytecode = True
 
-import accepted  # noqa: E402
-import crates  # noqa: E402
-import packages  # noqa: E402
-from releases import RELEASES  # noqa: E402
+import accepted
+import packages
+import rust
+from releases import RELEASES
 
 
 def main() -> int:
@@ -32,22 +32,22 @@ def main() -> int:
         parser.error("the Rust crates are compared with the latest release only")
 
     differences = accepted.load()
-    problems = []
+    has_problems = False
     with contextlib.ExitStack() as stack:
         url = stack.enter_context(packages.server()) if arguments.language != "rust" else ""
         for release, language in checks:
             started = time.monotonic()
-            report = crates.compare(release) if language == "rust" else packages.test(release, language, url)
+            report = rust.compare(release) if language == "rust" else packages.test(release, language, url)
             found = accepted.problems(differences, release, language, report)
-            problems += found
+            has_problems |= bool(found)
+            for problem in found:
+                print(problem, end="\n\n")
             print(
                 f"{release} {language}: {report.passed} passed, {len(report.failures)} failed,",
                 f"{len(found)} problems, {time.monotonic() - started:.0f} s",
                 flush=True,
             )
-    for problem in problems:
-        print(f"\n{problem}")
-    return 1 if problems else 0
+    return 1 if has_problems else 0
 
 
 if __name__ == "__main__":

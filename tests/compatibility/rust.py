@@ -22,6 +22,8 @@ RUSTDOC = {
     "RUSTDOCFLAGS": "-Z unstable-options --output-format=json --document-private-items --document-hidden-items"
     " --cap-lints=allow",
 }
+# A lint, its description, and the items that violate it.
+FAILURE = re.compile(r"^--- failure (\w+): (.*?)^Failed in:\n(.*?)$\n(?!  \S)", re.MULTILINE | re.DOTALL)
 
 
 def compare(release: str) -> Report:
@@ -64,10 +66,10 @@ def check(crate: str, report: Report) -> None:
     command += [f"--baseline-rustdoc={HOME / 'old' / file}", f"--current-rustdoc={HOME / 'new' / file}"]
     # Cargo's rules would allow any change from 0.2 to 0.3.
     command += ["--release-type=minor"]
-    process = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    process = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     report.passed += sum(map(int, re.findall(r"checks: (\d+) pass", process.stdout)))
     failures = {}
-    for lint, text, items in re.findall(r"^--- failure (\w+): (.*?)^Failed in:\n(.*?)$\n(?!  \S)", process.stdout, re.M | re.S):
+    for lint, text, items in FAILURE.findall(process.stdout):
         for item in items.splitlines():
             # An item's name omits its file and line, which change.
             name = re.sub(r",? (previously )?(in|at) (file )?\S+:\d+$", "", item.strip())
