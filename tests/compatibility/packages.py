@@ -6,15 +6,14 @@ Those tests also run the release's examples, and the code in its README and manu
 import contextlib
 import os
 import re
-import secrets
 import shutil
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
 from accepted import Report
@@ -40,30 +39,21 @@ FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requireme
 
 @contextlib.contextmanager
 def server() -> Iterator[str]:
-    """Runs the demo's temporary server, and yields its URL."""
-    command = [str(VTQ), "demo", "--keep"]
-    with subprocess.Popen(
-        command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
-    ) as demo:
+    """Runs a temporary server with Debian's pg_virtualenv, and yields its URL."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        env = environment(PGPORT=str(free.getsockname()[1]), LC_ALL="C.UTF-8")
+    # The server stops when the script's input is closed.
+    script = 'echo "postgresql://$PGUSER:$PGPASSWORD@127.0.0.1:$PGPORT/postgres"; cat'
+    command = ["pg_virtualenv", "-t", "-o", "max_connections=200", "sh", "-c", script]
+    with subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        url = next((line.strip() for line in process.stdout if line.startswith("postgresql://")), None)
+        if url is None:
+            raise SystemExit("pg_virtualenv did not start a server")
         try:
-            assert demo.stderr
-            output = ""
-            while not (found := re.search("DATABASE_URL='([^']+)'", output)):
-                output += (line := demo.stderr.readline())
-                if not line:
-                    raise SystemExit(f"the demo's server did not start:\n{output}")
-            yield prepare(found[1])
+            yield url
         finally:
-            demo.terminate()
-
-
-def prepare(socket_url: str) -> str:
-    """Returns the server's URL for TCP, because some drivers accept none for a socket."""
-    password = secrets.token_hex()
-    script = f"ALTER ROLE postgres PASSWORD '{password}'; ALTER SYSTEM SET fsync = off; SELECT pg_reload_conf()"
-    command = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", socket_url]
-    subprocess.run(command, input=script.encode(), env=environment(), check=True, stdout=subprocess.DEVNULL)
-    return f"postgresql://postgres:{password}@127.0.0.1:{urlsplit(socket_url).port}/postgres"
+            process.communicate()
 
 
 def environment(**variables: str) -> dict[str, str]:
