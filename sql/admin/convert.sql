@@ -59,9 +59,7 @@ BEGIN
     END IF;
     FOR batch IN
         SELECT * FROM vtq._batch AS b
-        WHERE b.state IN ('open', 'sealed', 'ended') AND EXISTS (
-            SELECT FROM vtq._batch_count AS c WHERE c.batch_id = b.batch_id AND c.added_ct > 0 AND c.storage IS NULL
-        )
+        WHERE b.state IN ('open', 'sealed', 'ended') AND vtq._has_old_members(b.batch_id)
     LOOP
         CONTINUE WHEN vtq._has_replaced_storage(batch.batch_id);
         is_doubtful := NULL;
@@ -94,6 +92,57 @@ BEGIN
     END LOOP;
     PERFORM vtq._record_archived_successes(doubtful_ids);
 END;
+$$;
+
+-- vtq._record_upgrade_successes: records the acknowledgements that a queue's old functions made during an upgrade.
+--   writes   vtq._batch_success
+-- The new shared functions have recorded the storage of those members. While it is unchanged, none of them is lost.
+CREATE OR REPLACE FUNCTION vtq._record_upgrade_successes()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+DECLARE
+    unfinished_id bigint;
+    unrecorded_ct bigint;
+BEGIN
+    IF vtq._is_subscriber(NULL) THEN
+        RETURN;
+    END IF;
+    FOR unfinished_id IN
+        SELECT b.batch_id FROM vtq._batch AS b
+        WHERE b.state IN ('open', 'sealed', 'ended') AND NOT vtq._has_old_members(b.batch_id)
+    LOOP
+        unrecorded_ct := 0;
+        BEGIN
+            IF vtq._missing_member_table(vtq._lock_batch_queues(unfinished_id)) IS NULL
+                AND NOT vtq._has_replaced_storage(unfinished_id)
+            THEN
+                SELECT c.succeeded - vtq._recorded_successes(unfinished_id) INTO unrecorded_ct
+                FROM vtq._count_members(unfinished_id) AS c;
+            END IF;
+            -- Rolling back the block releases the locks.
+            RAISE EXCEPTION USING ERRCODE = 'VT999';
+        EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege THEN
+        END;
+        CONTINUE WHEN unrecorded_ct <= 0;
+        INSERT INTO vtq._batch_success (batch_id, member_ct) VALUES (unfinished_id, unrecorded_ct);
+    END LOOP;
+END;
+$$;
+
+-- vtq._has_old_members: whether a release before 0.3.0 has added members to a batch.
+--   index    _batch_count_pk
+CREATE OR REPLACE FUNCTION vtq._has_old_members(batch_id bigint)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = $1 AND c.added_ct > 0 AND c.storage IS NULL)
 $$;
 
 -- vtq._may_lack_restored_rows: whether a batch has used a table of a queue that has never had a row in this database.

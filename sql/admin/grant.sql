@@ -99,6 +99,15 @@ AS $$
     SELECT pg_get_object_address('schema', '{vtq}', '{}');
 $$;
 
+-- vtq._share_schema_lock: excludes the callers of vtq._lock_schema while this transaction drops a queue's objects.
+CREATE OR REPLACE FUNCTION vtq._share_schema_lock()
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT pg_advisory_xact_lock_shared(x'7674715f6d696772'::bigint)
+$$;
+
 -- vtq._grants: the privileges that a role needs on a queue for one purpose. vtq.grant and vtq.doctor share this list.
 --   queue    queue name, checked; null for the privileges that all queues share
 --   role     name of a role that exists

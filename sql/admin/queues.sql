@@ -88,6 +88,7 @@ DECLARE
     batch_ids bigint[];
 BEGIN
     PERFORM vtq._check_queue(queue);
+    PERFORM vtq._share_schema_lock();
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || queue, 0));
     from_queue := vtq._notice_sender(queue);
     IF from_queue IS NOT NULL THEN

@@ -23,6 +23,7 @@ DECLARE
     missing text;
     statement text;
 BEGIN
+    PERFORM vtq._share_schema_lock();
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || n.name, 0))
     FROM (SELECT u.name FROM unnest(ARRAY[queue, new_name]) AS u (name) ORDER BY u.name) AS n;
     PERFORM vtq._setting(queue);

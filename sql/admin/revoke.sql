@@ -38,7 +38,11 @@ BEGIN
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
         RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = '22023';
     END IF;
-    PERFORM vtq._lock_schema() WHERE NOT dry_run;
+    IF NOT dry_run THEN
+        PERFORM vtq._lock_schema();
+        -- vtq.create_queue shares this lock. The functions of a new queue would get the role's default privileges.
+        PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
+    END IF;
     FOR granted IN SELECT r FROM vtq._revokes(queues, role) AS r LOOP
         IF NOT dry_run THEN
             EXECUTE granted;

@@ -131,7 +131,8 @@ IMMUTABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT format(
-        'the outcome of %s is unknown, because a table was restored incompletely or truncated', vtq._number($1, 'member')
+        'the outcome of %s is unknown: no acknowledgement is on record, and a table was restored, truncated or rewritten',
+        vtq._number($1, 'member')
     )
 $$;
 

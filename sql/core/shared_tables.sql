@@ -360,12 +360,12 @@ BEGIN
 END;
 $$;
 
--- vtq._access_statements: gives a new shared table to the owner of the others, and to the existing roles.
---   name     the table
+-- vtq._access_statements: gives new shared tables to the owner of the others, and to the existing roles.
+--   names    the tables
 --   returns  the statements
 -- vtq.grant stores no purposes. A role has a purpose if it has all of that purpose's privileges on the other tables.
 -- A role that may drop or rename queues gets all privileges, because those operations use most shared tables.
-CREATE OR REPLACE FUNCTION vtq._access_statements(name text)
+CREATE OR REPLACE FUNCTION vtq._access_statements(names text[])
 RETURNS SETOF text
 LANGUAGE sql
 STABLE
@@ -384,19 +384,19 @@ AS $$
     )
     SELECT format('GRANT %s ON vtq.%I TO %I', array_to_string(n.rights, ', '), n.relation, r.role)
     FROM roles AS r
-    JOIN described AS n ON n.name = $1 AND (n.purposes IS NULL OR EXISTS (
+    JOIN described AS n ON n.name = ANY ($1) AND (n.purposes IS NULL OR EXISTS (
         SELECT FROM unnest(n.purposes) AS p (purpose)
         WHERE NOT EXISTS (
             SELECT FROM described AS o
-            WHERE o.name <> $1 AND p.purpose = ANY (o.purposes)
+            WHERE o.name <> ALL ($1) AND p.purpose = ANY (o.purposes)
                 AND NOT vtq._has_rights(r.role, o.oid, o.relkind = 'S', o.rights)
         )
     ))
     UNION ALL
-    SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON vtq.%I TO %I', $1, r.role)
-    FROM roles AS r
+    SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON vtq.%I TO %I', n.name, r.role)
+    FROM roles AS r CROSS JOIN unnest($1) AS n (name)
     WHERE has_table_privilege(r.role, 'vtq._queue', 'DELETE') OR has_table_privilege(r.role, 'vtq._former', 'UPDATE')
     UNION ALL
-    SELECT format('ALTER TABLE vtq.%I OWNER TO %s', $1, c.relowner::regrole)
-    FROM catalog AS c WHERE has_schema_privilege(c.relowner, 'vtq', 'CREATE')
+    SELECT format('ALTER TABLE vtq.%I OWNER TO %s', n.name, c.relowner::regrole)
+    FROM catalog AS c CROSS JOIN unnest($1) AS n (name) WHERE has_schema_privilege(c.relowner, 'vtq', 'CREATE')
 $$;

@@ -19,7 +19,7 @@ use std::time::Duration;
 use self::file::checksum;
 pub use self::history::SchemaState;
 use self::history::{FUNCTIONS_VERSION, PGMQ_VERSION, record_sql};
-pub(crate) use self::history::{VERSION, is_schema_newer, schema_state};
+pub(crate) use self::history::{VERSION, is_schema_newer, lock_sql, schema_state};
 pub use self::options::MigrateOptions;
 pub use self::report::MigrateReport;
 use self::revision::REVISION;

@@ -16,7 +16,7 @@ use crate::sql::session::Session;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_migrate_create_and_grant_at_the_same_time() {
-    for s in [Session::empty().await, restored(RELEASE_0_2_0).await] {
+    for s in [Session::empty().await, restored(FORMAT_3).await, restored(RELEASE_0_2_0).await] {
         let role = Role::create(&s, "worker").await;
         let deploy = async |replica: u64| -> vtq::Result<()> {
             let vtq = Vtq::connect(s.url()).await?;
@@ -158,11 +158,73 @@ async fn upgrade_that_stops_between_two_queues_works_and_is_continued() {
     assert!(s.count(outdated).await > 0 && state(&s).await == SchemaState::Behind);
     s.run("SELECT vtq.enqueue('{\"queue\": \"orders\", \"payload\": 1}')").await;
     assert!(s.value::<bool>("SELECT vtq.ack_one('orders', msg_id, read_ct) FROM vtq.read('orders')").await);
+    let batch: i64 = s.value("SELECT vtq.fan_out('orders', '{1,2}')").await;
+    let first_member = format!("vtq.orders WHERE batch_id = {batch} LIMIT 1");
+    s.run(&format!("SELECT vtq.ack_one('orders', msg_id, read_ct) FROM vtq.read('orders', qty => 100) WHERE msg_id = (SELECT msg_id FROM {first_member})")).await;
 
     let report = Vtq::connect(s.url()).await.unwrap().migrate().await.unwrap();
 
-    assert!(!report.installed_functions && report.remarks.is_empty(), "{report:?}");
+    assert!(report.installed_functions && report.remarks.is_empty(), "{report:?}");
     assert_eq!((s.count(outdated).await, state(&s).await), (0, SchemaState::Current));
+    let records = format!("SELECT vtq._recorded_successes({batch})");
+    assert_eq!(s.value::<i64>(&records).await, 1, "the old function's acknowledgement");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_that_waited_for_a_migration_see_its_changes() {
+    let s = restored(RELEASE_0_2_0).await;
+    let role = Role::create(&s, "worker").await;
+    let keeper = gate(&s, "^vtq._batch_success$").await;
+    let connect = async || Vtq::connect(s.url()).await.unwrap();
+    let (first, second, granter) = (connect().await, connect().await, connect().await);
+    let queue = granter.queue("orders").unwrap();
+    let waiting = "pg_locks WHERE locktype = 'advisory' AND NOT granted
+        AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+    let (migrated, migrated_again, granted, ()) = tokio::join!(
+        first.migrate(),
+        second.migrate(),
+        async {
+            at_gate(&s).await;
+            queue.grant(role.name(), Purpose::Work).await
+        },
+        async {
+            wait_until(LIMIT, "the other sessions", async || s.count(waiting).await == 3).await;
+            keeper.run("COMMIT").await;
+        },
+    );
+
+    let _ = (migrated.unwrap(), migrated_again.unwrap(), granted.unwrap());
+    assert_eq!(queue.missing_grants(role.name(), Purpose::Work).await.unwrap(), [""; 0]);
+    role.drop(&s).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grant_and_revoke_wait_for_changes_to_queues() {
+    let s = Session::empty().await;
+    Vtq::connect(s.url()).await.unwrap().migrate().await.unwrap();
+    let role = Role::create(&s, "operator").await;
+    let grant = format!("SELECT vtq.grant('kept', '{}', 'operate')", role.name());
+    let revoke = format!("SELECT vtq.revoke('kept', '{}')", role.name());
+    let (changer, granter) = (s.another().await, s.another().await);
+    let pid: i32 = granter.value("SELECT pg_backend_pid()").await;
+    s.run(&format!("SELECT vtq.create_queue('kept'); {grant}")).await;
+
+    for (change, privileges) in
+        [("create_queue('a')", &revoke), ("rename_queue('a', 'b')", &grant), ("drop_queue('b')", &revoke)]
+    {
+        changer.run(&format!("BEGIN; SELECT vtq.{change}")).await;
+        tokio::join!(granter.run(privileges), async {
+            let waiting = format!("pg_locks WHERE pid = {pid} AND NOT granted");
+            wait_until(LIMIT, change, async || s.count(&waiting).await == 1).await;
+            changer.run("COMMIT").await;
+        });
+    }
+
+    let held =
+        format!("pg_shdepend WHERE refobjid = '{}'::regrole AND classid = 'pg_proc'::regclass", role.name());
+    assert_eq!(s.count(&held).await, 0);
+    role.drop(&s).await;
 }
 
 const PURPOSES: [&str; 9] =

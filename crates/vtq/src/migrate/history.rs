@@ -12,6 +12,16 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Key of the advisory lock that migrators and `vtq._lock_schema` take in turn: "vtq_migr" in ASCII.
 pub(super) const LOCK: i64 = 0x7674_715f_6d69_6772;
 
+/// Returns an expression that does what `vtq._lock_schema` does, on a schema of any release. It is always true.
+///
+/// After an advisory lock alone, the session's caches would not show what the previous holder has created.
+pub(crate) fn lock_sql() -> String {
+    format!(
+        "pg_catalog.concat(pg_catalog.pg_advisory_xact_lock({LOCK}), \
+         pg_catalog.pg_get_object_address('schema', '{{pg_catalog}}', '{{}}')) IS NOT NULL"
+    )
+}
+
 /// The version under which the checksum of vtq's functions is recorded.
 pub(super) const FUNCTIONS_VERSION: i32 = 0;
 
@@ -149,6 +159,11 @@ impl History {
 
     pub(super) fn has(&self, version: i32) -> bool {
         self.0.iter().any(|row| row.version == version)
+    }
+
+    /// Returns whether a migration was applied by a later revision than this one.
+    pub(super) fn is_applied_after(&self, version: i32, revision: i32) -> bool {
+        self.0.iter().any(|row| row.version == version && row.revision > Some(revision))
     }
 
     pub(super) fn checksum_of(&self, version: i32) -> Option<&str> {

@@ -7,7 +7,7 @@ use futures_util::future::join3;
 use tokio::time::sleep;
 use vtq_connect::is_direct;
 
-use super::history::{LOCK, newest_known};
+use super::history::{lock_sql, newest_known};
 use super::options::MigrateOptions;
 use super::report::MigrateReport;
 use super::step::{self, LONG_WAIT, Next, SHORT_WAIT, Step, WHAT};
@@ -160,14 +160,9 @@ impl<'a> Runner<'a> {
         let mut report = self.report.clone();
         let work = async {
             // Concurrent migrations take turns.
-            step::run(
-                &tx,
-                &format!(
-                    "{SETTINGS}; {}; {LONG_WAIT}; SELECT pg_advisory_xact_lock({LOCK}); {SHORT_WAIT}",
-                    abandon_sql()
-                ),
-            )
-            .await?;
+            let (abandon, lock) = (abandon_sql(), lock_sql());
+            step::run(&tx, &format!("{SETTINGS}; {abandon}; {LONG_WAIT}; SELECT {lock}; {SHORT_WAIT}"))
+                .await?;
             step.run(&tx, self.options.is_pgmq_wanted, &mut report).await
         };
         let next = tokio::select! {

@@ -50,10 +50,10 @@ pub(super) enum Step {
     /// lists the queues whose functions are left to rebuild.
     Install,
     RebuildQueue(String),
-    /// Completes the installation, and lists the queues that the catalog has lost.
+    /// Drops unused functions, and lists the queues that the catalog has lost.
     CleanUp,
     RestoreQueue(String),
-    /// Also lists the queues.
+    /// Also completes the installation, and lists the queues.
     RepairCatalog,
     RepairQueue(String),
 }
@@ -132,19 +132,24 @@ impl Step {
                 report.applied.push((migration.version, migration.name));
             }
             Self::Install => return install(tx, is_pgmq_wanted, report).await,
-            Self::RebuildQueue(queue) => repair(tx, install::REBUILD_QUEUE, &[queue], report).await?,
+            Self::RebuildQueue(queue) => {
+                repair(tx, install::REBUILD_QUEUE, &[queue], report).await?;
+                // This migration may continue an interrupted one.
+                report.installed_functions |= !report.installed_pgmq;
+            }
             Self::CleanUp => {
                 if !report.is_newer {
-                    // A role that does not own the schema may run a migration that has nothing to do.
-                    if History::load(tx).await?.has(REBUILD_VERSION) {
-                        forget(tx, REBUILD_VERSION).await?;
-                    }
                     functions::drop_unused(tx).await?;
                 }
                 return step_per_queue(tx, install::LOST_QUEUES, Self::RestoreQueue).await;
             }
             Self::RestoreQueue(queue) => repair(tx, install::RESTORE_QUEUE, &[queue], report).await?,
             Self::RepairCatalog => {
+                // A role that does not own the schema may run a migration that has nothing to do.
+                if !report.is_newer && History::load(tx).await?.has(REBUILD_VERSION) {
+                    run(tx, install::RECORD_UNRECORDED_SUCCESSES).await?;
+                    forget(tx, REBUILD_VERSION).await?;
+                }
                 repair(tx, install::REPAIR_CATALOG, &[], report).await?;
                 return step_per_queue(tx, install::QUEUES, Self::RepairQueue).await;
             }
@@ -277,6 +282,7 @@ async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut Migrat
     }
     if report.installed_functions {
         functions::grant(tx, &grantees).await?;
+        tables::grant_new_tables(tx, &history, previous_revision).await?;
         functions::retire_unused(tx).await?;
         if (RETIRING_REVISION..*REVISION).contains(&previous_revision) {
             run(tx, install::REVOKE_RETIRED_PRIVILEGES).await?;

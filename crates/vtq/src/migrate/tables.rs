@@ -114,7 +114,7 @@ async fn create_if_missing<C: GenericClient + Caller>(
         run_file(client, file.name, "SAVEPOINT access").await?;
         functions::install_ahead(client, SHARED_TABLES_FILE).await?;
         let statements: Vec<String> =
-            call::values(client, WHAT, install::ACCESS_STATEMENTS, &[&table]).await?;
+            call::values(client, WHAT, install::ACCESS_STATEMENTS, &[&vec![table]]).await?;
         run_file(
             client,
             file.name,
@@ -123,6 +123,22 @@ async fn create_if_missing<C: GenericClient + Caller>(
         .await?;
     }
     Ok(true)
+}
+
+/// Gives the tables that the previous functions did not know to the roles that those functions have granted since.
+pub(super) async fn grant_new_tables<C: GenericClient + Caller>(
+    client: &C,
+    history: &History,
+    previous_revision: i32,
+) -> Result<()> {
+    let tables: Vec<_> = MIGRATIONS
+        .iter()
+        .filter(|migration| migration.version > LAST_GRANTING_VERSION)
+        .filter(|migration| history.is_applied_after(migration.version, previous_revision))
+        .flat_map(|migration| migration.files.iter().filter_map(File::table))
+        .collect();
+    let statements: Vec<String> = call::values(client, WHAT, install::ACCESS_STATEMENTS, &[&tables]).await?;
+    run_file(client, SHARED_TABLES_FILE, &statements.join("; ")).await
 }
 
 /// Creates the schema and the record of migrations, as far as they are missing.

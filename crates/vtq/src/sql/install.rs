@@ -44,10 +44,12 @@ pub(crate) const REVOKE_RETIRED_PRIVILEGES: &str = "SELECT vtq._revoke_retired_p
 /// The statement of migration 12 that revokes a privilege which the functions of release 0.1.0 need.
 pub(crate) const EARLY_REVOKE: &str =
     "EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);";
-pub(crate) const ACCESS_STATEMENTS: &str = "SELECT vtq._access_statements(split_part($1, '.', 2))";
+pub(crate) const ACCESS_STATEMENTS: &str =
+    "SELECT vtq._access_statements(ARRAY(SELECT split_part(unnest($1::text[]), '.', 2)))";
 
 pub(crate) const PREPARE_QUEUES: &str = "SELECT vtq._prepare_queues()";
 pub(crate) const REBUILD_QUEUE: &str = "SELECT vtq._rebuild_queue($1)";
+pub(crate) const RECORD_UNRECORDED_SUCCESSES: &str = "SELECT vtq._record_upgrade_successes()";
 pub(crate) const LOST_QUEUES: &str = "SELECT vtq._lost_queues()";
 pub(crate) const RESTORE_QUEUE: &str = "SELECT vtq._restore_queue($1)";
 pub(crate) const REPAIR_CATALOG: &str = "SELECT vtq._repair_catalog()";

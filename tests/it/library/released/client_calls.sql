@@ -1,6 +1,6 @@
 -- The private functions that supported programs call, with their arguments and result columns. `generate` adds lines.
 -- Remove a line only together with a migration whose oldest_revision excludes every program that makes the call.
-SELECT * FROM vtq._access_statements(NULL::text);
+SELECT * FROM vtq._access_statements(NULL::text[]);
 SELECT * FROM vtq._ack_results(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer, NULL::text[], NULL::text[]);
 SELECT * FROM vtq._admit_arrivals(NULL::text);
 SELECT * FROM vtq._announce_sleep(NULL::text[], NULL::text, NULL::interval);
@@ -32,6 +32,7 @@ SELECT * FROM vtq._queues_to_copy();
 SELECT * FROM vtq._rebuild_queue(NULL::text);
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
 SELECT * FROM vtq._record_stuck_handlers(NULL::text, NULL::jsonb);
+SELECT * FROM vtq._record_upgrade_successes();
 SELECT * FROM vtq._release_interrupted(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer);
 SELECT * FROM vtq._release_suspects(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
 SELECT * FROM vtq._renew_lapsed(NULL::text, NULL::interval, NULL::integer);
