@@ -128,11 +128,12 @@ def test_a_worker_warns_once_about_each_argument_that_it_drops(app, db, caplog):
     assert caplog.text == ""
 
     for _ in range(2):
-        send(db, "purge", {"account": 7, "dry_run": "s3cret", "boxes": [{"size": 1, "color": 2}]})
+        boxes = [{"size": 1}, {"size": 1, "color": 2}, {"size": 1, "color": 3}]
+        send(db, "purge", {"account": 7, "dry_run": "s3cret", "boxes": boxes})
     assert testing.drain(app, concurrency=1).done == 2
 
     (warning,) = caplog.records
-    assert "'boxes.0.color', 'dry_run'." in warning.message and "s3cret" not in warning.message
+    assert "'boxes.1.color', 'dry_run'." in warning.message and "s3cret" not in warning.message
     assert (warning.event, warning.kind) == ("unknown_arguments", "purge")
 
 

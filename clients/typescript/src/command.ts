@@ -6,6 +6,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -135,7 +136,7 @@ async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp>
   const candidates: unknown[] = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
   const exported = candidates.find(isApp) ?? candidates.find(isDeferred);
   if (!exported) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
-  const app: unknown = await (typeof exported === 'function' ? exported() : exported);
+  const app: unknown = await settled(typeof exported === 'function' ? exported() : exported, `the export ${name ?? 'app'} of ${file}`);
   if (!isApp(app)) throw new UsageError(`the export ${name ?? 'app'} of ${file} has produced ${inspect(app, { depth: 0 })}: it must produce an App`);
   const application = await app[APPLICATION]?.();
   // An app can configure the queues of a worker in another language.
@@ -143,6 +144,19 @@ async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp>
     throw new UsageError(`the App in ${file} has no job: that file must import every module that calls app.job or app.handle`);
   }
   return app;
+}
+
+/** Awaits a value. Without this check, Node.js would exit with 0 when nothing is left that could settle it. */
+async function settled(value: unknown, what: string): Promise<unknown> {
+  const idle = new AbortController();
+  const never = once(process, 'beforeExit', { signal: idle.signal }).then(() => {
+    throw new UsageError(`${what} is a promise that never settles: it must produce an App`);
+  });
+  try {
+    return await Promise.race([value, never]);
+  } finally {
+    idle.abort();
+  }
 }
 
 function isApp(value: unknown): value is LoadedApp {

@@ -57,6 +57,7 @@ test('the commands await an exported promise or factory', async () => {
   await write('promise.js', `${build('promise')} export const app = build();`);
   await write('factory.js', `${build('factory')} export default build;`);
   await write('wrong.js', 'export const app = async () => 7;');
+  await write('never.js', 'export const app = new Promise(() => {});');
 
   for (const name of ['promise', 'factory']) {
     await cli('migrate', `${name}.js`);
@@ -64,6 +65,7 @@ test('the commands await an exported promise or factory', async () => {
     assert.equal(await cli('start', `${name}.js`, '--once'), 'ran\n');
   }
   await assert.rejects(cli('start', 'wrong.js'), /the export app of wrong\.js has produced 7: it must produce an App/);
+  await assert.rejects(cli('migrate', 'never.js'), /the export app of never\.js is a promise that never settles/);
 });
 
 test('a blocked migrate names the session while it waits, and ends at its timeout', async (t) => {

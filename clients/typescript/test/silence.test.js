@@ -124,12 +124,12 @@ test('a worker warns once about the keys that its schema removes, but not about 
   const purge = app.job('purge', { queue: 'old', schema }, nothing);
   const renamed = app.job('renamed', { queue: 'old', schema: z.object({ user_id: z.number() }).transform(({ user_id }) => ({ userId: user_id })) }, nothing);
   await app.migrate();
-  await purge.enqueueBatch(pool, Array(2).fill({ days: 7, dryRun: true, rules: [{ id: 1, except: 2 }] }));
+  await purge.enqueueBatch(pool, Array(2).fill({ days: 7, dryRun: true, rules: [{ id: 0 }, { id: 1, except: 2 }, { id: 2, except: 3 }] }));
   await renamed.enqueue(pool, { user_id: 1 });
 
   assert.equal((await drain(app)).done, 3);
 
-  assert.deepEqual(warnings.map(({ event, kind, keys }) => [event, kind, keys.sort()]), [['unknown_arguments', 'purge', ['dryRun', 'rules.0.except']]]);
+  assert.deepEqual(warnings.map(({ event, kind, keys }) => [event, kind, keys.sort()]), [['unknown_arguments', 'purge', ['dryRun', 'rules.1.except']]]);
 });
 
 test("middleware that returns nothing keeps the handler's result, and any other value replaces it", async () => {

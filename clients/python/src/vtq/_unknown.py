@@ -10,11 +10,16 @@ from ._shape import has_fields
 
 
 def paths(stored: Any, decoded: Any, prefix: str = "") -> Iterator[str]:
-    """Yields the path of each dropped key. A list is represented by its first element."""
+    """Yields the path of each dropped key. In a list, it names the first element that has the key."""
     if stored is decoded:
         return
-    if type(stored) is list and isinstance(decoded, list | tuple) and stored and decoded:
-        yield from paths(stored[0], decoded[0], f"{prefix}0.")
+    if type(stored) is list and isinstance(decoded, list | tuple):
+        first: dict[str, int] = {}
+        for index, (item, value) in enumerate(zip(stored, decoded, strict=False)):
+            if isinstance(item, dict | list):
+                for path in paths(item, value):
+                    first.setdefault(path, index)
+        yield from (f"{prefix}{index}.{path}" for path, index in first.items())
     if type(stored) is not dict or (kept := children(decoded)) is None or isinstance(decoded, list | tuple):
         return
     # A mapping whose keys were converted has lost none.
