@@ -10,8 +10,6 @@ from conftest import finish, on_server, rows, send
 from django import VERSION
 from psycopg.conninfo import conninfo_to_dict
 
-import vtq
-
 SITE = Path(__file__).parent / "django_site"
 ROOT = Path(__file__).parents[3]
 PYTEST = ("-m", "pytest", "-p", "no:cacheprovider", "-p", "pytest_vtq", "--noconftest")
