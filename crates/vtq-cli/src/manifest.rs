@@ -14,6 +14,7 @@ use vtq::worker::QueuePattern;
 use vtq::{ErrorKind, KIND_HEADER, Outgoing, QueueOptions, Vtq};
 
 use self::jobs::JobEntry;
+use self::undeclared::Declared;
 
 /// The latest version of the protocol, which includes the manifest's format. All earlier ones are supported.
 const PROTOCOL: u32 = 2;
@@ -187,7 +188,15 @@ impl Manifest {
 
     /// Describes the options, schedules and subscriptions that the queues have, but the manifest does not.
     pub(crate) async fn undeclared(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
-        match undeclared::report(self, vtq).await {
+        let subscriptions = self.subscriptions.iter();
+        let declared = Declared {
+            queues: self.named_queues().map(|entry| (&*entry.name, entry.options.as_ref())).collect(),
+            schedules: self.schedules.iter().map(|(name, _)| name.as_str()).collect(),
+            subscriptions: subscriptions
+                .map(|one| (&*one.queue, &*one.pattern, one.kind.as_deref()))
+                .collect(),
+        };
+        match undeclared::report(&declared, vtq).await {
             // A role can migrate a current database without the privilege to list its schedules.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
             sentences => Ok(sentences?),

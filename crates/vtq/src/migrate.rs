@@ -1,6 +1,7 @@
 //! Installs `sql/` in a database: the baseline if the database is new, each migration once, and the functions whenever
 //! they have changed. `step.rs` has the transactions of an upgrade, and `runner.rs` their order.
 
+mod abandon;
 mod file;
 pub(crate) mod functions;
 mod history;
@@ -13,8 +14,6 @@ mod runner;
 mod step;
 mod tables;
 mod waits;
-
-use std::time::Duration;
 
 use self::file::checksum;
 pub use self::history::SchemaState;
@@ -29,15 +28,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::shards::merge::merged;
 use crate::sql::call::{self, Caller};
 use crate::sql::{self, MIGRATIONS, Migration, SCHEMA_FILE, install};
-
-/// The server ends a migration's transaction if its client is silent for this long.
-const ABANDON_AFTER: Duration = Duration::from_secs(3);
-
-/// Returns the settings that apply [`ABANDON_AFTER`]. The second one covers a client that stops reading a result.
-fn abandon_sql() -> String {
-    let limit = ABANDON_AFTER.as_millis();
-    format!("SET LOCAL idle_in_transaction_session_timeout = {limit}; SET LOCAL tcp_user_timeout = {limit}")
-}
 
 impl Vtq {
     /// Installs or upgrades the vtq schema, while the queues stay in use.

@@ -5,24 +5,37 @@
 use serde_json::{Map, Value};
 use vtq::{KIND_HEADER, Vtq};
 
-use super::Manifest;
-
 /// An application can have a schedule for each of its tenants.
 const SHOWN_NAMES: usize = 10;
 
+/// What a manifest declares.
+pub(super) struct Declared<'a> {
+    /// The name and the options of each queue that is not a pattern.
+    pub(super) queues: Vec<(&'a str, Option<&'a Map<String, Value>>)>,
+    pub(super) schedules: Vec<&'a str>,
+    /// The queue, pattern and kind of each subscription.
+    pub(super) subscriptions: Vec<(&'a str, &'a str, Option<&'a str>)>,
+}
+
+impl Declared<'_> {
+    fn has_queue(&self, queue: &str) -> bool {
+        self.queues.iter().any(|(name, _)| *name == queue)
+    }
+}
+
 /// Returns a sentence for the options of each queue, one for the schedules, and one for each subscription.
-pub(super) async fn report(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Vec<String>> {
-    let mut sentences = options(manifest, vtq).await?;
-    sentences.extend(schedules(manifest, vtq).await?);
-    sentences.extend(subscriptions(manifest, vtq).await?);
+pub(super) async fn report(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>> {
+    let mut sentences = options(declared, vtq).await?;
+    sentences.extend(schedules(declared, vtq).await?);
+    sentences.extend(subscriptions(declared, vtq).await?);
     Ok(sentences)
 }
 
-async fn options(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Vec<String>> {
+async fn options(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>> {
     let mut sentences = Vec::new();
-    for entry in manifest.named_queues() {
-        let is_declared = |option: &str| entry.options.as_ref().is_some_and(|all| all.contains_key(option));
-        let settings = vtq.queue(&entry.name)?.settings().await?;
+    for &(queue, options) in &declared.queues {
+        let is_declared = |option: &str| options.is_some_and(|all| all.contains_key(option));
+        let settings = vtq.queue(queue)?.settings().await?;
         let own = settings.iter().filter(|setting| setting.source == "queue");
         let names: Vec<_> =
             own.map(|setting| setting.option.as_str()).filter(|option| !is_declared(option)).collect();
@@ -32,20 +45,19 @@ async fn options(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Vec<String>> {
                  To reset them, run: vtq queue set {queue} --unset {}",
                 names.join(", "),
                 names.join(",").replace('_', "-"),
-                queue = entry.name,
             ));
         }
     }
     Ok(sentences)
 }
 
-async fn schedules(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Option<String>> {
+async fn schedules(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Option<String>> {
     let mut stored = vtq.schedules().await?;
     stored.retain(|schedule| {
         let headers = serde_json::from_str::<Map<String, Value>>(schedule.headers.get());
         headers.is_ok_and(|headers| headers.contains_key(KIND_HEADER))
-            && has_queue(manifest, &schedule.queue)
-            && manifest.schedules.iter().all(|(name, _)| *name != schedule.name)
+            && declared.has_queue(&schedule.queue)
+            && !declared.schedules.contains(&schedule.name.as_str())
     });
     let mut names: Vec<_> = stored.iter().take(SHOWN_NAMES).map(|one| format!("`{}`", one.name)).collect();
     if stored.len() > SHOWN_NAMES {
@@ -60,13 +72,12 @@ async fn schedules(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Option<String>
     }))
 }
 
-async fn subscriptions(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Vec<String>> {
+async fn subscriptions(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>> {
     let mut sentences = Vec::new();
     for stored in vtq.subscriptions(None).await? {
-        let is_declared = manifest.subscriptions.iter().any(|entry| {
-            (&entry.queue, &entry.pattern, &entry.kind) == (&stored.queue, &stored.pattern, &stored.kind)
-        });
-        if let (Some(kind), true) = (&stored.kind, has_queue(manifest, &stored.queue) && !is_declared) {
+        let is_declared =
+            declared.subscriptions.contains(&(&stored.queue, &stored.pattern, stored.kind.as_deref()));
+        if let (Some(kind), true) = (&stored.kind, declared.has_queue(&stored.queue) && !is_declared) {
             sentences.push(format!(
                 "queue `{queue}` keeps a subscription that the application does not declare. \
                  To remove it, run: vtq topic unsubscribe {queue} '{}' --kind '{kind}'",
@@ -76,8 +87,4 @@ async fn subscriptions(manifest: &Manifest, vtq: &Vtq) -> vtq::Result<Vec<String
         }
     }
     Ok(sentences)
-}
-
-fn has_queue(manifest: &Manifest, queue: &str) -> bool {
-    manifest.named_queues().any(|entry| entry.name == queue)
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use tokio_postgres::GenericClient;
 
+use super::abandon::abandon_sql;
 use super::file::run_file;
 use super::history::{LOCK, PGMQ_VERSION, forget, is_schema_newer, needs_newer_program};
-use super::{abandon_sql, pgmq};
+use super::pgmq;
 use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};

@@ -7,12 +7,12 @@ use futures_util::future::join3;
 use tokio::time::sleep;
 use vtq_connect::is_direct;
 
+use super::abandon::{ABANDON_AFTER, abandon_sql};
 use super::history::{lock_sql, newest_known};
 use super::options::MigrateOptions;
 use super::report::MigrateReport;
 use super::step::{self, LONG_WAIT, Next, SHORT_WAIT, Step, WHAT};
 use super::waits::Waits;
-use super::{ABANDON_AFTER, abandon_sql};
 use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call;
