@@ -6,6 +6,7 @@
 use futures_util::future::join;
 use tokio_postgres::Transaction;
 
+use super::abandon::rows_in_pieces;
 use super::file::{checksum, run_file};
 use super::history::{FUNCTIONS_VERSION, History, REBUILD_VERSION, forget, needs_newer_program, record};
 use super::report::MigrateReport;
@@ -188,8 +189,8 @@ async fn repair(
 }
 
 async fn step_per_queue(tx: &Transaction<'_>, queues: &str, step: fn(String) -> Step) -> Result<Next> {
-    let queues: Vec<String> = call::values(tx, WHAT, queues, &[]).await?;
-    Ok(Next::Steps(queues.into_iter().map(step).collect()))
+    let rows = rows_in_pieces(tx, WHAT, queues).await?;
+    rows.iter().map(|row| call::column(row, 0, WHAT).map(step)).collect::<Result<_>>().map(Next::Steps)
 }
 
 async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
@@ -217,7 +218,7 @@ async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
 
 async fn table_changes(tx: &Transaction<'_>) -> Result<Vec<Step>> {
     functions::install_ahead(tx, TABLES_FILE).await?;
-    let rows = call::rows(tx, WHAT, install::TABLE_CHANGES, &[]).await?;
+    let rows = rows_in_pieces(tx, WHAT, install::TABLE_CHANGES).await?;
     let steps = rows.iter().map(|row| {
         let (table, statement) =
             (call::column(row, "relation", WHAT)?, call::column(row, "statement", WHAT)?);
