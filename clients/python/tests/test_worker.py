@@ -1,8 +1,10 @@
 """Migration, shutdown and the command line."""
 
 import asyncio
+import contextlib
 import os
 import signal
+import subprocess
 import time
 from datetime import timedelta
 
@@ -158,10 +160,11 @@ def test_the_drain_timeout_releases_a_blocked_job(start_hanging, db, how):
 def test_a_second_signal_does_not_wait_for_a_blocked_job(start_hanging, how):
     worker = start_hanging(how, "--drain-timeout", "10m")
 
-    # Signals in quick succession are one request.
+    # Signals in quick succession are one request. A third one would kill the interpreter while it exits.
     while worker.poll() is None:
         worker.terminate()
-        time.sleep(0.3)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            worker.wait(2)
 
     finish(worker, code=130)
 
