@@ -29,9 +29,12 @@ fn start(fixture: &Fixture, concurrency: usize) -> (Running, Blocker) {
     let handler = handler_fn(move |message: Message, _| {
         let gate = gate.clone();
         async move {
-            while message.decode::<bool>().unwrap() && !gate.is_closed() {
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            // Otherwise Tokio could leave the task of the test's own connection waiting on this thread.
+            tokio::task::block_in_place(|| {
+                while message.decode::<bool>().unwrap() && !gate.is_closed() {
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+            });
         }
     });
     (fixture.start_with(handler, concurrency, |builder| builder.grace(Duration::from_millis(100))), blocker)
