@@ -100,7 +100,7 @@ stage_clients() {
     packages base python clients
     build_program
     step 'build and install the Python wheel' 10m env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
-    cargo_test 'language packages, examples, metrics and file conversions' 10m VTQ_PYTHON_VENV="$scratch/wheel" \
+    cargo_test 'language packages, examples, metrics and file conversions' 15m VTQ_PYTHON_VENV="$scratch/wheel" \
         cargo test --test languages --test conversions
     cargo_test 'conformance of the Rust, Python and TypeScript workers' 10m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents

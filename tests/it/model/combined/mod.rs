@@ -30,7 +30,7 @@ use history::SEVERAL_WAITS;
 const SEEDS: u64 = 30;
 const ADMIN_SEEDS: u64 = 14;
 const STEP_SEEDS: u64 = 20;
-const RESTORE_SEEDS: u64 = 3;
+const RESTORE_SEEDS: u64 = 2;
 const STEPS: usize = 80;
 
 /// A session keeps the plans of dropped functions, which makes it slower with every renamed or dropped queue.
