@@ -5,7 +5,6 @@ import contextlib
 import os
 import signal
 import subprocess
-import time
 from datetime import timedelta
 
 import pytest
@@ -17,7 +16,6 @@ from vtq import testing
 JOBS = """
 import multiprocessing
 import sys
-import time
 import vtq
 
 app = vtq.App()
