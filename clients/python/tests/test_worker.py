@@ -16,6 +16,7 @@ from vtq import testing
 JOBS = """
 import multiprocessing
 import sys
+import time
 import vtq
 
 app = vtq.App()
