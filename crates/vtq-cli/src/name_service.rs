@@ -3,7 +3,7 @@
 //! A static glibc contains the sources `files` and `dns`. For any other source in `/etc/nsswitch.conf`, such as
 //! `systemd` or `sss`, it loads a shared library that was built for the machine's version of glibc, which can crash it.
 
-// This is the only unsafe code in the workspace. No crate wraps the function.
+// No crate wraps the function.
 #![allow(unsafe_code)]
 
 use std::ffi::{c_char, c_int};

@@ -18,8 +18,8 @@ use crate::runner::handlers::Handlers;
 use crate::runner::reload;
 
 pub(crate) async fn run(global: &Global, mut args: StartArgs) -> anyhow::Result<Exit> {
-    if init::is_needed() {
-        return init::run().await;
+    if init::is_needed(&args) {
+        return init::run(&args.forward).await;
     }
     // Catch signals first, because a supervisor may stop this process right after starting it.
     let is_remote = args.socket_fd.is_some() || args.spawn.is_some();

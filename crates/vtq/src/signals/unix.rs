@@ -1,7 +1,7 @@
 //! The signals that ask a program to stop, on Unix.
 
 use std::time::{Duration, Instant};
-use std::{fs, io};
+use std::{io, mem, ptr};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -76,8 +76,7 @@ impl Debounce {
 ///
 /// An ignored signal stays ignored, because `nohup` and a shell's `&` rely on that.
 pub fn catch(kind: SignalKind) -> io::Result<Option<Signal>> {
-    let is_ignored = ignored() & (1 << (kind.as_raw_value() - 1)) != 0;
-    if is_ignored { Ok(None) } else { signal(kind).map(Some) }
+    if is_ignored(kind)? { Ok(None) } else { signal(kind).map(Some) }
 }
 
 /// Waits for a caught signal. For an ignored signal, it never completes. Cancel safe.
@@ -90,9 +89,13 @@ pub async fn given(signal: &mut Option<Signal>) {
     }
 }
 
-/// The set of signals that this process was started to ignore; where there is no /proc, none.
-fn ignored() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
+/// Returns whether this process ignores a signal.
+#[expect(unsafe_code, reason = "no safe wrapper reads a signal's action without changing it")]
+fn is_ignored(kind: SignalKind) -> io::Result<bool> {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes to `action`.
+    let (status, action) = unsafe {
+        let mut action: libc::sigaction = mem::zeroed();
+        (libc::sigaction(kind.as_raw_value(), ptr::null(), &raw mut action), action)
+    };
+    if status == 0 { Ok(action.sa_sigaction == libc::SIG_IGN) } else { Err(io::Error::last_os_error()) }
 }

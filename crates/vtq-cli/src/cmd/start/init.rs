@@ -3,6 +3,8 @@
 //! Process 1 inherits orphans and must reap them, or zombies fill the process table. The worker cannot do that, because
 //! waiting for any child would steal the exit statuses of its own commands. So process 1 runs the worker as a child,
 //! and only reaps processes and forwards signals.
+//!
+//! Node.js cannot reap orphans. If the TypeScript package's launcher is process 1, vtq adopts the orphans instead.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -12,41 +14,59 @@ use anyhow::Context;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getppid};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
 
+use crate::args::start::StartArgs;
 use crate::exit::Exit;
 use vtq::signals::{catch, given};
 
-/// Returns whether this process is the init process of its container.
-pub(super) fn is_needed() -> bool {
-    std::process::id() == 1
+/// The signals that stop the worker.
+const STOP_SIGNALS: [Signal; 5] =
+    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR2];
+
+/// Returns whether this process is the init process of its container, or has to act for a launcher that is.
+pub(super) fn is_needed(args: &StartArgs) -> bool {
+    let is_launcher_init = cfg!(target_os = "linux") && args.exit_with_parent && getppid().as_raw() == 1;
+    std::process::id() == 1 || is_launcher_init
 }
 
 /// Runs the same command line as a child, and exits with its code. The kernel then kills all other processes of the
-/// container.
-pub(super) async fn run() -> anyhow::Result<Exit> {
+/// container. `forwarded` are the signals that the application handles.
+pub(super) async fn run(forwarded: &[Signal]) -> anyhow::Result<Exit> {
+    #[cfg(target_os = "linux")]
+    if std::process::id() != 1 {
+        // If a sandbox lacks this call, the worker still runs.
+        let _ = nix::sys::prctl::set_child_subreaper(true);
+    }
     // Install the signal handlers before the child starts, so that no signal is missed.
-    let caught = |kind| catch(kind).context("cannot catch signals");
     let mut ends = signal(SignalKind::child()).context("cannot catch signals")?;
-    let mut term = caught(SignalKind::terminate())?;
-    let mut int = caught(SignalKind::interrupt())?;
-    let mut hup = caught(SignalKind::hangup())?;
-    let mut quit = caught(SignalKind::quit())?;
+    let mut signals = Vec::new();
+    for name in STOP_SIGNALS.into_iter().filter(|name| !forwarded.contains(name)) {
+        signals.push((name, catch(SignalKind::from_raw(name as i32)).context("cannot catch signals")?));
+    }
     let worker = start().context("cannot start the worker as a child of process 1")?;
+    // The worker must inherit these as ignored, so that they do not stop it.
+    for &name in forwarded {
+        signals
+            .push((name, Some(signal(SignalKind::from_raw(name as i32)).context("cannot catch signals")?)));
+    }
+    let mut relays = JoinSet::new();
+    for (name, mut caught) in signals {
+        relays.spawn(async move {
+            loop {
+                given(&mut caught).await;
+                // This fails if the worker has just exited, which is fine.
+                let _ = kill(worker, name);
+            }
+        });
+    }
     loop {
-        let signal = tokio::select! {
-            _ = ends.recv() => match reap(worker) {
-                Some(exit) => return Ok(exit),
-                None => continue,
-            },
-            () = given(&mut term) => Signal::SIGTERM,
-            () = given(&mut int) => Signal::SIGINT,
-            () = given(&mut hup) => Signal::SIGHUP,
-            () = given(&mut quit) => Signal::SIGQUIT,
-        };
-        // This fails if the worker has just exited, which is fine.
-        let _ = kill(worker, signal);
+        ends.recv().await;
+        if let Some(exit) = reap(worker) {
+            return Ok(exit);
+        }
     }
 }
 
