@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from . import _hooks, _outcome
+from . import _forks, _hooks, _outcome
 from ._channel import Frame
 from ._context import Context
 from ._errors import PermanentError
@@ -21,7 +21,9 @@ def run(middleware: Middleware, job: AnyJob, ctx: Context) -> str:
     try:
         payload = job._decode(ctx)
         is_decoding = False
-        return _done(ctx, middleware.call(job, ctx, payload))
+        with _forks.EndChild():
+            value = middleware.call(job, ctx, payload)
+        return _done(ctx, value)
     except BaseException as error:  # noqa: BLE001
         return _suspended(ctx) or failed(ctx, error, is_decoding=is_decoding)
 
@@ -36,7 +38,9 @@ async def arun(
         on_start(ctx._frame)
         payload = job._decode(ctx)
         is_decoding = False
-        return _done(ctx, await middleware.acall(job, ctx, payload, run_in_thread))
+        with _forks.EndChild():
+            value = await middleware.acall(job, ctx, payload, run_in_thread)
+        return _done(ctx, value)
     except BaseException as error:  # noqa: BLE001
         if steps := vars(ctx).get("_steps"):
             with suppress(CancelledError):

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Any
 
-from . import _engine, _executor, _signals, _worker
+from . import _engine, _executor, _greenlets, _signals, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
@@ -42,6 +42,7 @@ def process_flags(parsed: Mapping[str, Any]) -> list[str]:
 
 def start(app: App, options: WorkerOptions) -> None:
     """Becomes the engine, or runs jobs until the engine dismisses this handler process."""
+    _greenlets.check(watches_signals=True)
     app = app._adapted()
     manifest, arguments = app._manifest(), _worker.arguments(app, options)
     descriptor = os.environ.pop("VTQ_SOCKET_FD", None)

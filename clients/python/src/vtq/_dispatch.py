@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from . import _attempt, _executor, _hooks, _log
+from . import _attempt, _executor, _forks, _hooks, _log
 from ._channel import Channel, Frame
 from ._context import Context
 from ._hooks import Failure
@@ -234,7 +234,8 @@ class Dispatcher:
 
         def call() -> Callable[[], None]:
             try:
-                return partial(future.set_result, (function(), None))
+                with _forks.EndChild():
+                    return partial(future.set_result, (function(), None))
             except BaseException as error:  # noqa: BLE001
                 return partial(future.set_result, (None, error))
 

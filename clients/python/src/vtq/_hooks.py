@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
-from . import _generators, _outcome, _sentry
+from . import _forks, _generators, _outcome, _sentry
 from ._context import Context
 from ._errors import AttemptError, PayloadError
 from ._log import logger
@@ -120,7 +120,8 @@ def call_all(hooks: Iterable[Callable[..., object]], arguments: tuple[object, ..
     """Calls each hook, even if an earlier one raises."""
     for hook in hooks:
         try:
-            result = hook(*arguments)
+            with _forks.EndChild():
+                result = hook(*arguments)
             _has_run(wait(result) if inspect.isawaitable(result) else result)
         except BaseException:  # noqa: BLE001
             _log_hook_failure(hook)
@@ -131,7 +132,8 @@ def wait_on(loop: asyncio.AbstractEventLoop) -> Wait:
 
 
 async def awaited(result: Awaitable[object]) -> object:
-    return await result
+    with _forks.EndChild():
+        return await result
 
 
 async def _called(hook: Callable[[], object]) -> object:

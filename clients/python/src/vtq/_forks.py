@@ -1,0 +1,44 @@
+"""Ends a process that a handler or a hook has forked, before it continues as a second worker."""
+
+import os
+import sys
+import traceback
+from contextlib import suppress
+from types import TracebackType
+
+
+class EndChild:
+    """A child that is forked inside this block exits when it leaves the block, as a program does at its end.
+
+    It skips the exit handlers, like a child of `multiprocessing`, because their resources belong to the parent.
+    """
+
+    __slots__ = ("_pid",)
+
+    def __enter__(self) -> None:
+        self._pid = os.getpid()
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: TracebackType | None) -> None:
+        if os.getpid() == self._pid:
+            return
+        code = 1
+        try:
+            code = _report(error)
+            for stream in (sys.stdout, sys.stderr):
+                with suppress(Exception):
+                    stream.flush()
+        finally:
+            os._exit(code)
+
+
+def _report(error: BaseException | None) -> int:
+    """Prints an error as the interpreter would, and returns the exit code."""
+    if error is None:
+        return 0
+    if not isinstance(error, SystemExit):
+        traceback.print_exception(error)
+        return 1
+    if error.code is None or isinstance(error.code, int):
+        return (error.code or 0) & 0xFF
+    print(error.code, file=sys.stderr)
+    return 1
