@@ -133,7 +133,7 @@ stage_python() {
 
 stage_chaos() {
     local pooler
-    packages base python chaos
+    packages base python node chaos
     step 'build a PgBouncer that supports prepared statements' 4m bash .ci/fetch-pgbouncer "$cache"
     cargo_test 'chaos suite' 20m cargo test --test chaos
     pooler=$(compgen -G "$cache/pgbouncer-*/pgbouncer" | head -n 1 || true)
@@ -143,6 +143,11 @@ stage_chaos() {
     else
         note 'no PgBouncer with max_prepared_statements is available, so its tests did not run'
     fi
+
+    # Since 22.15, Node.js lets the worker command replace itself with the engine.
+    step 'install Node.js 22' 4m bash .ci/fetch-node "$cache" 22
+    build_program
+    cargo_test 'the TypeScript package on Node.js 22' 15m PATH="$cache/node-22/bin:$PATH" cargo test --test languages typescript::
 }
 
 stage_package() {

@@ -36,7 +36,7 @@ jobs:
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-        if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint' || matrix.stage == 'python'
+        if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint' || matrix.stage == 'python' || matrix.stage == 'chaos'
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

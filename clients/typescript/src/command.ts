@@ -1,23 +1,17 @@
 #!/usr/bin/env node
 // The command `vtq-postgres`.
-//
-// `start` runs its own command line again in a short-lived process, which loads the module and describes the app. It then
-// starts the engine, which runs that command line for each handler process. So this process never loads the application.
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 
 import { type Duration, seconds } from './duration.js';
-import { describeExit, type MigrateOptions, startProgram } from './engine.js';
-import { EngineError } from './errors.js';
-import { type Description, type Part, TAKE_PART } from './handler-process.js';
-import { SIGNALS } from './signals.js';
+import type { MigrateOptions } from './engine.js';
+import { type Part, TAKE_PART } from './handler-process.js';
+import { launch } from './launcher.js';
+import { writeSynchronously } from './output.js';
 import { APPLICATION, type Application, type WorkerOptions } from './worker.js';
 
 const USAGE = `Usage: vtq-postgres migrate FILE[:EXPORT] [--timeout DURATION]
@@ -60,6 +54,7 @@ async function main([command, path, ...flags]: string[]): Promise<void> {
     throw new UsageError(INVALID);
   } else if (command === 'migrate') {
     const options = migrateOptionsOf(flags);
+    writeSynchronously();
     await (await load(path, { needsJobs: false })).migrate(options);
     // The module may have opened a pool.
     process.exit(0);
@@ -72,34 +67,10 @@ async function start(path: string, options: WorkerOptions): Promise<void> {
   const { VTQ_SOCKET_FD: socket, VTQ_DESCRIBE_FD: description } = process.env;
   delete process.env.VTQ_SOCKET_FD;
   delete process.env.VTQ_DESCRIBE_FD;
-  if (socket === undefined && description === undefined) process.exitCode = await launch();
-  else await (await load(path))[TAKE_PART]({ role: socket ? 'serve' : 'describe', fd: Number(socket ?? description), options });
-}
-
-/** Runs the engine, and returns its exit code. */
-async function launch(): Promise<number> {
-  const commandLine = [...process.execArgv, ...process.argv.slice(1)];
-  const env = { ...process.env, VTQ_DESCRIBE_FD: '3' };
-  let child = spawn(process.execPath, commandLine, { env, stdio: ['ignore', 'ignore', 'inherit', 'pipe'] });
-  // The engine counts a repeated signal only once.
-  for (const name of SIGNALS) process.on(name, () => child.kill(name));
-  const [answer, [code]] = await Promise.all([text(child.stdio[3] as Readable), once(child, 'exit') as Promise<[number | null]>]);
-  if (answer === '' && code === 0 && !child.killed) throw new UsageError('the module has exited the process while it was loaded');
-  if (answer === '' || child.killed) return child.killed ? 0 : (code ?? 2);
-
-  const { binary, args, env: environment, certificates = {} } = JSON.parse(answer) as Description;
-  // A handler process loads the module again, so it gets the variables that the first load has seen.
-  const changed = Object.keys({ ...process.env, ...environment, ...certificates }).filter(
-    (name) => name in certificates || environment[name] !== process.env[name],
-  );
-  environment.VTQ_HANDLER_ENV = JSON.stringify(Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null])));
-  const words = ['start', '--exit-with-parent', ...args, '--spawn', process.execPath, ...commandLine];
-  const engine = startProgram(binary, words, { env: environment, stdio: 'inherit' }, certificates);
-  child = engine.child;
-  const exit = await engine.exit;
-  // A signal can reach the engine before it has installed its handlers.
-  if (exit.code === null && !SIGNALS.some((name) => name === exit.signal)) throw new EngineError(describeExit(exit));
-  return exit.code ?? 0;
+  // A process manager's channel or a preloaded module would keep the launcher alive.
+  if (socket === undefined && description === undefined) process.exit(await launch(fileURLToPath(import.meta.url)));
+  writeSynchronously();
+  await (await load(path))[TAKE_PART]({ role: socket ? 'serve' : 'describe', fd: Number(socket ?? description), options });
 }
 
 function migrateOptionsOf(words: string[]): MigrateOptions {
@@ -169,6 +140,7 @@ function isDeferred(value: unknown): value is Promise<unknown> | (() => unknown)
 
 main(process.argv.slice(2)).catch((error: unknown) => {
   const isExpected = error instanceof UsageError || (error instanceof Error && error.name === 'EngineError');
+  writeSynchronously();
   console.error(isExpected ? `error: ${error.message}` : error);
   process.exit(isExpected ? 2 : 1);
 });

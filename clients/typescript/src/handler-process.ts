@@ -8,6 +8,7 @@ import { Dispatcher, loadIntegrations } from './dispatcher.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { startUp } from './hooks.js';
+import { flushOutput } from './output.js';
 import { binary } from './program.js';
 import type { Certificates } from './settings.js';
 import { onStopRequest } from './signals.js';
@@ -55,7 +56,7 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
     void reporter
       .shutDown()
       .then(() => reporter.flush())
-      .then(() => setTimeout(() => process.exit(0), EXIT_MS).unref());
+      .then(() => setTimeout(() => void flushOutput().then(() => process.exit(0)), EXIT_MS).unref());
   });
   channel.send(workerManifest(app));
 }

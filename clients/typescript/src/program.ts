@@ -37,11 +37,16 @@ function resolveFrom(file: string, request: string): string | undefined {
 /** Returns the cause of a failed spawn, and its remedy. */
 export function explainFailedStart(path: string, error: NodeJS.ErrnoException): string {
   if (error.code !== 'ENOENT' && error.code !== 'EACCES') return 'the operating system refused to start the process';
-  const candidates = path.includes('/') ? [path] : (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, path));
-  if (!candidates.some(isFile)) return `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
+  if (filesNamed(path).length === 0) return `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`;
   return error.code === 'EACCES'
     ? 'make the file executable, and keep it on a file system that allows execution'
     : 'the file exists, but its dynamic loader does not, so it was built for a different C library or distribution';
+}
+
+/** Returns the files that a command can mean. A name without a slash is looked up in `search`. */
+export function filesNamed(command: string, search = process.env.PATH): string[] {
+  const candidates = command.includes('/') ? [command] : (search ?? '').split(delimiter).map((folder) => join(folder, command));
+  return candidates.filter(isFile);
 }
 
 function isFile(path: string): boolean {

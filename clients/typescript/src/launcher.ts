@@ -1,0 +1,100 @@
+// The first process of `vtq-postgres start`, which never loads the application.
+//
+// It runs its own command line again in a short-lived process, which loads the module and describes the app. It then
+// becomes the engine, or else starts the engine as a child. The engine runs that command line for each handler process.
+
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import cluster from 'node:cluster';
+import { once } from 'node:events';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+
+import { describeExit, startProgram } from './engine.js';
+import { EngineError } from './errors.js';
+import type { Description } from './handler-process.js';
+import { writeSynchronously } from './output.js';
+import { releasePorts } from './ports.js';
+import { filesNamed } from './program.js';
+import { SIGNALS } from './signals.js';
+
+/** Node.js has this function since 22.15. */
+type Execve = (file: string, args: string[], env: NodeJS.ProcessEnv) => never;
+
+/** This signal opens the inspector, so it belongs to the handler processes. */
+const INSPECT = 'SIGUSR1';
+
+/** Runs the engine. If the engine is a child of this process, returns its exit code. */
+export async function launch(commandFile: string): Promise<number> {
+  // In pm2's cluster mode, the main script is a wrapper that works only in a process of that cluster.
+  const [, script = commandFile, ...rest] = process.argv;
+  const commandLine = [...process.execArgv, cluster.isWorker ? commandFile : script, ...rest];
+  const relay = new Relay();
+  writeSynchronously();
+  await releasePorts();
+  const description = await describe(commandLine, relay);
+  if (typeof description === 'number') return description;
+
+  const { binary, args, env, certificates = {} } = description;
+  // A handler process loads the module again, so it gets the variables that the first load has seen.
+  const changed = Object.keys({ ...process.env, ...env, ...certificates }).filter(
+    (name) => name in certificates || env[name] !== process.env[name],
+  );
+  env.VTQ_HANDLER_ENV = JSON.stringify(Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null])));
+  const words = [`--forward=${INSPECT}`, ...args, '--spawn', process.execPath, ...commandLine];
+
+  // This process must stay to delete the files of certificates, or to keep the channel to a parent such as pm2 open.
+  const mustStay = Object.values(certificates).some(Boolean) || process.channel !== undefined;
+  const become = mustStay ? undefined : replacer(binary, env);
+  // The second turn of the event loop follows a poll, which delivers the signals that have arrived so far.
+  for (let turn = 0; turn < 2; turn++) await new Promise(setImmediate);
+  if (relay.hasSignal) return 0;
+  become?.(['start', ...words]);
+
+  const engine = startProgram(binary, ['start', '--exit-with-parent', ...words], { env, stdio: 'inherit' }, certificates);
+  relay.child = engine.child;
+  process.on(INSPECT, () => engine.child.kill(INSPECT));
+  const exit = await engine.exit;
+  // A signal can reach the engine before it has installed its handlers.
+  if (exit.code === null && !SIGNALS.some((name) => name === exit.signal)) throw new EngineError(describeExit(exit));
+  return exit.code ?? 0;
+}
+
+/** Passes the signals that stop a worker on to the current child. The engine counts a repeated signal only once. */
+class Relay {
+  child: ChildProcess | undefined;
+  hasSignal = false;
+
+  constructor() {
+    for (const name of SIGNALS) {
+      const preloaded = process.listeners(name);
+      process.on(name, () => {
+        this.hasSignal = true;
+        this.child?.kill(name);
+      });
+      // Such a listener usually exits, which would stop the engine without a drain.
+      for (const listener of preloaded) process.off(name, listener);
+    }
+  }
+}
+
+/** Loads the module in another process. Returns the command's exit code if there is no app to run. */
+async function describe(commandLine: string[], relay: Relay): Promise<Description | number> {
+  const env = { ...process.env, VTQ_DESCRIBE_FD: '3' };
+  const child = spawn(process.execPath, commandLine, { env, stdio: ['ignore', 'ignore', 'inherit', 'pipe'] });
+  relay.child = child;
+  if (relay.hasSignal) child.kill();
+  const [answer, [code]] = await Promise.all([text(child.stdio[3] as Readable), once(child, 'exit') as Promise<[number | null]>]);
+  if (relay.hasSignal) return 0;
+  if (answer !== '') return JSON.parse(answer) as Description;
+  if (code === 0) throw new EngineError('the module has exited the process while it was loaded');
+  return code ?? 2;
+}
+
+/** Returns a function that replaces this process with a program, if Node.js can do that. */
+function replacer(command: string, env: NodeJS.ProcessEnv): ((args: string[]) => never) | undefined {
+  const { execve } = process as { execve?: Execve };
+  if (!execve) return undefined;
+  // Node.js aborts if `execve` fails, whereas a failed start of a child is explained.
+  const file = filesNamed(command, env.PATH).find((each) => spawnSync(each, ['--version'], { env, stdio: 'ignore' }).status === 0);
+  return file === undefined ? undefined : (args) => execve(file, [file, ...args], env);
+}
