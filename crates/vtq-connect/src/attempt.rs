@@ -7,21 +7,20 @@ use std::path::{Path, PathBuf};
 use rand::seq::SliceRandom;
 use tokio_postgres::config::{SslMode, SslNegotiation};
 use tokio_postgres::{Config, NoTls, SimpleQueryMessage};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::connection::{Connection, Dialed};
 use super::passfile;
 use super::primary::{Primary, Timeline};
 use super::settings::{Address, Session, Settings, Target};
 use super::socket::{DEFAULT_SOCKET_FOLDERS, default_folder};
-use super::tls::{Mode, explain};
+use super::tls::{Connector, Mode, NoProvider, explain, missing_feature};
 use crate::error::{DriverError, Error, ErrorKind, Result};
 
 /// One server, perhaps with several addresses.
 pub(crate) struct Attempt<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) target: &'a Target,
-    pub(crate) tls: Option<&'a MakeRustlsConnect>,
+    pub(crate) tls: Option<&'a Connector>,
     pub(crate) session: Session,
 }
 
@@ -169,7 +168,12 @@ impl Attempt<'_> {
         }
         let connected = match self.tls.filter(|_| encryption != Encryption::Plain).cloned() {
             None => config.connect(NoTls).await.map(|(client, c)| (client, Connection::new(c))),
-            Some(tls) => config.connect(tls).await.map(|(client, c)| (client, Connection::new(c))),
+            Some(Connector::Rustls(tls)) => {
+                config.connect(tls).await.map(|(client, c)| (client, Connection::new(c)))
+            }
+            Some(Connector::NoProvider) => {
+                config.connect(NoProvider).await.map(|(client, c)| (client, Connection::new(c)))
+            }
         };
         let (client, connection) = connected.map_err(|e| self.explain(&e))?;
         let mut dialed = Dialed { client, connection };
@@ -231,6 +235,10 @@ impl Attempt<'_> {
             _ => self.target.to_string(),
         };
         let what = format!("connect to `{}`", self.target);
+        if let Some(why) = missing_feature(error) {
+            // After an error of the kind `Tls`, the mode `prefer` would connect without encryption.
+            return Error::config(format!("cannot {what}: {why}"));
+        }
         if let Some(why) = explain(error, &self.settings.tls, &host) {
             return Error::tls(format!("cannot {what}")).with_source(why);
         }

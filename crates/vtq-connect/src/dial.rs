@@ -11,6 +11,7 @@ use super::attempt::Attempt;
 use super::connection::{Connection, Dialed};
 use super::monitor;
 use super::settings::{Session, Settings, Target};
+use super::tls::Connector;
 use crate::error::{Error, ErrorKind, Result};
 
 /// How long the first connections wait for every server to report its role, so that they avoid a replaced primary.
@@ -42,8 +43,8 @@ impl Dialer {
     /// Sends a cancel request, with TLS if the connection uses it. Errors are ignored, and there is no time limit.
     pub async fn cancel(&self, token: &CancelToken) {
         let _ = match self.0.load_tls() {
-            Ok(Some(tls)) => token.cancel_query(tls).await,
-            Ok(None) => token.cancel_query(NoTls).await,
+            Ok(Some(Connector::Rustls(tls))) => token.cancel_query(tls).await,
+            Ok(Some(Connector::NoProvider) | None) => token.cancel_query(NoTls).await,
             // The TLS files have become unusable since the connection was made, so the request is skipped.
             Err(_) => Ok(()),
         };

@@ -7,13 +7,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use tokio_postgres::config::ChannelBinding;
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::host;
 use super::login::Rejections;
 use super::params::{Params, choice};
 use super::primary::Servers;
-use super::tls::TlsSettings;
+use super::tls::{Connector, TlsSettings};
 use crate::error::{Error, Result};
 
 const DEFAULT_PORT: u16 = 5432;
@@ -129,7 +128,7 @@ impl Settings {
     }
 
     /// Reads the certificates and keys. Returns `None` if TLS is not used, as on a Unix socket.
-    pub(crate) fn load_tls(&self) -> Result<Option<MakeRustlsConnect>> {
+    pub(crate) fn load_tls(&self) -> Result<Option<Connector>> {
         match self.targets.iter().all(Target::is_socket) {
             true => Ok(None),
             false => self.tls.load(),

@@ -1,6 +1,7 @@
 //! A delivered message. This is the only module that decodes its row.
 
 pub(crate) mod payload;
+pub(crate) mod precision;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -156,12 +157,8 @@ impl Message {
     /// [`ErrorKind::InvalidPayload`](crate::ErrorKind::InvalidPayload) if the payload does not match the type. The error
     /// includes the position and the reason, but no payload values, so it is safe to log.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T> {
-        self.parse().map_err(|error| {
-            Error::payload(format!(
-                "message {} cannot be decoded: {}",
-                self.lease.id,
-                payload::reason(&error)
-            ))
+        payload::decode(self.body.get()).map_err(|reason| {
+            Error::payload(format!("message {} cannot be decoded: {reason}", self.lease.id))
         })
     }
 
@@ -176,12 +173,16 @@ impl Message {
     /// [`ErrorKind::InvalidPayload`](crate::ErrorKind::InvalidPayload) if the value does not match the type.
     pub fn header<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         let Some(headers) = &self.headers else { return Ok(None) };
-        let headers: serde_json::Map<String, serde_json::Value> =
-            serde_json::from_str(headers.get()).unwrap_or_default();
+        let headers: payload::RawObject<'_> = serde_json::from_str(headers.get()).unwrap_or_default();
         let Some(value) = headers.get(name) else { return Ok(None) };
-        serde_json::from_value(value.clone()).map(Some).map_err(|error| {
-            Error::payload(format!("header `{name}` cannot be decoded: {}", payload::reason(&error)))
-        })
+        // With `arbitrary_precision`, some floats parse only through a `Value`.
+        let through_value = |reason| {
+            let value = serde_json::from_str::<serde_json::Value>(value.get());
+            value.and_then(T::deserialize).map_err(|_| reason)
+        };
+        let decoded = payload::decode(value.get()).or_else(through_value).map(Some);
+        decoded
+            .map_err(|reason: String| Error::payload(format!("header `{name}` cannot be decoded: {reason}")))
     }
 
     /// Creates a fake first delivery, for tests.

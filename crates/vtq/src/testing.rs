@@ -197,7 +197,6 @@ async fn enqueued_by<J: Job, C: call::Caller>(client: &C) -> Result<Vec<J>> {
 }
 
 fn decode<J: Job>(queue: &QueueName, body: &RawValue) -> Result<J> {
-    serde_json::from_str(body.get()).map_err(|error| {
-        Error::payload(format!("a message of queue `{queue}` cannot be decoded: {}", payload::reason(&error)))
-    })
+    payload::decode(body.get())
+        .map_err(|reason| Error::payload(format!("a message of queue `{queue}` cannot be decoded: {reason}")))
 }

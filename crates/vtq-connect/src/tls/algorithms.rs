@@ -1,11 +1,11 @@
 //! Signature algorithms that OpenSSL supports and rustls lacks: ECDSA on P-521, and RSA-PSS keys.
 
-use std::sync::LazyLock;
+use std::sync::{Mutex, PoisonError};
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use p521::ecdsa::{Signature, VerifyingKey};
 use rustls::SignatureScheme;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 
@@ -24,24 +24,22 @@ static P521: [Algorithm; 3] = [
     &P521 { signature: alg_id::ECDSA_SHA256, digest: |message: &[u8]| Sha256::digest(message).to_vec() },
 ];
 
-/// Returns the `ring` provider, which needs only a C compiler to build.
-// Newer releases of rustls, which an application may bring, deprecate it for having no post-quantum algorithms.
-#[allow(deprecated)]
-pub(super) fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
-}
-
-/// Returns the provider's signature algorithms together with this module's.
-pub(super) fn supported() -> WebPkiSupportedAlgorithms {
-    type Lists = (Vec<Algorithm>, Vec<(SignatureScheme, &'static [Algorithm])>);
-    static LISTS: LazyLock<Lists> = LazyLock::new(|| {
-        let known = provider().signature_verification_algorithms;
-        let by_pss_keys = OF_PSS_KEYS.iter().filter_map(|(_, scheme)| PssKey::with(&known, *scheme));
-        let all = known.all.iter().chain(&P521).copied().chain(by_pss_keys).collect();
-        let of_p521: (_, &[Algorithm]) = (SignatureScheme::ECDSA_NISTP521_SHA512, &P521[..1]);
-        (all, known.mapping.iter().copied().chain([of_p521]).collect())
-    });
-    WebPkiSupportedAlgorithms { all: &LISTS.0, mapping: &LISTS.1 }
+/// Returns a provider's signature algorithms together with this module's.
+pub(super) fn extend(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
+    // rustls needs static lists, so they are leaked, once for each provider.
+    static EXTENDED: Mutex<Vec<[WebPkiSupportedAlgorithms; 2]>> = Mutex::new(Vec::new());
+    let mut extended = EXTENDED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some([_, found]) = extended.iter().find(|[base, _]| std::ptr::eq(base.mapping, known.mapping)) {
+        return *found;
+    }
+    let by_pss_keys = OF_PSS_KEYS.iter().filter_map(|(_, scheme)| PssKey::with(&known, *scheme));
+    let all: Vec<_> = known.all.iter().chain(&P521).copied().chain(by_pss_keys).collect();
+    let of_p521: (_, &[Algorithm]) = (SignatureScheme::ECDSA_NISTP521_SHA512, &P521[..1]);
+    let of_p521 = (!known.supported_schemes().contains(&of_p521.0)).then_some(of_p521);
+    let mapping: Vec<_> = known.mapping.iter().copied().chain(of_p521).collect();
+    let made = WebPkiSupportedAlgorithms { all: all.leak(), mapping: mapping.leak() };
+    extended.push([known, made]);
+    made
 }
 
 /// The schemes that only RSA-PSS keys use.
@@ -50,9 +48,9 @@ pub(super) fn of_pss_keys() -> impl Iterator<Item = SignatureScheme> {
 }
 
 /// Returns the algorithm for an `rsa_pss_pss_*` scheme, or `None` for any other.
-pub(super) fn of_pss_key(scheme: SignatureScheme) -> Option<Algorithm> {
+pub(super) fn of_pss_key(known: &WebPkiSupportedAlgorithms, scheme: SignatureScheme) -> Option<Algorithm> {
     let (_, same) = OF_PSS_KEYS.into_iter().find(|(own, _)| *own == scheme)?;
-    supported().mapping.iter().find(|(known, _)| *known == same)?.1.first().copied()
+    known.mapping.iter().find(|(known, _)| *known == same)?.1.first().copied()
 }
 
 /// ECDSA on the curve P-521.
@@ -85,7 +83,6 @@ struct PssKey(Algorithm);
 impl PssKey {
     fn with(known: &WebPkiSupportedAlgorithms, scheme: SignatureScheme) -> Option<Algorithm> {
         let (_, algorithms) = known.mapping.iter().find(|(known, _)| *known == scheme)?;
-        // This leaks three small values per process.
         Some(Box::leak(Box::new(Self(*algorithms.first()?))))
     }
 }

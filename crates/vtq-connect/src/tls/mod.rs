@@ -6,6 +6,8 @@ mod algorithms;
 mod explain;
 mod files;
 mod identity;
+mod missing;
+mod provider;
 mod verify;
 
 use std::path::PathBuf;
@@ -13,11 +15,12 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateRevocationListDer;
-use rustls::{ClientConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ProtocolVersion, SupportedProtocolVersion};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 pub(crate) use self::explain::explain;
 use self::files::Roots;
+pub(crate) use self::missing::{NoProvider, missing_feature};
 use self::verify::Verifier;
 use super::params::{Params, choice, choice_by};
 use crate::error::{Error, Result};
@@ -38,6 +41,13 @@ pub(crate) struct TlsSettings {
     sends_cert: SendsCert,
     sends_name: bool,
     versions: [Option<Version>; 2],
+}
+
+/// How a connection responds to a server that accepts TLS.
+#[derive(Clone)]
+pub(crate) enum Connector {
+    Rustls(MakeRustlsConnect),
+    NoProvider,
 }
 
 /// `sslmode`
@@ -143,14 +153,15 @@ impl TlsSettings {
     /// Reads the certificates and keys; `None` if TLS is not to be tried at all.
     ///
     /// Called for every new connection, so that certificates can be renewed under a running process.
-    pub(crate) fn load(&self) -> Result<Option<MakeRustlsConnect>> {
+    pub(crate) fn load(&self) -> Result<Option<Connector>> {
         if self.mode == Mode::Disable {
             return Ok(None);
         }
+        let Some(provider) = provider::select() else { return Ok(Some(Connector::NoProvider)) };
         // Given explicitly: a library must not install a provider for the whole process.
         let provider = Arc::new(CryptoProvider {
-            signature_verification_algorithms: algorithms::supported(),
-            ..algorithms::provider()
+            signature_verification_algorithms: algorithms::extend(provider.signature_verification_algorithms),
+            ..provider
         });
         let mut roots = self.load_roots()?;
         if let Some(roots) = &mut roots {
@@ -172,7 +183,7 @@ impl TlsSettings {
         if self.is_direct {
             config.alpn_protocols = vec![b"postgresql".to_vec()];
         }
-        Ok(Some(MakeRustlsConnect::new(config)))
+        Ok(Some(Connector::Rustls(MakeRustlsConnect::new(config))))
     }
 
     /// Warns of configured files that do not exist. As in libpq, they are not an error.
@@ -249,15 +260,21 @@ impl TlsSettings {
 
     fn protocol_versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>> {
         let [min, max] = self.versions;
-        let versions = [(Version::V1_2, &rustls::version::TLS12), (Version::V1_3, &rustls::version::TLS13)];
-        let allowed: Vec<_> = versions
-            .into_iter()
-            .filter(|(version, _)| {
-                min.is_none_or(|min| *version >= min) && max.is_none_or(|max| *version <= max)
-            })
-            .map(|(_, supported)| supported)
-            .collect();
+        let is_allowed =
+            |version| min.is_none_or(|min| version >= min) && max.is_none_or(|max| version <= max);
+        let allowed: Vec<_> =
+            [(Version::V1_2, ProtocolVersion::TLSv1_2), (Version::V1_3, ProtocolVersion::TLSv1_3)]
+                .into_iter()
+                .filter(|(version, _)| is_allowed(*version))
+                .filter_map(|(_, wanted)| {
+                    rustls::ALL_VERSIONS.iter().copied().find(|known| known.version == wanted)
+                })
+                .collect();
         match allowed.is_empty() {
+            true if is_allowed(Version::V1_2) => Err(Error::config(
+                "ssl_max_protocol_version is TLSv1.2, but this program has no TLS 1.2. Enable the Cargo feature \
+                 `tls12` of rustls",
+            )),
             true => Err(Error::config(
                 "ssl_min_protocol_version and ssl_max_protocol_version leave no version \
                                        of TLS: 1.2 and 1.3 are supported",

@@ -230,7 +230,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> TlsResult<HandshakeSignatureValid> {
-        if let Some(algorithm) = algorithms::of_pss_key(signed.scheme) {
+        if let Some(algorithm) = algorithms::of_pss_key(&self.algorithms, signed.scheme) {
             let key = parse(cert)?.tbs_certificate.subject_public_key_info;
             let is_valid = key.algorithm.oid == ID_RSASSA_PSS
                 && algorithm
@@ -361,6 +361,8 @@ mod tests {
 
     #[test]
     fn authorities_may_have_keys_on_p521_and_for_rsa_pss() {
+        let supported =
+            algorithms::extend(crate::tls::provider::select().unwrap().signature_verification_algorithms);
         for pem in [
             include_str!("../../tests/tls/fixtures/p521.crt"),
             include_str!("../../tests/tls/fixtures/rsa-pss.crt"),
@@ -369,7 +371,7 @@ mod tests {
             let key = &cert.tbs_certificate.subject_public_key_info;
             let signed = cert.tbs_certificate.to_der().unwrap();
             let is_valid = |signed: &[u8]| {
-                let mut fitting = algorithms::supported().all.iter().filter(|algorithm| {
+                let mut fitting = supported.all.iter().filter(|algorithm| {
                     is_same(&key.algorithm, &algorithm.public_key_alg_id())
                         && is_same(&cert.signature_algorithm, &algorithm.signature_alg_id())
                 });

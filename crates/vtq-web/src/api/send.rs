@@ -3,13 +3,14 @@
 mod idempotency;
 mod options;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 use vtq::batch::BATCH_HEADER;
 use vtq::{KIND_HEADER, Outgoing, SendOutcome, SendReport};
@@ -33,7 +34,7 @@ struct NewMessage {
     /// The job kind, which selects a worker's handler.
     kind: Option<String>,
     #[schema(value_type = Option<HashMap<String, Value>>)]
-    headers: Option<Map<String, Value>>,
+    headers: Option<BTreeMap<String, Box<RawValue>>>,
     unique_key: Option<String>,
     group_key: Option<String>,
     exclusive_key: Option<String>,
@@ -52,14 +53,18 @@ impl NewMessage {
         }
         let mut message = Outgoing::new(&self.payload)?;
         let mut headers = self.headers.unwrap_or_default();
-        headers.extend(self.kind.map(|kind| (KIND_HEADER.to_owned(), kind.into())));
+        headers.extend(self.kind.map(|kind| (KIND_HEADER.to_owned(), text_of(&kind))));
         if !headers.is_empty() {
-            message = message.headers(&headers)?;
+            message = message.headers_json(&text_of(&headers))?;
         }
         message = set(message, self.unique_key.or(idempotency_key), Outgoing::unique_key);
         message = set(message, self.group_key, Outgoing::group_key);
         Ok(set(message, self.exclusive_key, Outgoing::exclusive_key))
     }
+}
+
+fn text_of(value: &impl Serialize) -> Box<RawValue> {
+    serde_json::value::to_raw_value(value).expect("strings and parsed JSON can be written")
 }
 
 // `serde(flatten)` would parse the payload, so the fields of `NewMessage` are repeated.
@@ -72,7 +77,7 @@ pub(super) struct SendRequest {
     /// The job kind, which selects a worker's handler.
     kind: Option<String>,
     #[schema(value_type = Option<HashMap<String, Value>>)]
-    headers: Option<Map<String, Value>>,
+    headers: Option<BTreeMap<String, Box<RawValue>>>,
     /// At most one queued message has this key.
     unique_key: Option<String>,
     /// The messages of a group run one at a time, in order.

@@ -6,6 +6,8 @@ use serde_json::Value;
 use vtq::admin::{MessageFilter, RedriveFilter};
 use vtq::{KIND_HEADER, shell_word};
 
+use crate::exact_json::ExactJson;
+
 /// The value of the parameter `state` that selects dead letters.
 pub(crate) const DEAD: &str = "dead";
 /// The characters that are escaped in a URL parameter.
@@ -162,9 +164,11 @@ impl Filter {
                 let (name, value) = vtq::input::header(value)?;
                 on_both!(filter, header(name, value))
             }
-            ("message", filter) => match serde_json::from_str(value) {
-                Ok(Value::Object(part)) if part.is_empty() => return Err(invalid("name at least one key")),
-                Ok(part) => on_both!(filter, message_holds(part)),
+            ("message", filter) => match ExactJson::parse(value) {
+                Ok(ExactJson::Object(part)) if part.is_empty() => {
+                    return Err(invalid("name at least one key"));
+                }
+                Ok(part) => on_both!(filter, message_holds_json(&part.text())),
                 Err(error) => return Err(format!("is not valid JSON: {error}")),
             },
             ("reason", Self::DeadLetters(filter)) if vtq::Reason::NAMES.contains(&value) => {
@@ -205,9 +209,9 @@ impl Search {
 
     /// Adds to what the payload must contain.
     #[must_use]
-    pub(crate) fn with_payload(&self, part: Value) -> Self {
-        let known = self.params().get("message").and_then(|json| serde_json::from_str(json).ok());
-        self.with("message", both(known.unwrap_or_default(), part))
+    pub(crate) fn with_payload(&self, part: ExactJson) -> Self {
+        let known = self.params().get("message").and_then(|json| ExactJson::parse(json).ok());
+        self.with("message", both(known, part).text())
     }
 
     /// Returns the same search in another state, without the filters that do not apply there.
@@ -314,16 +318,18 @@ impl Search {
 }
 
 /// Returns the JSON that a document contains if it contains both of these.
-fn both(one: Value, other: Value) -> Value {
+fn both(one: Option<ExactJson>, other: ExactJson) -> ExactJson {
     match (one, other) {
-        (Value::Object(mut one), Value::Object(other)) => {
+        (Some(ExactJson::Object(mut one)), ExactJson::Object(other)) => {
             for (key, value) in other {
-                let known = one.remove(&key).unwrap_or_default();
+                let known = one.remove(&key);
                 one.insert(key, both(known, value));
             }
-            Value::Object(one)
+            ExactJson::Object(one)
         }
-        (Value::Array(one), Value::Array(other)) => Value::Array([one, other].concat()),
+        (Some(ExactJson::Array(one)), ExactJson::Array(other)) => {
+            ExactJson::Array(one.into_iter().chain(other).collect())
+        }
         (_, other) => other,
     }
 }
@@ -335,6 +341,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::exact_json::ExactJson;
 
     #[test]
     fn any_search_survives_its_url_and_is_validated_without_a_panic() {

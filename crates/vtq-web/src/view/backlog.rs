@@ -1,12 +1,12 @@
 //! What a backlog consists of. Each value links to its messages, where the bulk operations apply.
 
 use maud::{Markup, html};
-use serde_json::Value;
 use vtq::admin::{Backlog, Share};
 
 use super::Visitor;
 use super::error_text::cut;
 use crate::access::Field;
+use crate::exact_json::ExactJson;
 use crate::search::criteria::Search;
 use crate::watch::jobs::BACKLOG_STATES;
 use crate::words::{count, pluralize};
@@ -97,9 +97,12 @@ fn row(queue: &str, search: &Search, share: &Share, backlog: &Backlog, visitor: 
 /// Adds a value to a search. Returns `None` if the search form cannot express it. `text` is the value if it is a string.
 fn narrowed(search: &Search, share: &Share, text: Option<&str>) -> Option<Search> {
     match share.part.as_str() {
-        "message" => Some(
-            search.with_payload(serde_json::from_str::<Value>(share.filter.get()).ok()?["message"].take()),
-        ),
+        "message" => {
+            let ExactJson::Object(mut filter) = ExactJson::parse(share.filter.get()).ok()? else {
+                return None;
+            };
+            Some(search.with_payload(filter.remove("message")?))
+        }
         "headers" => {
             let (name, value) = (share.key.as_deref()?, text?);
             let header = format!("{name}={value}");

@@ -1,12 +1,12 @@
 //! The payload, the headers and the result of a message. They are sent to the browser only on request.
 
 use maud::{Markup, html};
-use serde_json::Value;
 use serde_json::value::RawValue;
 use vtq::admin::mask_secrets;
 
 use super::Visitor;
 use crate::access::{Field, Reveal};
+use crate::exact_json::ExactJson;
 use crate::words::count;
 
 /// How many characters of a document are shown, unless all are requested.
@@ -57,8 +57,9 @@ impl Contents {
 }
 
 fn indented(json: &str) -> String {
-    let value: Result<Value, _> = serde_json::from_str(json);
-    value.and_then(|value| serde_json::to_string_pretty(&value)).unwrap_or_else(|_| json.to_owned())
+    ExactJson::parse(json)
+        .and_then(|value| serde_json::to_string_pretty(&value))
+        .unwrap_or_else(|_| json.to_owned())
 }
 
 /// Renders the contents of the message `name`, or a link that requests them. `noun` names what it has.

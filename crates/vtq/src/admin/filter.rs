@@ -3,6 +3,8 @@
 use std::fmt;
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::error::Result;
@@ -14,7 +16,7 @@ use crate::sql::wire::Json;
 /// A message must match every condition.
 #[derive(Clone, Default)]
 #[non_exhaustive]
-pub struct MessageFilter(Map<String, Value>);
+pub struct MessageFilter(Map<String, Value>, Option<Box<RawValue>>);
 
 impl MessageFilter {
     /// Creates a filter that matches all queued messages.
@@ -101,8 +103,16 @@ impl MessageFilter {
     }
 
     /// Matches messages whose payload contains this JSON: the given keys of an object, or the given elements of an array.
-    pub fn message_holds(self, part: Value) -> Self {
+    pub fn message_holds(mut self, part: Value) -> Self {
+        self.1 = None;
         self.with("message", part)
+    }
+
+    /// Like [`message_holds`](Self::message_holds), but takes JSON text, whose numbers keep all their digits.
+    pub fn message_holds_json(mut self, part: &RawValue) -> Self {
+        self.0.remove("message");
+        self.1 = Some(part.to_owned());
+        self
     }
 
     fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
@@ -112,21 +122,30 @@ impl MessageFilter {
 
     /// The filter as the SQL functions take it.
     pub(crate) fn encode(&self) -> Result<Json<String>> {
-        payload::encode("filter", &self.0).map(Json)
+        encode(&self.0, self.1.as_deref())
     }
 }
 
 /// Shows only the keys, because the values may be as sensitive as the messages.
 impl fmt::Debug for MessageFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("MessageFilter").field(&self.0.keys().collect::<Vec<_>>()).finish()
+        f.debug_tuple("MessageFilter")
+            .field(
+                &self
+                    .0
+                    .keys()
+                    .map(String::as_str)
+                    .chain(self.1.as_ref().map(|_| "message"))
+                    .collect::<Vec<_>>(),
+            )
+            .finish()
     }
 }
 
 /// Selects the dead letters to list, retry or purge. Default: all.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
-pub struct RedriveFilter(Map<String, Value>);
+pub struct RedriveFilter(Map<String, Value>, Option<Box<RawValue>>);
 
 impl RedriveFilter {
     /// Creates a filter that matches all dead letters.
@@ -192,8 +211,16 @@ impl RedriveFilter {
 
     /// Matches dead letters whose payload contains this JSON: the given keys of an object, or the given elements of an
     /// array.
-    pub fn message_holds(self, part: Value) -> Self {
+    pub fn message_holds(mut self, part: Value) -> Self {
+        self.1 = None;
         self.with("message", part)
+    }
+
+    /// Like [`message_holds`](Self::message_holds), but takes JSON text, whose numbers keep all their digits.
+    pub fn message_holds_json(mut self, part: &RawValue) -> Self {
+        self.0.remove("message");
+        self.1 = Some(part.to_owned());
+        self
     }
 
     /// Matches dead letters with this header.
@@ -219,8 +246,19 @@ impl RedriveFilter {
 
     /// The filter as the SQL functions take it.
     pub(crate) fn encode(&self) -> Result<Json<String>> {
-        payload::encode("filter", &self.0).map(Json)
+        encode(&self.0, self.1.as_deref())
     }
+}
+
+fn encode(conditions: &Map<String, Value>, message: Option<&RawValue>) -> Result<Json<String>> {
+    #[derive(Serialize)]
+    struct Filter<'a> {
+        #[serde(flatten)]
+        conditions: &'a Map<String, Value>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        message: Option<&'a RawValue>,
+    }
+    payload::encode("filter", &Filter { conditions, message }).map(Json)
 }
 
 fn add_header(filter: &mut Map<String, Value>, key: String, value: Value) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 use tokio_postgres::Row;
 
 use crate::admin::filter::RedriveFilter;
@@ -33,8 +34,12 @@ pub struct RedriveOptions {
 
 #[derive(Clone)]
 enum Body {
-    Patch(Value),
-    Whole(Value),
+    Patch(Box<RawValue>),
+    Whole(Box<RawValue>),
+}
+
+fn text_of(value: &Value) -> Box<RawValue> {
+    to_raw_value(value).expect("a `Value` is JSON")
 }
 
 impl RedriveOptions {
@@ -45,14 +50,24 @@ impl RedriveOptions {
 
     /// Applies a JSON merge patch (RFC 7396) to the payload. The patch replaces the keys that it contains, and a null
     /// value removes a key.
-    pub fn patch(mut self, patch: impl Into<Value>) -> Self {
-        self.body = Some(Body::Patch(patch.into()));
+    pub fn patch(self, patch: impl Into<Value>) -> Self {
+        self.patch_json(&text_of(&patch.into()))
+    }
+
+    /// Like [`patch`](Self::patch), but takes JSON text, whose numbers keep all their digits.
+    pub fn patch_json(mut self, patch: &RawValue) -> Self {
+        self.body = Some(Body::Patch(patch.to_owned()));
         self
     }
 
     /// Replaces the payload.
-    pub fn message(mut self, message: impl Into<Value>) -> Self {
-        self.body = Some(Body::Whole(message.into()));
+    pub fn message(self, message: impl Into<Value>) -> Self {
+        self.message_json(&text_of(&message.into()))
+    }
+
+    /// Like [`message`](Self::message), but takes JSON text, whose numbers keep all their digits.
+    pub fn message_json(mut self, message: &RawValue) -> Self {
+        self.body = Some(Body::Whole(message.to_owned()));
         self
     }
 

@@ -2,9 +2,14 @@
 //!
 //! PostgreSQL would reject it too, but its error names neither the message nor the path.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::precision;
 use crate::error::{Error, Result};
 
 /// The maximum size of a message's payload or headers, as JSON text.
@@ -16,6 +21,9 @@ pub const MAX_MESSAGE_BYTES: usize = 100 * 1024 * 1024;
 /// <https://www.postgresql.org/docs/current/datatype-numeric.html>
 const WHOLE_DIGITS: i64 = 131_072;
 const FRACTION_DIGITS: i64 = 16_383;
+
+/// An object whose values stay JSON text. A [`Value`] would round their numbers.
+pub(crate) type RawObject<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Writes a value as JSON and checks it.
 pub(crate) fn encode(what: &str, value: &(impl Serialize + ?Sized)) -> Result<String> {
@@ -32,7 +40,7 @@ pub(crate) fn encode_unless_empty(what: &str, object: &Map<String, Value>) -> Re
 
 /// Checks JSON text that comes from a caller: that it is JSON, and that a `jsonb` can hold it.
 pub(crate) fn check_text(what: &str, text: &str) -> Result<()> {
-    if let Err(error) = serde_json::from_str::<&serde_json::value::RawValue>(text) {
+    if let Err(error) = serde_json::from_str::<&RawValue>(text) {
         return Err(Error::payload(format!("{what} is not JSON: {error}")));
     }
     check(what, text)
@@ -67,6 +75,11 @@ fn is_plain(text: &str) -> bool {
         found |= is_suspicious(bytes[at - 1], bytes[at]);
     }
     !found
+}
+
+/// Deserializes stored JSON. The error is a reason that quotes no value.
+pub(crate) fn decode<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| reason(&error) + precision::advice::<T>(text))
 }
 
 /// Returns the message of a `serde` error without the offending value, which is payload and must not be logged. Names

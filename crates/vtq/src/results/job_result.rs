@@ -94,9 +94,8 @@ impl JobResult {
     pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
         let id = self.msg_id;
         match self.state {
-            ResultState::Done => serde_json::from_str(self.result.as_deref().map_or("null", RawValue::get))
-                .map_err(|error| {
-                    let reason = payload::reason(&error);
+            ResultState::Done => payload::decode(self.result.as_deref().map_or("null", RawValue::get))
+                .map_err(|reason| {
                     Error::payload(format!("the result of message {id} cannot be decoded: {reason}"))
                 }),
             ResultState::Pending => {

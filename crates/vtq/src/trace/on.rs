@@ -3,7 +3,7 @@
 //! [conventions for messaging]: https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 
 use opentelemetry_0_33::propagation::TextMapPropagator;
@@ -12,8 +12,7 @@ use opentelemetry_0_33::trace::{
 };
 use opentelemetry_0_33::{Context, KeyValue, global};
 use opentelemetry_sdk_0_33::propagation::TraceContextPropagator;
-use serde_json::value::RawValue;
-use serde_json::{Map, Value};
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::message::Message;
 use crate::name::QueueName;
@@ -44,17 +43,19 @@ impl Sender {
         if self.0.is_empty() {
             return headers.map(Cow::Borrowed);
         }
-        let mut merged = match headers.map(serde_json::from_str::<Map<String, Value>>) {
+        let mut merged = match headers.map(serde_json::from_str::<BTreeMap<String, Box<RawValue>>>) {
             // Headers that are not an object are left for the database to reject, with a better message.
             Some(Err(_)) => return headers.map(Cow::Borrowed),
             Some(Ok(own)) if own.keys().any(|name| name.eq_ignore_ascii_case(TRACEPARENT)) => {
                 return headers.map(Cow::Borrowed);
             }
             Some(Ok(own)) => own,
-            None => Map::new(),
+            None => BTreeMap::new(),
         };
-        merged.extend(self.0.iter().map(|(name, value)| (name.clone(), value.as_str().into())));
-        Some(Cow::Owned(Value::Object(merged).to_string()))
+        merged.extend(
+            self.0.iter().filter_map(|(name, value)| Some((name.clone(), to_raw_value(value).ok()?))),
+        );
+        serde_json::to_string(&merged).ok().map(Cow::Owned)
     }
 }
 

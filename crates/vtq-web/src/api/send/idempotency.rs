@@ -1,12 +1,12 @@
 //! The header `Idempotency-Key`, which makes it safe to repeat a send.
 
 use axum::http::{HeaderMap, StatusCode};
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 use vtq::{Outgoing, Queue, SendOptions, SendReport};
 
 use crate::api::problem::Problem;
+use crate::exact_json::ExactJson;
 
 /// How long a key stays in use after its message succeeds, unless the request sets another time.
 pub(super) const RETENTION_SECONDS: f64 = 24.0 * 3600.0;
@@ -34,10 +34,9 @@ impl Idempotency {
         let key = value.to_str().ok().filter(|key| (1..=255).contains(&key.len()));
         let key = key
             .ok_or_else(|| Problem::invalid("Idempotency-Key must be 1 to 255 printable ASCII characters"))?;
-        let mut body: Value =
-            serde_json::from_str(body).map_err(|error| Problem::invalid(format!("invalid body: {error}")))?;
-        body.sort_all_objects();
-        let digest = Sha256::digest(body.to_string()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let body =
+            ExactJson::parse(body).map_err(|error| Problem::invalid(format!("invalid body: {error}")))?;
+        let digest = Sha256::digest(body.text().get()).iter().map(|byte| format!("{byte:02x}")).collect();
         Ok(Some(Self { key: key.to_owned(), digest }))
     }
 

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use tokio_postgres::Client;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
@@ -11,6 +12,7 @@ use super::outgoing::Outgoing;
 use crate::admin::queues;
 use crate::error::{Error, Result};
 use crate::message::KIND_HEADER;
+use crate::message::payload::RawObject;
 use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::sql;
@@ -86,9 +88,11 @@ fn check(message: &Outgoing) -> Result<()> {
     let Some(headers) = message.headers.as_deref().filter(|headers| headers.contains("vtq_")) else {
         return Ok(());
     };
-    let headers: Map<String, Value> =
+    let headers: RawObject<'_> =
         serde_json::from_str(headers).map_err(|_| Error::invalid("headers must be an object"))?;
-    let is_kind = |kind: &Value| kind.as_str().is_some_and(|kind| (1..=200).contains(&kind.chars().count()));
+    let is_kind = |kind: &&RawValue| {
+        serde_json::from_str::<String>(kind.get()).is_ok_and(|kind| (1..=200).contains(&kind.chars().count()))
+    };
     if !headers.get(KIND_HEADER).is_none_or(is_kind) {
         return Err(Error::invalid("header \"vtq_kind\" must be a string of 1 to 200 characters"));
     }

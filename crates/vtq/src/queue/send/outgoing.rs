@@ -1,6 +1,7 @@
 //! A message to be sent.
 
 use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::key::Keys;
@@ -49,6 +50,15 @@ impl Outgoing {
     /// # Errors
     /// [`ErrorKind::InvalidPayload`](crate::ErrorKind::InvalidPayload) if the headers cannot be stored as `jsonb`.
     pub fn headers(mut self, headers: &Map<String, Value>) -> Result<Self> {
+        self.headers = Some(payload::encode("headers", headers)?);
+        Ok(self)
+    }
+
+    /// Like [`headers`](Self::headers), but takes JSON text, whose numbers keep all their digits.
+    ///
+    /// # Errors
+    /// As [`headers`](Self::headers). The send fails if the text is not an object.
+    pub fn headers_json(mut self, headers: &RawValue) -> Result<Self> {
         self.headers = Some(payload::encode("headers", headers)?);
         Ok(self)
     }

@@ -20,7 +20,7 @@ use std::pin::Pin;
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
-use crate::message::{Message, payload};
+use crate::message::{Message, payload, precision};
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::{IntoOutcome, Outcome};
 
@@ -119,7 +119,8 @@ pub(crate) fn typed<T: DeserializeOwned>(
             Ok((body, context))
         }
         Err(error) => {
-            let text = |reason: &str| format!("message {} does not decode: {reason}", message.id());
+            let advice = precision::advice::<T>(message.body.get());
+            let text = |reason: &str| format!("message {} does not decode: {reason}{advice}", message.id());
             let failure = Failure::undecodable(text(&error.to_string())).class(std::any::type_name::<T>());
             Err(Outcome::Failed(failure.with_redacted(text(&payload::reason(&error)))))
         }

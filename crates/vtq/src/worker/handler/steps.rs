@@ -328,7 +328,6 @@ fn encode(name: &str, value: &impl Serialize) -> Result<String, Failure> {
 }
 
 fn decode<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, Failure> {
-    serde_json::from_str(value).map_err(|error| {
-        invalid(format!("the value of step \"{name}\" cannot be decoded: {}", payload::reason(&error)))
-    })
+    payload::decode(value)
+        .map_err(|reason| invalid(format!("the value of step \"{name}\" cannot be decoded: {reason}")))
 }
