@@ -33,7 +33,7 @@ use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::queue::on::VtqOn;
 use crate::queue::send::Outgoing;
-use crate::sql::call::{self, Caller};
+use crate::sql::call::{self, Caller, Driver};
 use crate::sql::param::Params;
 use crate::sql::wire::Json;
 use crate::trace::Sender;
@@ -136,12 +136,30 @@ impl<C: GenericClient> VtqOn<'_, C> {
     }
 }
 
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+impl<C: crate::queue::on::SqlxConnection> crate::queue::on::VtqOnSqlx<'_, C> {
+    /// As [`Vtq::fan_out`].
+    pub async fn fan_out<J: Job>(&mut self, jobs: &[J], batch: &Batch) -> Result<BatchId> {
+        fan_out(&self.driver(), &QueueName::new(J::QUEUE)?, &members(jobs)?, batch).await
+    }
+
+    /// As [`Vtq::create_batch`].
+    pub async fn create_batch(&mut self, batch: &Batch) -> Result<BatchId> {
+        create(&self.driver(), batch).await
+    }
+
+    /// As [`Vtq::seal_batch`].
+    pub async fn seal_batch(&mut self, id: BatchId) -> Result<bool> {
+        seal(&self.driver(), id).await
+    }
+}
+
 /// Converts jobs to messages that have their kind.
 fn members<J: Job>(jobs: &[J]) -> Result<Vec<Outgoing>> {
     outgoing(jobs)?.into_iter().map(definition::with_kind::<J>).collect()
 }
 
-async fn fan_out<C: Caller>(
+async fn fan_out<C: Driver>(
     client: &C,
     queue: &QueueName,
     messages: &[Outgoing],
@@ -162,13 +180,13 @@ async fn fan_out<C: Caller>(
     call::value(client, &what, "SELECT vtq.fan_out($1, $2, $3, $4, $5, $6)", params).await
 }
 
-async fn create<C: Caller>(client: &C, batch: &Batch) -> Result<BatchId> {
+async fn create<C: Driver>(client: &C, batch: &Batch) -> Result<BatchId> {
     let [on_end, on_success] = batch.follow_ups();
     let statement = "SELECT vtq.batch_create($1, $2, $3)";
     call::value(client, "create a batch", statement, &[&batch.name, &on_end, &on_success]).await
 }
 
-async fn seal<C: Caller>(client: &C, id: BatchId) -> Result<bool> {
+async fn seal<C: Driver>(client: &C, id: BatchId) -> Result<bool> {
     call::value(client, &format!("seal batch {id}"), "SELECT vtq.batch_seal($1)", &[&id]).await
 }
 

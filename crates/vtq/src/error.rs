@@ -68,6 +68,14 @@ pub enum ErrorKind {
     Stuck,
 }
 
+/// The fields of a server's error. The section "Errors" of sql/README.md defines how vtq uses them.
+pub(crate) struct Fields<'a> {
+    pub(crate) schema: Option<&'a str>,
+    pub(crate) table: Option<&'a str>,
+    pub(crate) column: Option<&'a str>,
+    pub(crate) constraint: Option<&'a str>,
+}
+
 #[derive(Debug)]
 struct Inner {
     kind: ErrorKind,
@@ -130,7 +138,7 @@ impl Error {
 
     /// Returns the names of the queues that are missing, already exist or lack a table.
     ///
-    /// The list is empty for other errors, and for calls through sqlx.
+    /// The list is empty for other errors.
     pub fn queues(&self) -> &[String] {
         &self.0.queues
     }
@@ -142,8 +150,6 @@ impl Error {
     /// | `queue_renamed` | `QueueNotFound` | The queue has a new name. |
     /// | `table_moved` | `TableMissing` | One of the queue's tables is in another schema. |
     /// | `one_shard_required` | `Refused` | The call needs a handle to a single shard. |
-    ///
-    /// Calls through sqlx report no condition.
     pub fn condition(&self) -> Option<&str> {
         self.0.condition.as_deref()
     }
@@ -281,26 +287,24 @@ impl Error {
     ///
     /// A message raised by vtq's own SQL becomes the error's message. Any other becomes its source.
     pub(crate) fn db(what: impl AsRef<str>, error: &tokio_postgres::Error) -> Self {
-        let mut made = Self::from_driver(what.as_ref(), DriverError::new(error));
-        // The section "Errors" of sql/README.md defines these fields.
-        if let Some(fields) = error.as_db_error().filter(|error| has_own_message(error.code().code())) {
-            made.0
-                .queues
-                .extend(fields.table().filter(|_| fields.schema() == Some("vtq")).map(str::to_owned));
-            made.0.condition = fields.constraint().map(str::to_owned);
-            made.0.reported_index = fields.column().and_then(element_index);
-        }
-        made
+        let made = Self::from_driver(what.as_ref(), DriverError::new(error));
+        let Some(answer) = error.as_db_error() else { return made };
+        made.with_fields(Fields {
+            schema: answer.schema(),
+            table: answer.table(),
+            column: answer.column(),
+            constraint: answer.constraint(),
+        })
     }
 
-    /// A failure reported by another driver, with the SQLSTATE and primary message if the database returned an error.
-    #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
-    pub(crate) fn from_sqlx(what: impl AsRef<str>, code: Option<&str>, message: &str) -> Self {
-        let what = what.as_ref();
-        let Some(code) = code else {
-            return Self::unavailable(format!("cannot {what}")).with_source(message.to_owned());
-        };
-        Self::from_sqlstate(what, code, message)
+    /// Adds the details of an error that vtq's own SQL has raised.
+    pub(crate) fn with_fields(mut self, fields: Fields<'_>) -> Self {
+        if self.code().is_some_and(has_own_message) {
+            self.0.queues.extend(fields.table.filter(|_| fields.schema == Some("vtq")).map(str::to_owned));
+            self.0.condition = fields.constraint.map(str::to_owned);
+            self.0.reported_index = fields.column.and_then(element_index);
+        }
+        self
     }
 
     /// A database error for which only the SQLSTATE and the primary message are known.

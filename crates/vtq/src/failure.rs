@@ -187,7 +187,8 @@ impl Failure {
         self.0.error.class.as_deref()
     }
 
-    /// Returns the error code. For a converted tokio-postgres or vtq error, it is the SQLSTATE.
+    /// Returns the error code. For a converted error of vtq or tokio-postgres, it is the SQLSTATE. The same applies to sqlx
+    /// if its feature is enabled.
     pub fn error_code(&self) -> Option<&str> {
         self.0.error.code.as_deref()
     }
@@ -241,7 +242,13 @@ impl fmt::Display for Failure {
 
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt_as("Failure", f)
+        // `Debug` output ends up in logs, so it has the message as the worker logs it, and no detail.
+        f.debug_struct("Failure")
+            .field("message", &self.log_text())
+            .field("class", &self.0.error.class)
+            .field("code", &self.0.error.code)
+            .field("disposition", &self.0.disposition)
+            .finish_non_exhaustive()
     }
 }
 
@@ -256,14 +263,6 @@ impl Report {
         let Record { outcome, class, code, message: _, detail, worker: _ } = &self.error;
         let has_fields = class.is_some() || code.is_some() || detail.is_some() || outcome.is_some();
         has_fields || self.redacted.is_some() || self.disposition != Disposition::Retry(None)
-    }
-
-    fn fmt_as(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The texts are omitted because they may quote the payload, and `Debug` output ends up in logs.
-        f.debug_struct(name)
-            .field("class", &self.error.class)
-            .field("disposition", &self.disposition)
-            .finish_non_exhaustive()
     }
 }
 
@@ -287,7 +286,11 @@ impl fmt::Display for Report {
 
 impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.fmt_as("Report", f)
+        // The texts are omitted because they may quote the payload.
+        f.debug_struct("Report")
+            .field("class", &self.error.class)
+            .field("disposition", &self.disposition)
+            .finish_non_exhaustive()
     }
 }
 
@@ -328,7 +331,10 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_no_text() {
-        assert!(!format!("{:?}", Failure::new("S3CRET").detail("S3CRET")).contains("S3CRET"));
+    fn debug_shows_the_message_as_it_is_logged() {
+        let shown = format!("{:?}", Failure::new("declined\nDETAIL: S3CRET").detail("S3CRET"));
+
+        assert!(shown.contains("message: \"declined\"") && !shown.contains("S3CRET"), "{shown}");
+        assert!(!format!("{:?}", Failure::new("S3CRET").with_redacted("hidden")).contains("S3CRET"));
     }
 }

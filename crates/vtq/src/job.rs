@@ -1,5 +1,7 @@
 //! Jobs: typed messages that define their queue, its options and their handler.
 
+mod declared;
+
 use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
@@ -107,10 +109,16 @@ impl Vtq {
     /// of the queue's owner. If your application's role only has worker privileges, call it during deployment, together
     /// with `migrate`.
     ///
+    /// The job types of a queue share its options. If two of them set different values, the later call wins, and logs a
+    /// warning.
+    ///
     /// # SQL
     /// `vtq.create_queue`, `vtq.set_queue`
     pub async fn create<J: Job>(&self) -> Result<Created> {
-        self.queue(J::QUEUE)?.create_or_update(&J::options()).await
+        let options = J::options();
+        let created = self.queue(J::QUEUE)?.create_or_update(&options).await?;
+        declared::record(J::QUEUE, std::any::type_name::<J>(), &options);
+        Ok(created)
     }
 
     /// Sends a job to its queue.
@@ -171,6 +179,52 @@ impl Transaction {
     }
 }
 
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+mod sqlx {
+    use super::{Job, MessageId, Outgoing, QueueName, Result, SendOptions, Serialize, outgoing, with_kind};
+    use crate::queue::on::{QueueOnSqlx, SqlxConnection, VtqOnSqlx};
+    use crate::queue::step::SignalOutcome;
+
+    impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
+        /// As [`Vtq::enqueue`](crate::Vtq::enqueue).
+        pub async fn enqueue<J: Job>(&mut self, job: &J) -> Result<MessageId> {
+            self.enqueue_with(job, &SendOptions::default()).await
+        }
+
+        /// As [`Vtq::enqueue_with`](crate::Vtq::enqueue_with).
+        pub async fn enqueue_with<J: Job>(&mut self, job: &J, options: &SendOptions) -> Result<MessageId> {
+            self.queue(&QueueName::new(J::QUEUE)?)
+                .send_with(&Outgoing::new(job)?, &with_kind::<J>(options))
+                .await
+        }
+
+        /// As [`Vtq::enqueue_batch`](crate::Vtq::enqueue_batch).
+        pub async fn enqueue_batch<J: Job>(
+            &mut self,
+            jobs: &[J],
+            options: &SendOptions,
+        ) -> Result<Vec<MessageId>> {
+            self.queue(&QueueName::new(J::QUEUE)?)
+                .send_batch(&outgoing(jobs)?, &with_kind::<J>(options))
+                .await
+        }
+
+        /// As [`QueueOnSqlx::signal`], for a job of the type `J`.
+        pub async fn signal<J: Job>(
+            &mut self,
+            id: MessageId,
+            name: &str,
+            value: &(impl Serialize + ?Sized),
+        ) -> Result<SignalOutcome> {
+            self.queue(&QueueName::new(J::QUEUE)?).signal(id, name, value).await
+        }
+
+        fn queue<'a>(&'a mut self, name: &'a QueueName) -> QueueOnSqlx<'a, C> {
+            QueueOnSqlx { connection: self.connection, name }
+        }
+    }
+}
+
 pub(crate) fn with_kind<J: Job>(options: &SendOptions) -> Cow<'_, SendOptions> {
     J::KIND.map_or(Cow::Borrowed(options), |kind| Cow::Owned(options.clone().header(KIND_HEADER, kind)))
 }
@@ -200,8 +254,9 @@ impl WorkerBuilder {
 
     /// Adds a final-failure handler, which runs after this worker has dead-lettered a job of this type for any reason.
     ///
-    /// It runs at most once per dead letter, after the commit, for up to a minute. It is not retried, and does not run if
-    /// the worker crashes first or the payload cannot be decoded. For a guaranteed message, use
+    /// It runs at most once per dead letter, after the commit, for up to a minute. Up to 32 run concurrently. A stopping
+    /// worker waits for them up to its [grace period](Self::grace), and logs those that it loses. A handler is not retried,
+    /// and does not run if the worker crashes first or the payload cannot be decoded. For a guaranteed message, use
     /// [`QueueOptions::on_dead`].
     pub fn on_dead_letter<J: Job, R: Future<Output = ()> + Send + 'static>(
         self,

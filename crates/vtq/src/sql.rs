@@ -2,6 +2,8 @@
 //! The statements of operators are beside their methods, in `admin/`.
 
 pub(crate) mod call;
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+pub(crate) mod sqlx;
 pub(crate) mod wire;
 
 pub(crate) mod import;

@@ -2,7 +2,7 @@
 //!
 //! A *step* is a named value that belongs to a message and is written once. Each delivery runs the handler from the top, and
 //! finished steps return their stored values. A sleep or a wait *suspends* the job, which frees its slot and uses no attempt.
-//! The suspension is an error that you pass on with `?`. It takes effect even if the handler ignores it.
+//! The wait then never resolves: the worker drops the handler's future, once its concurrent steps are saved.
 //!
 //! ```
 //! use std::time::Duration;
@@ -24,6 +24,9 @@
 //! assert_eq!(delivery.result(), Some(serde_json::json!(["pay-7", "ann"])));
 //! # }
 //! ```
+//!
+//! A wait returns an error of the class `Suspended` only where no worker can drop it: with a [test](crate::testing)
+//! context, in a [batch handler](crate::worker::batch_fn), and in a spawned task that outlives its handler.
 //!
 //! The methods are on [`Context`]. [`Queue::signal`] sends a signal, and [`Queue::steps`] lists a job's steps.
 

@@ -69,7 +69,6 @@
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
-use tokio_postgres::GenericClient;
 
 use crate::admin::queues;
 use crate::client::Vtq;
@@ -78,6 +77,7 @@ use crate::job::Job;
 use crate::message::Message;
 use crate::message::payload;
 use crate::name::QueueName;
+use crate::queue::on::AsClient;
 use crate::queue::step::Stored;
 use crate::sql;
 use crate::sql::call;
@@ -183,8 +183,8 @@ pub async fn enqueued<J: Job>(vtq: &Vtq) -> Result<Vec<J>> {
 }
 
 /// Like [`enqueued`], but on your own connection or transaction, so it includes your uncommitted sends.
-pub async fn enqueued_on<J: Job>(client: &impl GenericClient) -> Result<Vec<J>> {
-    enqueued_by::<J, _>(client).await
+pub async fn enqueued_on<J: Job>(client: &impl AsClient) -> Result<Vec<J>> {
+    enqueued_by::<J, _>(client.as_client()).await
 }
 
 async fn enqueued_by<J: Job, C: call::Caller>(client: &C) -> Result<Vec<J>> {

@@ -234,6 +234,28 @@ impl<C: GenericClient> VtqOn<'_, C> {
     }
 }
 
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+impl<C: crate::queue::on::SqlxConnection> crate::queue::on::VtqOnSqlx<'_, C> {
+    /// As [`Vtq::publish`].
+    pub async fn publish(
+        &mut self,
+        topic: &str,
+        message: &(impl Serialize + ?Sized),
+    ) -> Result<Vec<Published>> {
+        self.publish_batch(topic, &[Outgoing::new(message)?], &SendOptions::default()).await
+    }
+
+    /// As [`Vtq::publish_batch`].
+    pub async fn publish_batch(
+        &mut self,
+        topic: &str,
+        messages: &[Outgoing],
+        options: &SendOptions,
+    ) -> Result<Vec<Published>> {
+        publish(&self.driver(), topic, messages, options).await
+    }
+}
+
 impl Message {
     /// Returns the topic that the message was published to, if it has one.
     pub fn topic(&self) -> Option<String> {

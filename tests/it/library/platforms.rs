@@ -86,3 +86,49 @@ fn documented_rust_versions_are_those_that_the_dependencies_need() {
     let statement = format!("needs Rust {with_sqlx}");
     assert!(RUST_GUIDE.contains(&statement), "docs/manual/rust.md must state that sqlx-0_9 {statement}");
 }
+
+/// Returns the features of the crates that an application gets, as `crate/feature`.
+fn features(selection: &str) -> HashSet<String> {
+    let tree = cargo(&format!("tree --edges normal --prefix none --format {{p}}|{{f}} {selection}"));
+    let lines = tree.lines().filter_map(|line| Some((line.split(' ').next()?, line.split_once('|')?.1)));
+    lines
+        .flat_map(|(name, list)| list.split([',', ' ']).map(move |feature| format!("{name}/{feature}")))
+        .collect()
+}
+
+/// Cargo gives every crate of a program the union of the features that any of them enables.
+#[test]
+fn libraries_without_default_features_change_no_shared_dependency() {
+    let optional = "--features vtq/sqlx-0_8,vtq/sqlx-0_9,vtq/opentelemetry-0_33";
+    let enabled =
+        features(&format!("-p vtq -p vtq-web -p vtq-connect -p vtq-dev --no-default-features {optional}"));
+
+    for (name, allowed) in [
+        ("serde_json/", &["alloc", "default", "raw_value", "std"][..]),
+        ("rustls/", &["std"]),
+        ("sqlx/", &["postgres", "sqlx-postgres"]),
+    ] {
+        let of_crate = enabled.iter().filter_map(|feature| feature.strip_prefix(name));
+        let others: Vec<_> =
+            of_crate.filter(|feature| !allowed.contains(feature) && *feature != "(*)").collect();
+        assert!(
+            others.is_empty() && enabled.contains(&format!("{name}{}", allowed[0])),
+            "{name}: {others:?}"
+        );
+    }
+    let is_harmful = |feature: &&String| {
+        feature.contains("max_level") || ["tokio/test-util", "tracing/log-always"].contains(&feature.as_str())
+    };
+    assert_eq!(enabled.iter().find(is_harmful), None);
+}
+
+#[test]
+fn default_features_are_those_of_release_0_2() {
+    for library in ["vtq", "vtq-web"] {
+        let enabled = features(&format!("-p {library}"));
+
+        for feature in ["serde_json/arbitrary_precision", "rustls/ring", "rustls/tls12", "rustls/logging"] {
+            assert!(enabled.contains(feature), "{library} lacks {feature}");
+        }
+    }
+}

@@ -72,3 +72,48 @@ async fn hook_runs_for_every_message_of_its_kind_that_a_sweep_finds() {
 
     assert_eq!(sorted(&heard), Vec::from_iter(10..260));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hooks_run_concurrently_and_a_stopping_worker_waits_for_them() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.vtq.enqueue_batch(&[1; 60].map(Charge), &SendOptions::new()).await.unwrap();
+    let (heard, group) = (Arc::<Mutex<Vec<i64>>>::default(), Arc::new(tokio::sync::Barrier::new(20)));
+    let seen = heard.clone();
+    let hook = move |_: Charge, letter: vtq::admin::DeadLetterDetail| {
+        let (seen, group) = (seen.clone(), group.clone());
+        async move {
+            group.wait().await;
+            seen.lock().unwrap().push(letter.id);
+        }
+    };
+
+    fixture.start_custom(|builder| builder.job::<Charge>(()).on_dead_letter(hook).once()).ended().await;
+
+    assert_eq!(sorted(&heard), Vec::from_iter(1..=60));
+}
+
+#[tokio::test]
+async fn hooks_that_a_stopping_worker_loses_are_logged_and_dropped() {
+    let (log, _logging, _other) = super::log::start_log();
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.vtq.enqueue_batch(&[1; 40].map(Charge), &SendOptions::new()).await.unwrap();
+    let running = Arc::new(());
+    let weak = Arc::downgrade(&running);
+    let hook = move |_: Charge, _| {
+        let held = weak.upgrade();
+        async move {
+            let _held = held;
+            std::future::pending::<()>().await;
+        }
+    };
+
+    let grace = Duration::from_millis(500);
+    fixture
+        .start_custom(|builder| builder.job::<Charge>(()).on_dead_letter(hook).grace(grace).once())
+        .ended()
+        .await;
+
+    let [line] = &log.lines("hooks_unfinished")[..] else { panic!("{}", log.text()) };
+    assert!(line.ends_with(&format!("queue=q count=40 msg_ids={:?}", Vec::from_iter(1..=40))), "{line}");
+    until("the hooks are dropped", async || Arc::strong_count(&running) == 1).await;
+}

@@ -12,7 +12,7 @@ use vtq_tests::Log;
 use super::{Fixture, until};
 
 /// Records what is logged on this thread, and by the workers that it runs.
-fn start_log() -> (Log, DefaultGuard, Dispatch) {
+pub(super) fn start_log() -> (Log, DefaultGuard, Dispatch) {
     // With a single subscriber, `tracing` disables for all threads a log line that another test reaches first. A second
     // subscriber prevents that.
     let other = Dispatch::new(NoSubscriber::new());
@@ -46,16 +46,21 @@ async fn failures_and_dead_letters_are_logged_with_their_cause_and_handler_logs_
     let error = r#"class="std::io::error::Error" error="cannot charge order 7: the bank is closed""#;
     let told = log.lines("attempt failed");
     let retried = format!(
-        "WARN vtq::worker: attempt failed; message will be retried queue=q id=1 attempt=1 {error} due="
+        "WARN vtq::worker: attempt failed; message will be retried event=\"attempt_failed\" queue=q msg_id=1 id=1 attempt=1 {error} due="
     );
     assert!(told[0].starts_with(&retried), "{told:#?}");
     assert_eq!(
         told[1..],
-        [format!("ERROR vtq::worker: attempt failed; message dead-lettered queue=q id=1 attempt=2 {error}")]
+        [format!(
+            "ERROR vtq::worker: attempt failed; message dead-lettered event=\"dead_lettered\" queue=q msg_id=1 id=1 attempt=2 {error}"
+        )]
     );
     let own = log.lines("charging");
-    assert!(own[0].starts_with("INFO run{queue=q id=1 attempt=1}: it::worker::log: charging"), "{own:#?}");
-    assert!(own[1].starts_with("INFO run{queue=q id=1 attempt=2}: "), "{own:#?}");
+    assert!(
+        own[0].starts_with("INFO run{queue=q msg_id=1 id=1 attempt=1}: it::worker::log: charging"),
+        "{own:#?}"
+    );
+    assert!(own[1].starts_with("INFO run{queue=q msg_id=1 id=1 attempt=2}: "), "{own:#?}");
 }
 
 #[tokio::test]
@@ -100,9 +105,44 @@ async fn dead_letters_without_a_failed_attempt_are_logged_with_their_ids() {
     let mut told = log.lines("messages dead-lettered");
     told.sort();
     let told = told.join("\n");
-    let line = "ERROR vtq::worker: messages dead-lettered without a handler error queue=q";
+    let line =
+        "ERROR vtq::worker: messages dead-lettered without a handler error event=\"found_dead\" queue=q";
     assert_eq!(
         told,
-        format!("{line} reason=\"expired\" dead=1 ids=[3]\n{line} reason=\"worker_died\" dead=2 ids=[1, 2]")
+        format!(
+            "{line} reason=\"expired\" dead=1 msg_ids=[3] ids=[3]\n{line} reason=\"worker_died\" dead=2 msg_ids=[1, 2] ids=[1, 2]"
+        )
+    );
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Limited<const ATTEMPTS: u16>;
+
+impl<const ATTEMPTS: u16> vtq::Job for Limited<ATTEMPTS> {
+    const QUEUE: &'static str = "shared_options";
+    type State = ();
+
+    fn options() -> QueueOptions {
+        QueueOptions::new().max_attempts(ATTEMPTS).visibility_timeout(Duration::from_secs(9))
+    }
+
+    async fn run(self, (): &(), _: vtq::Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn job_type_that_overwrites_an_option_of_another_is_logged() {
+    let (log, _logging, _other) = start_log();
+    let fixture = Fixture::new(quick()).await;
+
+    fixture.vtq.create::<Limited<3>>().await.unwrap();
+    fixture.vtq.create::<Limited<3>>().await.unwrap();
+    fixture.vtq.create::<Limited<8>>().await.unwrap();
+
+    let [line] = &log.lines("options_conflict")[..] else { panic!("{}", log.text()) };
+    assert!(
+        line.contains("Limited<8>` has set max_attempts to 8") && line.contains("Limited<3>` declares 3"),
+        "{line}"
     );
 }

@@ -31,6 +31,7 @@ mod signal;
 mod stats;
 mod steps;
 mod stuck;
+mod suspension;
 mod trace;
 mod transaction;
 mod wake_up;

@@ -15,7 +15,7 @@ use super::{Fixture, LONG_LEASE, until};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-async fn fixture() -> Fixture {
+pub(super) async fn fixture() -> Fixture {
     Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await
 }
 
@@ -23,17 +23,17 @@ async fn value<T>(value: T) -> Result<T, Failure> {
     Ok(value)
 }
 
-async fn until_waiting(f: &Fixture, id: i64, name: &str) {
+pub(super) async fn until_waiting(f: &Fixture, id: i64, name: &str) {
     let is_waiting =
         async || f.queue.steps(id).await.unwrap().iter().any(|step| step.name == name && step.is_waiting);
     until("the job is suspended", is_waiting).await;
 }
 
-async fn result_of(f: &Fixture, id: i64) -> Value {
+pub(super) async fn result_of(f: &Fixture, id: i64) -> Value {
     f.queue.wait_for_result(id, Duration::from_secs(60)).await.unwrap().value().unwrap()
 }
 
-async fn send(f: &Fixture, body: &impl Serialize) -> i64 {
+pub(super) async fn send(f: &Fixture, body: &impl Serialize) -> i64 {
     f.queue.send_with(&vtq::Outgoing::new(body).unwrap(), &SendOptions::new().keep_result(DAY)).await.unwrap()
 }
 
@@ -213,8 +213,7 @@ async fn concurrent_wait_does_not_hide_a_failed_step() {
     let handler = typed(|(): (), context: Context| async move {
         context.step("first", || value(0)).await?;
         let mail = context.step("mail", || async { Err::<(), _>(Failure::permanent("no mail")) });
-        let (mail, approved) = tokio::join!(mail, context.wait::<()>("approved", DAY));
-        mail.and(approved)
+        tokio::try_join!(context.wait::<()>("approved", DAY), mail).map(drop)
     });
     let worker = f.start(handler, |builder| builder);
 
@@ -229,9 +228,8 @@ async fn concurrent_wait_does_not_hide_a_failed_step() {
 async fn concurrent_wait_does_not_hide_a_timeout() {
     let f = fixture().await;
     let handler = typed(|(): (), context: Context| async move {
-        let (brief, long) =
-            tokio::join!(context.wait::<()>("brief", Duration::ZERO), context.wait::<()>("long", DAY));
-        brief.and(long)
+        tokio::try_join!(context.wait::<()>("brief", Duration::ZERO), context.wait::<()>("long", DAY))
+            .map(drop)
     });
     let worker = f.start(handler, |builder| builder);
 

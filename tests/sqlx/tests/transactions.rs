@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use chrono::DateTime;
+use serde::{Deserialize, Serialize};
+use vtq::steps::SignalOutcome;
 use vtq::{
-    Capsule, Context, ErrorKind, Failure, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions,
+    Capsule, Context, ErrorKind, Failure, Job, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions,
     SendOptions, Settled, UniqueUntil, Vtq, Worker, handler_fn,
 };
 use vtq_dev::Cluster;
@@ -41,12 +43,162 @@ fn all_options() -> [SendOptions; 2] {
     ]
 }
 
+/// Adds a receipt in a step, waits for a signal, and completes with another receipt.
+#[derive(Serialize, Deserialize)]
+struct Refund<P> {
+    cents: i64,
+    #[serde(skip)]
+    version: std::marker::PhantomData<P>,
+}
+
+fn refund<P>(cents: i64) -> Refund<P> {
+    Refund { cents, version: std::marker::PhantomData }
+}
+
+const DAY: Duration = Duration::from_secs(86_400);
+const ADD_RECEIPT: &str = "INSERT INTO receipt VALUES ($1)";
+
 macro_rules! tests {
     ($module:ident, $version:ident) => {
         mod $module {
             use $version as sqlx;
 
             use super::*;
+
+            /// Tells the job types of the two versions apart.
+            #[derive(Default)]
+            struct Version;
+
+            impl Job for Refund<Version> {
+                const QUEUE: &'static str = "charges";
+                const KIND: Option<&'static str> = Some("refund");
+                type State = sqlx::PgPool;
+
+                async fn run(self, pool: &sqlx::PgPool, context: Context) -> Result<(), Failure> {
+                    let is_first = context.message().unwrap().attempt == 1;
+                    context
+                        .step_in_sqlx("book", pool, async |tx| {
+                            sqlx::query(ADD_RECEIPT).bind(self.cents).execute(&mut *tx).await?;
+                            if is_first { Err(Failure::new("again").retry_after(Duration::ZERO)) } else { Ok(()) }
+                        })
+                        .await?;
+                    let fee: i64 = context.wait("approved", DAY).await?;
+                    let mut tx = pool.begin().await?;
+                    sqlx::query(ADD_RECEIPT).bind(fee).execute(&mut *tx).await?;
+                    context.set_result(&fee);
+                    context.done_in_sqlx(tx).await?;
+                    Err(Failure::permanent("this is ignored"))
+                }
+            }
+
+            async fn pool_with_receipts(cluster: &Cluster) -> sqlx::PgPool {
+                let pool = sqlx::PgPool::connect(&cluster.url()).await.unwrap();
+                sqlx::query("CREATE TABLE receipt (cents bigint UNIQUE)").execute(&pool).await.unwrap();
+                pool
+            }
+
+            async fn receipts(pool: &sqlx::PgPool) -> Vec<i64> {
+                sqlx::query_scalar("SELECT cents FROM receipt ORDER BY cents").fetch_all(pool).await.unwrap()
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn job_is_enqueued_checkpointed_signalled_and_completed_in_transactions() {
+                let (cluster, vtq, queue) = queue().await;
+                let pool = pool_with_receipts(&cluster).await;
+                let work = async || {
+                    let worker = Worker::builder(&vtq).job::<Refund<Version>>(pool.clone()).once();
+                    worker.build().unwrap().run(std::future::pending()).await.unwrap()
+                };
+
+                let mut tx = pool.begin().await.unwrap();
+                let options = SendOptions::new().keep_result(DAY);
+                let mut on = vtq.on_sqlx(&mut tx);
+                let mut ids = on.enqueue_batch(&[100, 200].map(refund::<Version>), &options).await.unwrap();
+                ids.push(on.enqueue(&refund::<Version>(300)).await.unwrap());
+                tx.commit().await.unwrap();
+                let kinds: Vec<_> = queue.peek(10).await.unwrap().iter().map(|message| message.kind()).collect();
+                assert_eq!(kinds, [const { Some("refund") }; 3].map(|kind| kind.map(str::to_owned)));
+                assert_eq!((work().await.done, receipts(&pool).await), (0, vec![100, 200, 300]));
+
+                for (id, fee, is_committed) in [(ids[0], 1, true), (ids[1], 2, false), (ids[2], 3, true)] {
+                    let mut tx = pool.begin().await.unwrap();
+                    let outcome = vtq.on_sqlx(&mut tx).signal::<Refund<Version>>(id, "approved", &fee).await;
+                    assert_eq!(outcome.unwrap(), SignalOutcome::Stored);
+                    if is_committed { tx.commit().await } else { tx.rollback().await }.unwrap();
+                }
+
+                let stopped = work().await;
+                assert_eq!((stopped.done, stopped.dead, receipts(&pool).await), (2, 0, vec![1, 3, 100, 200, 300]));
+                assert_eq!(queue.wait_for_result(ids[0], DAY).await.unwrap().value::<i64>().unwrap(), 1);
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn cancelled_job_commits_neither_a_step_nor_its_completion() {
+                let (cluster, vtq, queue) = queue().await;
+                let pool = pool_with_receipts(&cluster).await;
+                let id = queue.send(&1).await.unwrap();
+                let (errors, mut seen) = tokio::sync::mpsc::unbounded_channel();
+                let (own_pool, own_queue) = (pool.clone(), queue.clone());
+                let handler = handler_fn(move |_, context: Context| {
+                    let (pool, queue, errors) = (own_pool.clone(), own_queue.clone(), errors.clone());
+                    async move {
+                        let step = context.step_in_sqlx("book", &pool, async |tx| {
+                            sqlx::query(ADD_RECEIPT).bind(1_i64).execute(tx).await?;
+                            Ok(queue.on_sqlx(&mut pool.acquire().await?).cancel(id).await?)
+                        });
+                        let step = step.await.unwrap_err();
+                        let mut tx = pool.begin().await.unwrap();
+                        sqlx::query(ADD_RECEIPT).bind(2_i64).execute(&mut *tx).await.unwrap();
+                        errors.send((step, context.done_in_sqlx(tx).await.unwrap_err())).unwrap();
+                    }
+                });
+                let worker = Worker::builder(&vtq).capsule(Capsule::new(["charges"], handler)).once();
+
+                worker.build().unwrap().run(std::future::pending()).await.unwrap();
+
+                let (step, done) = seen.try_recv().unwrap();
+                assert_eq!((step.error_class(), done.kind()), (Some("LeaseLost"), ErrorKind::Refused));
+                assert!(receipts(&pool).await.is_empty());
+            }
+
+            #[tokio::test]
+            async fn batches_and_topics_commit_with_the_transaction() {
+                let (cluster, vtq, queue) = queue().await;
+                let pool = sqlx::PgPool::connect(&cluster.url()).await.unwrap();
+                sqlx::query("SELECT vtq.subscribe('charges', 'order.*')").execute(&pool).await.unwrap();
+                let mut tx = pool.begin().await.unwrap();
+                let (mut on, batch) = (vtq.on_sqlx(&mut tx), vtq::batch::Batch::new());
+
+                on.fan_out(&[1, 2].map(refund::<Version>), &batch).await.unwrap();
+                let open = on.create_batch(&batch).await.unwrap();
+                assert!(on.seal_batch(open).await.unwrap());
+                let copies = on.publish("order.paid", &7).await.unwrap();
+
+                assert_eq!((copies[0].queue.as_str(), queue.peek(10).await.unwrap().len()), ("charges", 0));
+                tx.commit().await.unwrap();
+                assert_eq!(queue.peek(10).await.unwrap().len(), 3);
+            }
+
+            #[tokio::test]
+            async fn errors_have_their_code_and_details() {
+                let (cluster, vtq, queue) = queue().await;
+                let pool = pool_with_receipts(&cluster).await;
+                let mut connection = pool.acquire().await.unwrap();
+                let duplicate = async || sqlx::query("INSERT INTO receipt VALUES (1), (1)").execute(&pool).await.unwrap_err();
+
+                let wrapped = anyhow::Error::from(duplicate().await);
+                let in_context = anyhow::Error::from(duplicate().await).context("cannot book");
+                for failure in [Failure::from(duplicate().await), wrapped.into(), in_context.into()] {
+                    assert_eq!(failure.error_code(), Some("23505"), "{failure:?}");
+                }
+
+                let strict = SendOptions::new().on_conflict(OnConflict::Error);
+                let messages = ["a", "a"].map(|key| Outgoing::new(&1).unwrap().unique_key(key));
+                let error = queue.on_sqlx(&mut connection).send_batch(&messages, &strict).await.unwrap_err();
+                assert_eq!((error.code(), error.index()), (Some("VT007"), Some(1)));
+                let error = vtq.queue("missing").unwrap().on_sqlx(&mut connection).send(&1).await.unwrap_err();
+                assert_eq!((error.code(), error.queues()), (Some("VT001"), &["missing".to_owned()][..]));
+            }
 
             #[tokio::test]
             async fn send_commits_with_the_application_change() {

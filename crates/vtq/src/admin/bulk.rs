@@ -10,7 +10,7 @@ use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::{Queue, run};
 use crate::shards::merge::{Batch, Merge, merge_fields};
-use crate::sql::call::{self, Caller, column};
+use crate::sql::call::{self, Caller, Driver, column};
 use crate::sql::param::Params;
 
 /// The result of one batch of a bulk operation.
@@ -142,7 +142,7 @@ impl Queue {
 }
 
 /// Removes a queued message.
-pub(crate) async fn cancel<C: Caller>(client: &C, queue: &QueueName, id: MessageId) -> Result<bool> {
+pub(crate) async fn cancel<C: Driver>(client: &C, queue: &QueueName, id: MessageId) -> Result<bool> {
     let statement = "SELECT vtq.cancel($1, $2)";
     call::value(client, &format!("cancel messages in queue `{queue}`"), statement, &[&queue.as_str(), &id])
         .await

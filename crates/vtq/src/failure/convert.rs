@@ -57,8 +57,27 @@ fn convert(error: Boxed, given: &str) -> Failure {
     failure
 }
 
+/// Returns the SQLSTATE of the cause that sqlx attaches to a database error.
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+macro_rules! sqlx_code {
+    ($sqlx:ident, $error:ident) => {
+        $error
+            .downcast_ref::<Box<dyn $sqlx::error::DatabaseError>>()
+            .and_then(|answer| answer.try_downcast_ref::<$sqlx::postgres::PgDatabaseError>())
+            .map(|answer| answer.code())
+    };
+}
+
 /// Returns the SQLSTATE of a database error.
 fn code<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a str> {
+    #[cfg(feature = "sqlx-0_8")]
+    if let Some(code) = sqlx_code!(sqlx_0_8, error) {
+        return Some(code);
+    }
+    #[cfg(feature = "sqlx-0_9")]
+    if let Some(code) = sqlx_code!(sqlx_0_9, error) {
+        return Some(code);
+    }
     match error.downcast_ref::<DbError>() {
         Some(answer) => Some(answer.code().code()),
         None => error.downcast_ref::<Error>().and_then(Error::code),

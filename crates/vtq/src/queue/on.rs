@@ -12,6 +12,8 @@
 //! tx.commit().await?;
 //! # Ok(()) }
 //! ```
+//!
+//! For sqlx, enable the feature `sqlx-0_8` or `sqlx-0_9`, and call `on_sqlx` in place of `on`.
 
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 mod sqlx;
@@ -36,7 +38,31 @@ use crate::queue::settle::{self, Fate, Settled};
 use crate::queue::step::{self, SignalOutcome};
 
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
-pub use self::sqlx::{QueueOnSqlx, SqlxConnection};
+pub use self::sqlx::{QueueOnSqlx, VtqOnSqlx};
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+pub use crate::sql::sqlx::{SqlxConnection, SqlxPool, SqlxTransaction};
+
+/// A client or a transaction of tokio-postgres, or a handler's [`Transaction`](crate::worker::Transaction).
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a client or a transaction of tokio-postgres",
+    note = "for sqlx, call `on_sqlx(&mut tx)`; for the wrapper of a pool, dereference it, as in `on(&*tx)`"
+)]
+pub trait AsClient {
+    /// The type that runs the statements.
+    type Client: GenericClient;
+
+    /// Returns the driver's client or transaction.
+    fn as_client(&self) -> &Self::Client;
+}
+
+#[diagnostic::do_not_recommend]
+impl<C: GenericClient> AsClient for C {
+    type Client = C;
+
+    fn as_client(&self) -> &C {
+        self
+    }
+}
 
 /// A queue bound to your own connection or transaction. Created by [`Queue::on`].
 ///
@@ -50,8 +76,8 @@ pub struct QueueOn<'a, C> {
 
 impl Queue {
     /// Binds the queue to your own connection or transaction.
-    pub fn on<'a, C: GenericClient>(&'a self, client: &'a C) -> QueueOn<'a, C> {
-        QueueOn { client, name: self.name() }
+    pub fn on<'a, C: AsClient>(&'a self, client: &'a C) -> QueueOn<'a, C::Client> {
+        QueueOn { client: client.as_client(), name: self.name() }
     }
 }
 
@@ -63,8 +89,8 @@ pub struct VtqOn<'a, C> {
 
 impl Vtq {
     /// Returns a handle that enqueues jobs on your own connection or transaction.
-    pub fn on<'a, C: GenericClient>(&self, client: &'a C) -> VtqOn<'a, C> {
-        VtqOn { client }
+    pub fn on<'a, C: AsClient>(&self, client: &'a C) -> VtqOn<'a, C::Client> {
+        VtqOn { client: client.as_client() }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::sql::wire::Json;
 /// The options of a queue. Unset options use the defaults.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
-pub struct QueueOptions(Map<String, Value>);
+pub struct QueueOptions(pub(crate) Map<String, Value>);
 
 /// The policy for acknowledged messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::message::{Lease, MessageId, payload};
 use crate::name::QueueName;
 use crate::queue::settle::Settled;
-use crate::sql::call::{self, Caller};
+use crate::sql::call::{self, Caller, Driver};
 use crate::sql::param::Params;
 use crate::sql::wire::Json;
 
@@ -61,7 +61,7 @@ impl ProgressReport {
 }
 
 /// Acknowledges a message with a result. An invalid result is an error.
-pub(crate) async fn ack_with_result<C: Caller>(
+pub(crate) async fn ack_with_result<C: Driver>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
@@ -76,7 +76,7 @@ pub(crate) async fn ack_with_result<C: Caller>(
 }
 
 /// Acknowledges a worker's messages with their results, valid or not. Returns the acknowledged IDs, in order.
-pub(crate) async fn ack_results<C: Caller>(
+pub(crate) async fn ack_results<C: Driver>(
     client: &C,
     queue: &QueueName,
     done: &[(Lease, &HandlerResult)],

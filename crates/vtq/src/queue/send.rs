@@ -21,7 +21,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::message::{MessageId, payload};
 use crate::name::QueueName;
 use crate::sql;
-use crate::sql::call::{self, Caller};
+use crate::sql::call::{self, Caller, Columns, Driver};
 use crate::sql::param::{Param, Params};
 use crate::sql::wire::{Interval, Json};
 
@@ -43,7 +43,7 @@ pub(crate) async fn send<C: Caller>(
 }
 
 /// Sends one message, and reports whether it is new.
-pub(crate) async fn send_report<C: Caller>(
+pub(crate) async fn send_report<C: Driver>(
     client: &C,
     queue: &QueueName,
     message: &Outgoing,
@@ -75,7 +75,7 @@ pub(crate) async fn send_batch<C: Caller>(
 }
 
 /// Sends a batch atomically, except for messages whose key is in use, and reports whether each is new.
-pub(crate) async fn send_batch_report<C: Caller>(
+pub(crate) async fn send_batch_report<C: Driver>(
     client: &C,
     queue: &QueueName,
     messages: &[Outgoing],
@@ -113,7 +113,7 @@ async fn send_plain<C: Caller>(
     call::per_queue_rows(client, what, per_queue, public, params).await
 }
 
-async fn enqueue<C: Caller>(client: &C, what: &str, described: &Described) -> Result<Vec<Row>> {
+async fn enqueue<C: Driver>(client: &C, what: &str, described: &Described) -> Result<Vec<C::Row>> {
     let defaults = Json(described.defaults.as_str());
     let parts: Vec<_> = described.parts.iter().map(|part| Json(part.as_str())).collect();
     match parts.as_slice() {
@@ -171,12 +171,12 @@ pub(crate) async fn send_each<C: Caller>(
     Ok(answers.into_iter().map(|answer| answer.unwrap_or_else(missing)).collect())
 }
 
-fn report(row: &Row, what: &str) -> Result<SendReport> {
-    let word: String = call::column(row, 1, what)?;
+fn report(row: &impl Columns, what: &str) -> Result<SendReport> {
+    let word: String = row.at(1, what)?;
     let outcome = SendOutcome::of(&word).ok_or_else(|| {
         Error::new(ErrorKind::Database, format!("the database returned the unknown send outcome `{word}`"))
     })?;
-    Ok(SendReport { id: call::column(row, 0, what)?, outcome })
+    Ok(SendReport { id: row.at(0, what)?, outcome })
 }
 
 /// Sets the index of the message that has caused an error. The database does not report it for a payload error. The

@@ -13,7 +13,7 @@ use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::queue::step::Suspension;
 use crate::sql;
-use crate::sql::call::{self, Caller};
+use crate::sql::call::{self, Caller, Columns, Driver};
 use crate::sql::param::{Param, Params};
 use crate::sql::wire::{Interval, Json};
 
@@ -69,12 +69,12 @@ impl<'a> LeaseParams<'a> {
 
 /// Chooses the first statement to try. The per-queue function is faster, but is missing after a rename, and that error
 /// would abort a transaction. The public function follows the rename.
-fn first_choice<C: Caller>(per_queue: String, public: &str) -> String {
-    if C::MAY_BE_IN_TRANSACTION { public.to_owned() } else { per_queue }
+fn first_choice<C: Driver>(per_queue: String, public: &str) -> String {
+    if C::IS_BORROWED { public.to_owned() } else { per_queue }
 }
 
 /// Acknowledges messages.
-pub(crate) async fn ack<C: Caller>(
+pub(crate) async fn ack<C: Driver>(
     client: &C,
     queue: &QueueName,
     leases: &[Lease],
@@ -85,7 +85,7 @@ pub(crate) async fn ack<C: Caller>(
     let what = format!("acknowledge messages in queue `{queue}`");
     let first = first_choice::<C>(sql::per_queue::ack(queue), sql::ACK);
     let rows = call::per_queue_rows(client, &what, &first, sql::ACK, &params).await?;
-    call::column(call::only(&rows, &what)?, 0, &what)
+    call::only(&rows, &what)?.at(0, &what)
 }
 
 /// Extends leases.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::{Lease, MessageId, payload};
 use crate::name::QueueName;
-use crate::sql::call::{self, Caller};
+use crate::sql::call::{self, Caller, Columns, Driver};
 use crate::sql::param::Params;
 use crate::sql::wire::Json;
 
@@ -92,7 +92,7 @@ impl Stored {
     }
 }
 
-pub(crate) async fn signal<C: Caller>(
+pub(crate) async fn signal<C: Driver>(
     client: &C,
     queue: &QueueName,
     id: MessageId,
@@ -127,18 +127,28 @@ pub(crate) async fn answer<C: Caller>(
     call::value(client, &what, "SELECT vtq._answer_steps($1, $2, $3, $4, $5, $6, $7)", params).await
 }
 
-/// Saves a checkpoint in the caller's transaction. Returns its stored value, or `None` if the transaction must roll back.
-pub(crate) async fn save<C: Caller>(
+/// The result of saving a checkpoint in a transaction.
+pub(crate) struct Saved {
+    /// If it is not new, the transaction must roll back.
+    pub(crate) is_new: bool,
+    /// The stored value, or `None` if the lease is stale.
+    pub(crate) value: Option<String>,
+}
+
+/// Saves a checkpoint in the caller's transaction.
+pub(crate) async fn save<C: Driver>(
     client: &C,
     queue: &QueueName,
     lease: Lease,
     (name, value): (&str, &str),
     holder: i32,
-) -> Result<Option<String>> {
+) -> Result<Saved> {
     const STATEMENT: &str =
-        "SELECT CASE WHEN outcome = 'saved' THEN stored::text END FROM vtq.step_save($1, $2, $3, $4, $5, $6)";
+        "SELECT outcome = 'saved', stored::text FROM vtq.step_save($1, $2, $3, $4, $5, $6)";
     let params: Params<'_> = &[&queue.as_str(), &lease.id, &lease.read_ct, &name, &Json(value), &holder];
-    call::value(client, &format!("record a step in queue `{queue}`"), STATEMENT, params).await
+    let what = format!("record a step in queue `{queue}`");
+    let row = call::row(client, &what, STATEMENT, params).await?;
+    Ok(Saved { is_new: row.at(0, &what)?, value: row.at(1, &what)? })
 }
 
 /// Deletes the steps of acknowledged messages.

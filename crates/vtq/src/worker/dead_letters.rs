@@ -2,11 +2,12 @@
 //!
 //! Only IDs wait in memory. Each dead letter is looked up when its turn comes, so slow hooks do not hold payloads.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -22,9 +23,12 @@ use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::dead_letter_hook::DeadLetterHook;
 use crate::worker::log;
+use crate::worker::mutex::lock;
 
 /// How long a hook may run.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many dead letters may have their hooks running.
+const CONCURRENCY: usize = 32;
 /// A sweep reports its dead letters before it commits. So the first lookup is repeated, at this interval and this often.
 const COMMIT_WAIT: (Duration, u32) = (Duration::from_millis(20), 250);
 
@@ -62,12 +66,13 @@ impl WorkerBuilder {
     }
 }
 
-/// The task that runs a worker's hooks, one at a time.
+/// The task that runs a worker's hooks. Dropping it stops them, and logs those that have not finished.
 pub(super) struct Runner {
     /// `None` ends the task.
     reports: mpsc::UnboundedSender<Option<Report>>,
     task: AbortOnDropHandle<()>,
     grace: Duration,
+    hooks: Arc<Hooks>,
 }
 
 impl Runner {
@@ -77,25 +82,42 @@ impl Runner {
             return None;
         }
         let (reports, mut received) = mpsc::unbounded_channel();
-        let (sender, hooks) = (reports.clone(), Hooks::of(builder));
+        let hooks = Arc::new(Hooks::of(builder));
+        let (sender, observing, running) = (reports.clone(), hooks.clone(), hooks.clone());
         builder.settings.events.observe(move |event| {
-            if let Some(report) = Report::of(event) {
+            if let Some(report) = Report::of(event).filter(|report| observing.wanted(report).next().is_some())
+            {
+                observing.owe(&report.queue, &report.ids);
                 // This fails if the worker has stopped.
                 let _ = sender.send(Some(report));
             }
         });
         let task = tokio::spawn(async move {
-            while let Some(Some(report)) = received.recv().await {
-                hooks.run_all(report).await;
-            }
+            stream::poll_fn(|task| received.poll_recv(task).map(Option::flatten))
+                .then(|report| running.letters(report))
+                .flat_map(stream::iter)
+                .for_each_concurrent(CONCURRENCY, |(report, id)| running.run_all(report, id))
+                .await;
         });
-        Some(Self { reports, task: AbortOnDropHandle::new(task), grace: builder.settings.grace })
+        Some(Self { reports, task: AbortOnDropHandle::new(task), grace: builder.settings.grace, hooks })
     }
 
     /// Waits for the remaining hooks, up to the grace period.
-    pub(super) async fn finish(self) {
+    pub(super) async fn finish(mut self) {
         let _ = self.reports.send(None);
-        let _ = timeout(self.grace, self.task).await;
+        if timeout(self.grace, &mut self.task).await.is_err() {
+            self.task.abort();
+            let _ = (&mut self.task).await;
+        }
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        let lost = Vec::from_iter(std::mem::take(&mut *lock(&self.hooks.owed)));
+        for of_queue in lost.chunk_by(|one, next| one.0 == next.0) {
+            log::hooks_unfinished(&of_queue[0].0, &Vec::from_iter(of_queue.iter().map(|(_, id)| *id)));
+        }
     }
 }
 
@@ -119,37 +141,54 @@ struct Hooks {
     all: Vec<DeadLetterHook>,
     /// The queues with a single job type, which also runs their messages without a kind.
     single_type_queues: Vec<String>,
+    /// The dead letters whose hooks have not ended.
+    owed: Mutex<BTreeSet<(QueueName, MessageId)>>,
 }
 
 impl Hooks {
     fn of(builder: &WorkerBuilder) -> Self {
         let pools = builder.capsules.iter().filter(|capsule| capsule.jobs.0.len() == 1);
         let single_type_queues = pools.flat_map(|capsule| capsule.queues.clone()).collect();
-        Self { vtq: builder.vtq.clone(), all: builder.dead_letter_hooks.clone(), single_type_queues }
+        Self {
+            vtq: builder.vtq.clone(),
+            all: builder.dead_letter_hooks.clone(),
+            single_type_queues,
+            owed: Mutex::default(),
+        }
     }
 
-    async fn run_all(&self, report: Report) {
-        let is_wanted = |hook: &&DeadLetterHook| {
-            hook.job.map_or(report.is_swept, |(queue, _)| queue == report.queue.as_str())
+    fn wanted(&self, report: &Report) -> impl Iterator<Item = &DeadLetterHook> {
+        self.all
+            .iter()
+            .filter(|hook| hook.job.map_or(report.is_swept, |(queue, _)| queue == report.queue.as_str()))
+    }
+
+    fn owe(&self, queue: &QueueName, ids: &[MessageId]) {
+        lock(&self.owed).extend(ids.iter().map(|id| (queue.clone(), *id)));
+    }
+
+    /// Lists the dead letters of a report. After an error, only those that the report names are tried.
+    async fn letters(&self, report: Report) -> Vec<(Arc<Report>, MessageId)> {
+        let (Ok(queue), Some(&last)) = (self.vtq.queue(&report.queue), report.ids.last()) else {
+            return Vec::new();
         };
-        let hooks: Vec<_> = self.all.iter().filter(is_wanted).collect();
-        let (Ok(queue), Some(&last), false) =
-            (self.vtq.queue(&report.queue), report.ids.last(), hooks.is_empty())
-        else {
-            return;
-        };
-        let ids = match all_ids(&queue, &report, last).await {
-            Ok(ids) => ids,
-            Err(error) => return log::hook_failed(&report.queue, last, &chain(&error)),
-        };
-        for id in ids {
-            match queue.dlq_show(id).await {
-                Ok(Some(letter)) => self.run(&hooks, &report.queue, letter).await,
-                // It was retried or purged in the meantime.
-                Ok(None) => {}
-                Err(error) => log::hook_failed(&report.queue, id, &chain(&error)),
-            }
+        let ids = all_ids(&queue, &report, last).await.unwrap_or_else(|error| {
+            log::hook_failed(&report.queue, last, &chain(&error));
+            report.ids.clone()
+        });
+        self.owe(&report.queue, &ids);
+        let report = Arc::new(report);
+        ids.into_iter().map(|id| (report.clone(), id)).collect()
+    }
+
+    async fn run_all(&self, report: Arc<Report>, id: MessageId) {
+        match async { self.vtq.queue(&report.queue)?.dlq_show(id).await }.await {
+            Ok(Some(letter)) => self.run(&Vec::from_iter(self.wanted(&report)), &report.queue, letter).await,
+            // It was retried or purged in the meantime.
+            Ok(None) => {}
+            Err(error) => log::hook_failed(&report.queue, id, &chain(&error)),
         }
+        lock(&self.owed).remove(&(report.queue.clone(), id));
     }
 
     async fn run(&self, hooks: &[&DeadLetterHook], queue: &QueueName, letter: DeadLetterDetail) {

@@ -2,6 +2,8 @@
 //!
 //! The log contains IDs, names and error messages, but never a payload, a header or a password. Logs are read in
 //! terminals and by line-based tools, so external text is sanitized.
+//!
+//! `event` and `msg_id` have the names that `vtq start` uses. `id`, `ids` and `batch` stay for the log queries of 0.2.0.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,24 +25,34 @@ const LONGEST: usize = 1000;
 /// The span of an attempt, which adds the queue and the message ID to the handler's log lines. Its level is ERROR, so
 /// that any filter that passes an error also passes this context.
 pub(super) fn run(queue: &QueueName, lease: Lease, attempt: i32) -> Span {
-    error_span!(target: TARGET, "run", %queue, id = lease.id, attempt)
+    error_span!(target: TARGET, "run", %queue, msg_id = lease.id, id = lease.id, attempt)
 }
 
 /// Logs that a message has no handler. The attempt's span names the message.
 pub(super) fn unknown_kind(kind: Option<&str>) {
-    warn!(target: TARGET, kind = kind.map(clean), "message deferred: this worker has no handler for its kind");
+    warn!(target: TARGET, event = "unknown_kind", kind = kind.map(clean), "message deferred: this worker has no handler for its kind");
 }
 
 /// Logs that the queues for the patterns could not be listed. The next search tries again.
 pub(super) fn search_failed(error: &Error) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
-    warn!(error = clean(&chain(error)), "cannot list the queues that match the patterns");
+    warn!(
+        event = "search_failed",
+        error = clean(&chain(error)),
+        "cannot list the queues that match the patterns"
+    );
 }
 
 /// Logs that a hook for a dead letter did not run or did not finish.
 pub(super) fn hook_failed(queue: &QueueName, id: MessageId, why: &str) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
-    error!(%queue, id, error = clean(why), "the hook for a dead letter failed");
+    error!(event = "hook_failed", %queue, msg_id = id, id, error = clean(why), "the hook for a dead letter failed");
+}
+
+/// Logs the dead letters whose hooks were lost, because the worker has stopped.
+pub(super) fn hooks_unfinished(queue: &QueueName, ids: &[MessageId]) {
+    let (count, msg_ids) = (ids.len(), clean(&format!("{ids:?}")));
+    warn!(event = "hooks_unfinished", %queue, count, %msg_ids, "the worker stopped before the hooks for these dead letters had finished");
 }
 
 /// Returns whether per-message events are logged.
@@ -111,111 +123,123 @@ impl fmt::Debug for Events {
 pub(super) fn write(event: &WorkerEvent) {
     use WorkerEvent as E;
     match event {
-        E::Started { worker_id } => info!(target: TARGET, worker = %worker_id, "worker started"),
-        E::Stopping { running } => info!(target: TARGET, running, "worker is stopping"),
-        E::Asleep => debug!(target: TARGET, "worker is idle"),
+        E::Started { worker_id } => {
+            info!(target: TARGET, event = "started", worker = %worker_id, "worker started")
+        }
+        E::Stopping { running } => info!(target: TARGET, event = "stopping", running, "worker is stopping"),
+        E::Asleep => debug!(target: TARGET, event = "asleep", "worker is idle"),
 
         E::RunStarted { queue, lease, attempt } => {
-            debug!(target: TARGET, %queue, id = lease.id, attempt, "attempt started");
+            debug!(target: TARGET, event = "run_started", %queue, msg_id = lease.id, id = lease.id, attempt, "attempt started");
         }
         E::RunsAlone { queue, id } => {
-            info!(target: TARGET, %queue, id, "running message in isolation: its last delivery may have crashed a worker");
+            info!(target: TARGET, event = "runs_alone", %queue, msg_id = id, id, "running message in isolation: its last delivery may have crashed a worker");
         }
         E::InvalidTraceHeader { queue, id, header } => {
-            warn!(target: TARGET, %queue, id, header, "invalid trace header is ignored");
+            warn!(target: TARGET, event = "invalid_trace_header", %queue, msg_id = id, id, header, "invalid trace header is ignored");
         }
         E::Failed { queue, lease, attempt, error, class, ending, visible_at } => {
             let (id, class, error) = (lease.id, class.as_deref(), clean(error));
             match ending {
                 Ending::Dead => {
-                    error!(target: TARGET, %queue, id, attempt, class, error, "attempt failed; message dead-lettered");
+                    error!(target: TARGET, event = "dead_lettered", %queue, msg_id = id, id, attempt, class, error, "attempt failed; message dead-lettered");
                 }
                 Ending::Retried => {
                     let due = visible_at.map(tracing::field::display);
-                    warn!(target: TARGET, %queue, id, attempt, class, error, due, "attempt failed; message will be retried");
+                    warn!(target: TARGET, event = "attempt_failed", %queue, msg_id = id, id, attempt, class, error, due, "attempt failed; message will be retried");
                 }
-                _ => warn!(target: TARGET, %queue, id, attempt, class, error, %ending, "attempt failed"),
+                _ => {
+                    warn!(target: TARGET, event = "attempt_failed", %queue, msg_id = id, id, attempt, class, error, %ending, "attempt failed")
+                }
             }
         }
         // If the attempt failed or its lease was lost, another event has logged that at a higher level.
         E::Settled { queue, lease, attempt, ending, ran } => {
-            debug!(target: TARGET, %queue, id = lease.id, attempt, %ending, ?ran, "attempt finished");
+            debug!(target: TARGET, event = "settled", %queue, msg_id = lease.id, id = lease.id, attempt, %ending, ?ran, "attempt finished");
         }
         E::LeaseLost { queue, id } => {
-            warn!(target: TARGET, %queue, id, "lease lost: the message was redelivered, dead-lettered or cancelled");
+            warn!(target: TARGET, event = "lease_lost", %queue, msg_id = id, id, "lease lost: the message was redelivered, dead-lettered or cancelled");
         }
         E::Cancelled { queue, id, cause } => {
-            warn!(target: TARGET, %queue, id, ?cause, "attempt cancelled");
+            warn!(target: TARGET, event = "cancelled", %queue, msg_id = id, id, ?cause, "attempt cancelled");
         }
         E::HandlerStuck { queue, lease, attempt, kind, ran } => {
             let (id, kind) = (lease.id, kind.as_deref().map(clean));
-            error!(target: TARGET, %queue, id, attempt, kind, ?ran, "handler is stuck: it ignores its timeout");
+            error!(target: TARGET, event = "handler_stuck", %queue, msg_id = id, id, attempt, kind, ?ran, "handler is stuck: it ignores its timeout");
         }
         E::FoundDead { queue, reason, dead, ids } => {
-            error!(target: TARGET, %queue, reason, dead, ?ids, "messages dead-lettered without a handler error");
+            error!(target: TARGET, event = "found_dead", %queue, reason, dead, msg_ids = ?ids, ?ids, "messages dead-lettered without a handler error");
         }
         // `FoundDead` has already logged these messages, with their ids.
-        E::Swept { queue, dead } => debug!(target: TARGET, %queue, dead, "queue swept"),
+        E::Swept { queue, dead } => debug!(target: TARGET, event = "swept", %queue, dead, "queue swept"),
         E::Unburied { queue, id, error } => {
-            error!(target: TARGET, %queue, id, error = clean(error), "cannot dead-letter message; it stays hidden in the queue");
+            error!(target: TARGET, event = "unburied", %queue, msg_id = id, id, error = clean(error), "cannot dead-letter message; it stays hidden in the queue");
         }
 
         E::DatabaseLost { part, error } => {
-            warn!(target: TARGET, part, error = clean(error), "database is unavailable");
+            warn!(target: TARGET, event = "database_lost", part, error = clean(error), "database is unavailable");
         }
-        E::DatabaseBack { part, after } => info!(target: TARGET, part, ?after, "database is available again"),
+        E::DatabaseBack { part, after } => {
+            info!(target: TARGET, event = "database_back", part, ?after, "database is available again")
+        }
         E::PrimaryChanged { from, to, timeline } => {
-            warn!(target: TARGET, from, to, timeline, "primary changed");
+            warn!(target: TARGET, event = "primary_changed", from, to, timeline, "primary changed");
         }
         E::ConnectionCut { part, error } => {
-            warn!(target: TARGET, part, error = clean(error), "connection lost; reconnecting (repeats suppressed)");
+            warn!(target: TARGET, event = "connection_cut", part, error = clean(error), "connection lost; reconnecting (repeats suppressed)");
         }
         E::ListenerDeaf { reason } => {
-            warn!(target: TARGET, error = clean(reason), "not receiving notifications; polling instead");
+            warn!(target: TARGET, event = "listener_deaf", error = clean(reason), "not receiving notifications; polling instead");
         }
-        E::ListenerHears => info!(target: TARGET, "receiving notifications again"),
+        E::ListenerHears => info!(target: TARGET, event = "listener_hears", "receiving notifications again"),
 
         E::QueueTrouble { queue, error } => {
-            error!(target: TARGET, %queue, error = clean(error), "cannot process queue");
+            error!(target: TARGET, event = "queue_trouble", %queue, error = clean(error), "cannot process queue");
         }
         E::QueuesChanged { added, removed } => {
-            info!(target: TARGET, added = clean(&format!("{added:?}")), removed = clean(&format!("{removed:?}")), "matching queues changed");
+            info!(target: TARGET, event = "queues_changed", added = clean(&format!("{added:?}")), removed = clean(&format!("{removed:?}")), "matching queues changed");
         }
-        E::QueueBack { queue } => info!(target: TARGET, %queue, "processing queue again"),
+        E::QueueBack { queue } => {
+            info!(target: TARGET, event = "queue_back", %queue, "processing queue again")
+        }
         E::QueuePaused { queue, until, reason } => {
             let (until, reason) = (until.map(tracing::field::display), reason.as_deref().map(clean));
-            info!(target: TARGET, %queue, until, reason, "queue is paused");
+            info!(target: TARGET, event = "queue_paused", %queue, until, reason, "queue is paused");
         }
-        E::QueueResumed { queue } => info!(target: TARGET, %queue, "queue is no longer paused"),
+        E::QueueResumed { queue } => {
+            info!(target: TARGET, event = "queue_resumed", %queue, "queue is no longer paused")
+        }
         E::QueueRests { queue, error, class } => {
             let (class, error) = (class.as_deref(), clean(error));
-            warn!(target: TARGET, %queue, class, error, "circuit breaker opened; trying one message per second");
+            warn!(target: TARGET, event = "queue_rests", %queue, class, error, "circuit breaker opened; trying one message per second");
         }
         E::QueueGoesOn { queue, after } => {
-            info!(target: TARGET, %queue, ?after, "circuit breaker closed")
+            info!(target: TARGET, event = "queue_goes_on", %queue, ?after, "circuit breaker closed")
         }
         E::MaintenanceRefused { queue, error } => {
-            warn!(target: TARGET, %queue, error = clean(error), "maintenance failed: retention may not be applied");
+            warn!(target: TARGET, event = "maintenance_refused", %queue, error = clean(error), "maintenance failed: retention may not be applied");
         }
 
         E::ScheduleFired { name, tick_at, id } => {
-            debug!(target: TARGET, schedule = clean(name), tick = %tick_at, id, "schedule sent a message");
+            debug!(target: TARGET, event = "schedule_fired", schedule = clean(name), tick = %tick_at, msg_id = id, id, "schedule sent a message");
         }
         E::ScheduleOverlap { name, tick_at, id } => {
-            warn!(target: TARGET, schedule = clean(name), tick = %tick_at, id, "schedule skipped a run: its unique key is taken");
+            warn!(target: TARGET, event = "schedule_overlap", schedule = clean(name), tick = %tick_at, msg_id = id, id, "schedule skipped a run: its unique key is taken");
         }
         E::ScheduleTrouble { name, error } => {
-            error!(target: TARGET, schedule = clean(name), error = clean(error), "schedule failed");
+            error!(target: TARGET, event = "schedule_trouble", schedule = clean(name), error = clean(error), "schedule failed");
         }
-        E::ScheduleBack { name } => info!(target: TARGET, schedule = clean(name), "schedule has recovered"),
+        E::ScheduleBack { name } => {
+            info!(target: TARGET, event = "schedule_back", schedule = clean(name), "schedule has recovered")
+        }
         E::BatchTrouble { id, error } => {
-            warn!(target: TARGET, batch = id, error = clean(error), "cannot finish a batch");
+            warn!(target: TARGET, event = "batch_trouble", batch_id = id, batch = id, error = clean(error), "cannot finish a batch");
         }
         E::FiguresRefused { error } => {
-            warn!(target: TARGET, error = clean(error), "cannot record this worker's statistics");
+            warn!(target: TARGET, event = "figures_refused", error = clean(error), "cannot record this worker's statistics");
         }
         E::SchedulesRefused { error } => {
-            warn!(target: TARGET, error = clean(error), "cannot read schedules; another worker must run them");
+            warn!(target: TARGET, event = "schedules_refused", error = clean(error), "cannot read schedules; another worker must run them");
         }
     }
 }

@@ -1,142 +1,131 @@
-//! Sending and acknowledging on a sqlx connection or transaction.
-
-use std::future::Future;
+//! Queue operations on a sqlx connection or transaction.
 
 use serde::Serialize;
 
-use crate::error::{Error, Result};
-use crate::message::{Lease, MessageId, payload};
+use crate::admin::bulk;
+use crate::client::Vtq;
+use crate::error::Result;
+use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
-use crate::queue::Queue;
-use crate::queue::send::{self, Outgoing, SendOptions};
-use crate::queue::settle::{Settled, settled};
+use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
+use crate::queue::settle::{self, Settled};
+use crate::queue::step::{self, SignalOutcome};
+use crate::queue::{Queue, result};
+use crate::sql::sqlx::{Sqlx, SqlxConnection};
 
 /// A queue bound to a sqlx connection or transaction. Created by [`Queue::on_sqlx`].
+///
+/// The methods take effect when your transaction commits. Like any SQL error, an error aborts that transaction.
 #[derive(Debug)]
 pub struct QueueOnSqlx<'a, C> {
-    connection: &'a mut C,
-    name: &'a QueueName,
+    pub(crate) connection: &'a mut C,
+    pub(crate) name: &'a QueueName,
 }
 
-/// A sqlx `PgConnection`. Enable the feature `sqlx-0_8` for sqlx 0.8, or `sqlx-0_9` for sqlx 0.9.
-pub trait SqlxConnection: Send + private::Sealed {
-    /// Runs a statement that takes text parameters and returns one number.
-    #[doc(hidden)]
-    fn number(
-        &mut self,
-        statement: &'static str,
-        params: Vec<Option<String>>,
-    ) -> impl Future<Output = Result<i64, Refusal>> + Send;
-}
-
-/// An error reported by sqlx.
-#[doc(hidden)]
+/// Enqueues and signals jobs on a sqlx connection or transaction. Created by [`Vtq::on_sqlx`].
 #[derive(Debug)]
-pub struct Refusal {
-    /// The SQLSTATE, if the database returned one.
-    code: Option<String>,
-    message: String,
+pub struct VtqOnSqlx<'a, C> {
+    pub(crate) connection: &'a mut C,
 }
 
-mod private {
-    pub trait Sealed {}
+impl Vtq {
+    /// Returns a handle that enqueues jobs on a sqlx connection or transaction. Requires the feature `sqlx-0_8` or
+    /// `sqlx-0_9`.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[cfg(feature = "sqlx-0_8")] mod example { use sqlx_0_8 as sqlx;
+    /// async fn order(vtq: &vtq::Vtq, pool: &sqlx::PgPool, charge: &impl vtq::Job) -> anyhow::Result<()> {
+    ///     let mut tx = pool.begin().await?;
+    ///     sqlx::query("INSERT INTO purchase (id) VALUES (7)").execute(&mut *tx).await?;
+    ///     vtq.on_sqlx(&mut tx).enqueue(charge).await?;
+    ///     Ok(tx.commit().await?)
+    /// }
+    /// # }
+    /// ```
+    pub fn on_sqlx<'a, C: SqlxConnection>(&self, connection: &'a mut C) -> VtqOnSqlx<'a, C> {
+        VtqOnSqlx { connection }
+    }
 }
 
-macro_rules! connection {
-    ($sqlx:ident) => {
-        impl private::Sealed for $sqlx::PgConnection {}
-
-        impl SqlxConnection for $sqlx::PgConnection {
-            async fn number(
-                &mut self,
-                statement: &'static str,
-                params: Vec<Option<String>>,
-            ) -> Result<i64, Refusal> {
-                let mut query = $sqlx::query_scalar::<_, i64>(statement);
-                for value in params {
-                    query = query.bind(value);
-                }
-                query.fetch_one(self).await.map_err(|error| {
-                    let answer = error.as_database_error();
-                    Refusal {
-                        code: answer.and_then(|answer| answer.code()).map(|code| code.into_owned()),
-                        message: answer
-                            .map_or_else(|| error.to_string(), |answer| answer.message().to_owned()),
-                    }
-                })
-            }
-        }
-    };
+impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
+    pub(crate) fn driver(&mut self) -> Sqlx<'_> {
+        Sqlx::new(self.connection)
+    }
 }
-
-#[cfg(feature = "sqlx-0_8")]
-connection!(sqlx_0_8);
-#[cfg(feature = "sqlx-0_9")]
-connection!(sqlx_0_9);
 
 impl Queue {
     /// Binds the queue to a sqlx connection or transaction. Requires the feature `sqlx-0_8` or `sqlx-0_9`.
     ///
-    /// # Examples
-    /// This handler commits its changes and its acknowledgement together:
-    /// ```
-    /// # #[cfg(feature = "sqlx-0_8")] mod example { use sqlx_0_8 as sqlx;
-    /// async fn charge(pool: &sqlx::PgPool, charges: &vtq::Queue, context: vtq::Context) -> Result<(), vtq::Failure> {
-    ///     let mut tx = pool.begin().await?;
-    ///     sqlx::query("INSERT INTO receipt (order_id) VALUES (7)").execute(&mut *tx).await?;
-    ///     match charges.on_sqlx(&mut *tx).ack(context.lease()).await? {
-    ///         vtq::Settled::Done => Ok(tx.commit().await?),
-    ///         // Another worker may have it: nothing is committed.
-    ///         vtq::Settled::LeaseLost => Err("the lease was lost")?,
-    ///     }
-    /// }
-    /// # }
-    /// ```
+    /// Its `send` methods do not send the [kind](crate::Job::KIND) of a job. For jobs, use [`Vtq::on_sqlx`].
     pub fn on_sqlx<'a, C: SqlxConnection>(&'a self, connection: &'a mut C) -> QueueOnSqlx<'a, C> {
         QueueOnSqlx { connection, name: self.name() }
     }
 }
 
 impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
-    /// As [`Queue::send`]. The message is sent only if the transaction commits.
+    /// As [`Queue::send`].
     pub async fn send(&mut self, message: &(impl Serialize + ?Sized)) -> Result<MessageId> {
         self.send_with(&Outgoing::new(message)?, &SendOptions::default()).await
     }
 
     /// As [`Queue::send_with`].
     pub async fn send_with(&mut self, message: &Outgoing, options: &SendOptions) -> Result<MessageId> {
-        const SEND: &str = "SELECT msg_id FROM vtq.enqueue($1::text::jsonb, $2::text::jsonb)";
-        let described = send::description::Described::new(self.name, std::slice::from_ref(message), options)?;
-        let params = described.parts.into_iter().chain([described.defaults]).map(Some).collect();
-        self.run("send to", SEND, params).await
+        Ok(self.send_report(message, options).await?.id)
     }
 
-    /// As [`Queue::ack`]. The message is acknowledged only if the transaction commits.
+    /// As [`Queue::send_batch`].
+    pub async fn send_batch(
+        &mut self,
+        messages: &[Outgoing],
+        options: &SendOptions,
+    ) -> Result<Vec<MessageId>> {
+        Ok(self.send_batch_report(messages, options).await?.iter().map(|report| report.id).collect())
+    }
+
+    /// As [`Queue::send_report`].
+    pub async fn send_report(&mut self, message: &Outgoing, options: &SendOptions) -> Result<SendReport> {
+        send::send_report(&Sqlx::new(self.connection), self.name, message, options).await
+    }
+
+    /// As [`Queue::send_batch_report`].
+    pub async fn send_batch_report(
+        &mut self,
+        messages: &[Outgoing],
+        options: &SendOptions,
+    ) -> Result<Vec<SendReport>> {
+        send::send_batch_report(&Sqlx::new(self.connection), self.name, messages, options).await
+    }
+
+    /// As [`Queue::ack`]. In a handler, prefer [`Context::done_in_sqlx`](crate::Context::done_in_sqlx).
     pub async fn ack(&mut self, lease: Lease) -> Result<Settled> {
-        const ACK: &str = "SELECT coalesce((SELECT a FROM vtq.ack($1, ARRAY[$2::text::bigint], \
-                           ARRAY[$3::text::integer]) AS a), 0)";
-        let params = [self.name.to_string(), lease.id.to_string(), lease.read_ct.to_string()];
-        let acked = self.run("acknowledge messages in", ACK, params.map(Some).to_vec()).await?;
-        Ok(settled(lease, &[acked]))
+        Ok(settle::settled(
+            lease,
+            &settle::ack(&Sqlx::new(self.connection), self.name, &[lease], None).await?,
+        ))
     }
 
-    /// As [`Queue::ack_with_result`]. The message is acknowledged only if the transaction commits.
+    /// As [`Queue::ack_with_result`].
     pub async fn ack_with_result(
         &mut self,
         lease: Lease,
         value: &(impl Serialize + ?Sized),
     ) -> Result<Settled> {
-        const ACK: &str = "SELECT vtq.ack_with_result($1, $2::text::bigint, $3::text::integer, $4::text::jsonb)::integer::bigint";
-        let json = payload::encode("the result", value)?;
-        let params = [self.name.to_string(), lease.id.to_string(), lease.read_ct.to_string(), json];
-        let acked_ct = self.run("acknowledge a message in", ACK, params.map(Some).to_vec()).await?;
-        Ok(if acked_ct == 1 { Settled::Done } else { Settled::LeaseLost })
+        result::ack_with_result(&Sqlx::new(self.connection), self.name, lease, value).await
     }
 
-    async fn run(&mut self, what: &str, statement: &'static str, params: Vec<Option<String>>) -> Result<i64> {
-        let answer = self.connection.number(statement, params).await;
-        answer.map_err(|Refusal { code, message }| {
-            Error::from_sqlx(format!("{what} queue `{}`", self.name), code.as_deref(), &message)
-        })
+    /// As [`Queue::cancel`].
+    pub async fn cancel(&mut self, id: MessageId) -> Result<bool> {
+        bulk::cancel(&Sqlx::new(self.connection), self.name, id).await
+    }
+
+    /// As [`Queue::signal`]. Until the transaction ends, no outcome can be recorded for the job.
+    pub async fn signal(
+        &mut self,
+        id: MessageId,
+        name: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<SignalOutcome> {
+        step::signal(&Sqlx::new(self.connection), self.name, id, name, value).await
     }
 }

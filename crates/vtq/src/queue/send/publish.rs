@@ -6,7 +6,7 @@ use super::headers::{Headers, unless_all_null};
 use super::{Outgoing, SendOptions};
 use crate::error::{Error, Result};
 use crate::message::MessageId;
-use crate::sql::call::{self, Caller, column};
+use crate::sql::call::{self, Columns, Driver};
 use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 
@@ -21,7 +21,7 @@ pub struct Published {
     pub id: MessageId,
 }
 
-pub(crate) async fn publish<C: Caller>(
+pub(crate) async fn publish<C: Driver>(
     client: &C,
     topic: &str,
     messages: &[Outgoing],
@@ -63,7 +63,5 @@ pub(crate) async fn publish<C: Caller>(
         &unless_all_null(groups.collect()),
     ];
     let rows = call::rows(client, &what, statement, params).await.map_err(Error::at_reported_index)?;
-    rows.iter()
-        .map(|row| Ok(Published { queue: column(row, 0, &what)?, id: column(row, 1, &what)? }))
-        .collect()
+    rows.iter().map(|row| Ok(Published { queue: row.at(0, &what)?, id: row.at(1, &what)? })).collect()
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, OnceCell, oneshot, watch};
+use tokio::sync::{Notify, OnceCell, oneshot};
 
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::queue::step::{Stored, Suspension};
@@ -76,8 +76,6 @@ pub(crate) struct StepState {
     pub(crate) loaded: Arc<OnceCell<()>>,
     /// The names that the handler has used, each with whether that was in a wait.
     pub(crate) used: HashSet<(String, bool)>,
-    /// The number of steps that are not saved yet.
-    pub(crate) running: watch::Sender<usize>,
     pub(crate) suspension: Option<Suspension>,
 }
 

@@ -9,6 +9,7 @@ use crate::message::{Lease, Message};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::worker::handler::cancel::{Cancel, CancelCause};
+use crate::worker::handler::gate::GateHandle;
 use crate::worker::handler::step_requests::StepRequests;
 
 /// Information about an attempt, passed to the handler with its message.
@@ -23,6 +24,8 @@ pub struct Context {
     pub(crate) cancel: Cancel,
     /// `None` in a test context.
     pub(crate) run: Option<Run>,
+    /// Set when the handler starts. `None` if a test calls the handler itself.
+    pub(crate) gate: Option<GateHandle>,
 }
 
 /// The worker that runs an attempt.
@@ -48,6 +51,7 @@ impl Context {
             wants_result: true,
             cancel,
             run: None,
+            gate: None,
         }
     }
 

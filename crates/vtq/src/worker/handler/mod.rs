@@ -4,10 +4,13 @@ pub(crate) mod batch;
 pub(crate) mod cancel;
 pub(crate) mod context;
 pub(crate) mod dead_letter_hook;
+pub(crate) mod gate;
 pub(crate) mod kind;
 pub(crate) mod middleware;
 pub(crate) mod outcome;
 pub(crate) mod remote;
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+mod sqlx;
 pub(crate) mod step_requests;
 pub(crate) mod steps;
 pub(crate) mod transaction;
@@ -16,12 +19,14 @@ use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::message::{Message, payload, precision};
 use crate::worker::handler::context::Context;
+use crate::worker::handler::gate::Gate;
 use crate::worker::handler::outcome::{IntoOutcome, Outcome};
 
 /// Processes messages. Handlers run on the runtime that calls [`Worker::run`](crate::worker::Worker::run), up to the
@@ -32,7 +37,8 @@ use crate::worker::handler::outcome::{IntoOutcome, Outcome};
 pub trait Handler: Send + Sync + 'static {
     /// Handles one message.
     ///
-    /// The future is dropped if it is still running a grace period after its [`Context`] was cancelled.
+    /// The future is dropped if it is still running a grace period after its [`Context`] was cancelled, and
+    /// when the job is [suspended](crate::steps).
     fn handle(&self, message: Message, context: Context) -> impl Future<Output = Outcome> + Send;
 }
 
@@ -137,9 +143,22 @@ impl<H: Handler> AnyHandler for H {
     fn start(
         &self,
         message: Message,
-        context: Context,
+        mut context: Context,
     ) -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>> {
-        Box::pin(self.handle(message, context))
+        let (gate, cancel) = (Gate::default(), context.cancel.clone());
+        context.gate = Some(gate.0.clone());
+        let handler = Box::pin(self.handle(message, context));
+        // A suspension drops the handler's future, so that none of its branches can take it for a result.
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                outcome = handler => outcome,
+                wait = gate.until_blocked() => {
+                    cancel.output().steps.get_or_insert_default().suspension.get_or_insert(wait);
+                    Outcome::defer(Duration::ZERO)
+                }
+            }
+        })
     }
 }
 

@@ -68,7 +68,7 @@ impl fmt::Debug for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Done => f.write_str("Done"),
-            Self::Failed(failure) => f.debug_tuple("Failed").field(failure).finish(),
+            Self::Failed(failure) => f.debug_tuple("Failed").field(&failure.0).finish(),
             Self::Deferred { delay, .. } => {
                 f.debug_struct("Deferred").field("delay", delay).finish_non_exhaustive()
             }

@@ -63,6 +63,8 @@ impl Context {
     /// The value is decoded from its JSON on the first run too. After a crash, a step can run a second time. So can a
     /// step whose future is dropped: run concurrent steps with `join!`, not with `try_join!` or `select!`.
     ///
+    /// `run` must name its error type. For an `async` block that uses `?`, call [`checkpoint`](Self::checkpoint).
+    ///
     /// # Errors
     /// The error of `run`, which saves nothing. A repeated name, a nested step, an exceeded limit and a value that does
     /// not survive JSON are permanent failures.
@@ -72,15 +74,43 @@ impl Context {
         E: Into<Failure>,
         F: Future<Output = Result<T, E>>,
     {
-        self.checkpoint(name, async {
+        self.saved_value(name, async {
             let value = encode(name, &run().await.map_err(Into::into)?)?;
             self.ask(StepRequest::Save { name: name.to_owned(), value }).await
         })
         .await
     }
 
+    /// Like [`step`](Self::step), but the error type is [`Failure`], so a block that uses `?` needs no annotation.
+    ///
+    /// # Examples
+    /// ```
+    /// # async fn example(context: vtq::Context, text: &str) -> Result<(), vtq::Failure> {
+    /// let cents = context.checkpoint("parse", async || Ok(text.parse::<i64>()? * 100)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`step`](Self::step).
+    pub async fn checkpoint<T, F>(&self, name: &str, run: impl FnOnce() -> F) -> Result<T, Failure>
+    where
+        T: Serialize + DeserializeOwned,
+        F: Future<Output = Result<T, Failure>>,
+    {
+        self.step(name, run).await
+    }
+
     /// Like [`step`](Self::step), but `run` gets a [transaction](Self::transaction), which commits together with the
     /// step. So its writes happen exactly once.
+    ///
+    /// # Examples
+    /// `run` borrows the transaction, so write it as `async |tx| { … }`, and not as `|tx| async { … }`:
+    /// ```
+    /// # async fn example(context: vtq::Context, order: i64) -> Result<(), vtq::Failure> {
+    /// let statement = "INSERT INTO receipt (order_id) VALUES ($1)";
+    /// context.step_in_transaction("receipt", async |tx| Ok(tx.execute(statement, &[&order]).await?)).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`step`](Self::step) and [`transaction`](Self::transaction).
@@ -89,14 +119,10 @@ impl Context {
         name: &str,
         run: impl AsyncFnOnce(&Transaction) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.checkpoint(name, async {
+        self.saved_value(name, async {
             let transaction = self.transaction().await?;
             let value = encode(name, &run(&transaction).await?)?;
-            let stored = transaction.commit_step(name, &value).await.map_err(|error| StepRefusal::of(&error));
-            let stored = stored.and_then(|stored| stored.ok_or_else(StepRefusal::lease_lost));
-            let stored = Stored::done(Some("checkpoint"), stored.map_err(StepRefusal::into_failure)?);
-            self.steps(|steps| steps.known.insert(name.to_owned(), stored));
-            Ok(())
+            self.add_committed(name, transaction.commit_step(name, &value).await)
         })
         .await
     }
@@ -104,7 +130,7 @@ impl Context {
     /// Suspends the job for a time, without a slot or an attempt. A test context skips the sleep.
     ///
     /// # Errors
-    /// The suspension, which you pass on with `?`. Otherwise as [`step`](Self::step).
+    /// As [`step`](Self::step).
     pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Failure> {
         if self.run.is_none() {
             self.steps(|steps| steps.known.insert(name.to_owned(), Stored::done(None, "null".to_owned())));
@@ -114,8 +140,17 @@ impl Context {
 
     /// Returns the value of a signal, or the results of [started](Self::start) children. Until then, the job is suspended.
     ///
+    /// # Examples
+    /// The compiler needs the value's type, even if you do not use the value:
+    /// ```
+    /// # async fn example(context: vtq::Context, day: std::time::Duration) -> Result<(), vtq::Failure> {
+    /// let approver: String = context.wait("approved", day).await?;
+    /// context.wait::<serde::de::IgnoredAny>("shipped", day).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// The suspension, which you pass on with `?`. A permanent failure with the class
+    /// A permanent failure with the class
     /// [`TIMED_OUT`](crate::steps::TIMED_OUT) or [`CHILD_FAILED`](crate::steps::CHILD_FAILED): if you return it, a retry
     /// of the dead letter waits again. Otherwise as [`step`](Self::step).
     pub async fn wait<T: DeserializeOwned>(&self, name: &str, timeout: Duration) -> Result<T, Failure> {
@@ -136,8 +171,21 @@ impl Context {
         self.add(name, "children", self.ask(StepRequest::Start { name: name.to_owned(), children })).await
     }
 
+    /// Adds a checkpoint that has been committed with the handler's writes. `None` means that the lease is stale.
+    pub(super) fn add_committed(
+        &self,
+        name: &str,
+        stored: Result<Option<String>, Error>,
+    ) -> Result<(), Failure> {
+        let stored = stored.map_err(|error| StepRefusal::of(&error));
+        let stored = stored.and_then(|stored| stored.ok_or_else(StepRefusal::lease_lost));
+        let stored = Stored::done(Some("checkpoint"), stored.map_err(StepRefusal::into_failure)?);
+        self.steps(|steps| steps.known.insert(name.to_owned(), stored));
+        Ok(())
+    }
+
     /// Returns the value of a checkpoint. If there is none, `save` must add it.
-    async fn checkpoint<T: DeserializeOwned>(
+    pub(super) async fn saved_value<T: DeserializeOwned>(
         &self,
         name: &str,
         save: impl Future<Output = Result<(), Failure>>,
@@ -154,12 +202,15 @@ impl Context {
         save: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
         self.claim(name, false)?;
-        let mut running = Running::new(self, name);
-        let saved = match self.stored(name, kind).await {
-            Ok(None) => save.await,
-            stored => stored.map(drop),
+        let mut claim = Claim { context: self, name, is_saved: false };
+        let saving = async {
+            match self.stored(name, kind).await {
+                Ok(None) => save.await,
+                stored => stored.map(drop),
+            }
         };
-        running.is_saved = saved.is_ok();
+        let saved = self.delaying_suspension(saving).await;
+        claim.is_saved = saved.is_ok();
         saved.map_err(|mut failure| {
             failure.0.is_from_step = true;
             failure
@@ -174,7 +225,7 @@ impl Context {
         among: Option<Vec<String>>,
     ) -> Result<T, Failure> {
         self.claim(name, kind == "signal")?;
-        self.load().await?;
+        self.delaying_suspension(self.load()).await?;
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
         let kind = if kind == "signal" && is_started { "children" } else { kind };
@@ -191,12 +242,25 @@ impl Context {
                 _ => return ended(CHILD_FAILED),
             }
         }
-        // The handler drops its concurrent steps when it returns, so they get the time to be saved.
-        tokio::task::yield_now().await;
-        let _ = self.steps(|steps| steps.running.subscribe()).wait_for(|count| *count == 0).await;
         let timeout = Some(timeout.as_secs_f64());
-        self.suspend(Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among });
+        let wait = Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among };
+        match &self.gate {
+            Some(gate) => gate.block(&wait).await,
+            // Concurrent steps get the chance to begin.
+            None => tokio::task::yield_now().await,
+        }
+        // No worker can drop this future: it belongs to a test, or to a task that has outlived its handler.
+        self.suspend(wait);
         Err(suspended())
+    }
+
+    async fn delaying_suspension<T>(&self, future: impl Future<Output = T>) -> T {
+        // The box keeps each step from storing its future several times.
+        let future = Box::pin(future);
+        match &self.gate {
+            Some(gate) => gate.run(future).await,
+            None => future.await,
+        }
     }
 
     /// Claims a name for this delivery. A wait may share the name of the children that it waits for.
@@ -285,29 +349,18 @@ impl Context {
     }
 }
 
-/// Counts a step as running while it exists.
-struct Running<'a> {
+/// Frees the name of a step that has failed or was dropped, so that the handler may try it again.
+struct Claim<'a> {
     context: &'a Context,
     name: &'a str,
     is_saved: bool,
 }
 
-impl<'a> Running<'a> {
-    fn new(context: &'a Context, name: &'a str) -> Self {
-        context.steps(|steps| steps.running.send_modify(|count| *count += 1));
-        Self { context, name, is_saved: false }
-    }
-}
-
-impl Drop for Running<'_> {
+impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.context.steps(|steps| {
-            steps.running.send_modify(|count| *count -= 1);
-            // The handler may try a step again that has failed or was dropped.
-            if !self.is_saved {
-                steps.used.remove(&(self.name.to_owned(), false));
-            }
-        });
+        if !self.is_saved {
+            self.context.steps(|steps| steps.used.remove(&(self.name.to_owned(), false)));
+        }
     }
 }
 
@@ -322,7 +375,7 @@ fn invalid(message: impl AsRef<str>) -> Failure {
     Failure::permanent(message).class("InvalidStep")
 }
 
-fn encode(name: &str, value: &impl Serialize) -> Result<String, Failure> {
+pub(super) fn encode(name: &str, value: &impl Serialize) -> Result<String, Failure> {
     payload::encode(&format!("the value of step \"{name}\""), value)
         .map_err(|error| invalid(error.to_string()))
 }

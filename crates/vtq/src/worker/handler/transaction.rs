@@ -9,7 +9,9 @@ use crate::client::HandlerClient;
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::Lease;
 use crate::name::QueueName;
+use crate::queue::on::AsClient;
 use crate::queue::{result, settle, step};
+use crate::sql::call::Driver;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
 
@@ -85,30 +87,7 @@ impl Transaction {
     /// # Cancel safety
     /// Not cancel safe. If the future is dropped, the commit may still succeed.
     pub async fn done(mut self) -> Result<()> {
-        let (queue, lease) = (&self.queue, self.lease);
-        if self.cancel.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
-            let message = format!(
-                "message {} of queue `{queue}` is suspended, so the transaction is rolled back",
-                lease.id
-            );
-            return Err(Error::new(ErrorKind::Refused, message));
-        }
-        let result = self.cancel.output().result.clone();
-        let settled = match result {
-            Some(value) => {
-                result::ack_results(&self.client().caller(), queue, &[(lease, &value)], self.worker).await?
-            }
-            None => settle::ack(&self.client().caller(), queue, &[lease], Some(self.worker)).await?,
-        };
-        if settled.is_empty() {
-            let id = lease.id;
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!(
-                    "message {id} of queue `{queue}` was redelivered or cancelled, so the transaction is rolled back"
-                ),
-            ));
-        }
+        acknowledge(&self.client().caller(), &self.queue, self.lease, self.worker, &self.cancel).await?;
         self.end().await?;
         self.cancel.settle();
         Ok(())
@@ -123,14 +102,15 @@ impl Transaction {
         self.end().await
     }
 
-    /// Saves a checkpoint and commits. Returns its stored value, or `None` after rolling back for a stale lease.
+    /// Saves a checkpoint and commits. Returns its stored value, or `None` for a stale lease. If the step already
+    /// exists, an earlier transaction has made the same writes, so this one is rolled back.
     pub(super) async fn commit_step(mut self, name: &str, value: &str) -> Result<Option<String>> {
-        let stored =
+        let saved =
             step::save(&self.client().caller(), &self.queue, self.lease, (name, value), self.worker).await?;
-        if stored.is_some() {
+        if saved.is_new {
             self.end().await?;
         }
-        Ok(stored)
+        Ok(saved.value)
     }
 
     fn client(&self) -> &HandlerClient {
@@ -141,6 +121,46 @@ impl Transaction {
         self.client().commit().await?;
         self.client.take().expect("a transaction ends once").release();
         Ok(())
+    }
+}
+
+/// Acknowledges an attempt's message with its result. After an error, the transaction must roll back.
+pub(super) async fn acknowledge(
+    client: &impl Driver,
+    queue: &QueueName,
+    lease: Lease,
+    worker: i32,
+    cancel: &Cancel,
+) -> Result<()> {
+    if cancel.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
+        let message = format!(
+            "message {} of queue `{queue}` is suspended, so the transaction is rolled back",
+            lease.id
+        );
+        return Err(Error::new(ErrorKind::Refused, message));
+    }
+    let result = cancel.output().result.clone();
+    let settled = match result {
+        Some(value) => result::ack_results(client, queue, &[(lease, &value)], worker).await?,
+        None => settle::ack(client, queue, &[lease], Some(worker)).await?,
+    };
+    if settled.is_empty() {
+        let id = lease.id;
+        return Err(Error::new(
+            ErrorKind::Refused,
+            format!(
+                "message {id} of queue `{queue}` was redelivered or cancelled, so the transaction is rolled back"
+            ),
+        ));
+    }
+    Ok(())
+}
+
+impl AsClient for Transaction {
+    type Client = Client;
+
+    fn as_client(&self) -> &Client {
+        self
     }
 }
 

@@ -54,6 +54,7 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         worker_id: shared.worker_id.clone(),
         max_attempts: message.max_attempts,
         message: None,
+        gate: None,
         lease,
         wants_result,
         cancel: cancel.clone(),
