@@ -1,6 +1,8 @@
 //! Jobs: typed messages that define their queue, its options and their handler.
 
 mod declared;
+#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
+mod sqlx;
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -176,52 +178,6 @@ impl Transaction {
     /// Like [`Vtq::enqueue_with`], but the job is sent only if this transaction commits.
     pub async fn enqueue_with<J: Job>(&self, job: &J, options: &SendOptions) -> Result<MessageId> {
         VtqOn { client: &**self }.enqueue_with(job, options).await
-    }
-}
-
-#[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
-mod sqlx {
-    use super::{Job, MessageId, Outgoing, QueueName, Result, SendOptions, Serialize, outgoing, with_kind};
-    use crate::queue::on::{QueueOnSqlx, SqlxConnection, VtqOnSqlx};
-    use crate::queue::step::SignalOutcome;
-
-    impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
-        /// As [`Vtq::enqueue`](crate::Vtq::enqueue).
-        pub async fn enqueue<J: Job>(&mut self, job: &J) -> Result<MessageId> {
-            self.enqueue_with(job, &SendOptions::default()).await
-        }
-
-        /// As [`Vtq::enqueue_with`](crate::Vtq::enqueue_with).
-        pub async fn enqueue_with<J: Job>(&mut self, job: &J, options: &SendOptions) -> Result<MessageId> {
-            self.queue(&QueueName::new(J::QUEUE)?)
-                .send_with(&Outgoing::new(job)?, &with_kind::<J>(options))
-                .await
-        }
-
-        /// As [`Vtq::enqueue_batch`](crate::Vtq::enqueue_batch).
-        pub async fn enqueue_batch<J: Job>(
-            &mut self,
-            jobs: &[J],
-            options: &SendOptions,
-        ) -> Result<Vec<MessageId>> {
-            self.queue(&QueueName::new(J::QUEUE)?)
-                .send_batch(&outgoing(jobs)?, &with_kind::<J>(options))
-                .await
-        }
-
-        /// As [`QueueOnSqlx::signal`], for a job of the type `J`.
-        pub async fn signal<J: Job>(
-            &mut self,
-            id: MessageId,
-            name: &str,
-            value: &(impl Serialize + ?Sized),
-        ) -> Result<SignalOutcome> {
-            self.queue(&QueueName::new(J::QUEUE)?).signal(id, name, value).await
-        }
-
-        fn queue<'a>(&'a mut self, name: &'a QueueName) -> QueueOnSqlx<'a, C> {
-            QueueOnSqlx { connection: self.connection, name }
-        }
     }
 }
 

@@ -341,7 +341,6 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::exact_json::ExactJson;
 
     #[test]
     fn any_search_survives_its_url_and_is_validated_without_a_panic() {

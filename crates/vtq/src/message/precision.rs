@@ -33,7 +33,8 @@ fn shorten_floats(value: &mut Value) -> bool {
     }
 }
 
-#[cfg(all(test, feature = "arbitrary_precision"))]
+#[cfg(test)]
+#[cfg(feature = "arbitrary_precision")]
 mod tests {
     use serde::Deserialize;
 

@@ -29,7 +29,9 @@ pub trait SqlxTransaction: SqlxConnection + Transaction {}
 pub trait SqlxPool: Pool {}
 
 pub(crate) mod private {
-    use super::{BoxFuture, Result};
+    use futures_util::future::BoxFuture;
+
+    use crate::error::Result;
 
     /// A parameter or a column in the binary format. `None` is NULL.
     #[derive(derive_more::Debug)]
