@@ -1,6 +1,7 @@
 """The worker commands as process 1, and applications that fork or replace threads with greenlets."""
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -83,6 +84,25 @@ def test_process_1_stops_at_sigterm_while_it_loads_the_application(container, tm
 
     os.kill(init, signal.SIGTERM)
 
+    finish(worker)
+
+
+def test_process_1_forwards_the_signals_that_the_application_handles(container, db, tmp_path):
+    (tmp_path / "jobs.py").write_text(f"""{JOBS}
+import signal
+for number in (signal.SIGHUP, signal.SIGUSR1):
+    signal.signal(number, lambda number, _: say("signal", number))
+app.on_ready(lambda: say("ready"))
+""")
+    worker, init = container(*COMMAND)
+    assert worker.stdout.readline() == "ready\n"
+
+    for number in (signal.SIGHUP, signal.SIGUSR1):
+        os.kill(init, number)
+        assert select.select([worker.stdout], [], [], 120)[0]
+        assert worker.stdout.readline() == f"signal {number.value}\n"
+
+    os.kill(init, signal.SIGTERM)
     finish(worker)
 
 

@@ -164,3 +164,19 @@ test('as process 1, the command stops at SIGTERM while it loads the module', asy
 
   await finish();
 });
+
+test('as process 1, the command reaps orphans and drains at SIGTERM', async (t) => {
+  await send('orphan');
+  await send('wait', { file: 'container' });
+  const { init, output, finish } = await container(t);
+  await until(() => output.stdout.includes('started') && output.stdout.includes('orphan'));
+
+  // The orphan's ID is valid only in the container's own /proc.
+  await until(() => !existsSync(join(`/proc/${init}`, 'root', 'proc', /orphan (\d+)/.exec(output.stdout)[1])));
+  process.kill(init, 'SIGTERM');
+
+  await until(() => output.stderr.includes('stopping'));
+  await write('container');
+  await finish();
+  assert.match(output.stderr, /stopped: 2 done/);
+});
