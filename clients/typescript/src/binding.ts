@@ -7,6 +7,7 @@
 import { randomUUID } from 'node:crypto';
 
 import { type Connection, isPgPool, query, type Values } from './connection.js';
+import { transactionEnded } from './errors.js';
 import type { Eventually } from './eventually.js';
 
 /** Runs the one statement of a call. */
@@ -16,8 +17,11 @@ const TOKENS = "coalesce(current_setting('vtq.calls', true), '')";
 const ADD_TOKEN = `SELECT set_config('vtq.calls', ${TOKENS} || $1::text, true) IS NULL`;
 const HAS_TOKEN = `SELECT strpos(${TOKENS}, $1::text) > 0 AS found`;
 
-const HAS_ENDED = 'the transaction ended before this call could send its statement, so nothing was written: await the call before COMMIT or ROLLBACK';
 const HAS_BEGUN = 'a transaction began before this call could send its statement, so nothing was written: await the call before BEGIN';
+
+// Fake timers in an application's tests replace the global functions.
+const { setTimeout, clearTimeout } = globalThis;
+const FIRST_CHECK_MS = 500;
 
 /** Calls `send` with `value`, synchronously unless that is a promise. */
 export function whenReady<Value, Result>(
@@ -39,30 +43,59 @@ async function bind(connection: Connection, otherwise: (connection: Connection, 
   const token = randomUUID();
   // A local setting outlives its statement only in a transaction.
   const [, [row]] = await Promise.all([query(connection, ADD_TOKEN, [token]), query<{ found: boolean }>(connection, HAS_TOKEN, [token])]);
-  return row?.found ? guarded(connection, token, '> 0', HAS_ENDED) : otherwise(connection, token);
+  return row?.found ? inTransaction(connection, token) : otherwise(connection, token);
 }
 
 function directly(connection: Connection): Query {
   return (sql, values) => query(connection, sql, values);
 }
 
+/**
+ * postgres.js 3 forgets a statement that it has queued behind COMMIT or ROLLBACK. A connection answers in order, so a
+ * statement is lost if a later one has ended before it. The later one can be forgotten too, so it is repeated.
+ */
+function inTransaction(connection: Connection, token: string): Query {
+  return <Row>(sql: string, values: Values) => {
+    let timer: NodeJS.Timeout;
+    const lost = new Promise<never>((_, reject) => {
+      let isOvertaken = false;
+      const check = (waited: number): void => {
+        // The delay since the later answer has let a driver deliver both.
+        if (isOvertaken) {
+          reject(transactionEnded());
+          return;
+        }
+        query<{ found: boolean }>(connection, HAS_TOKEN, [token]).then(
+          ([row]) => (isOvertaken ||= !row?.found),
+          () => undefined,
+        );
+        timer = setTimeout(check, waited, 2 * waited);
+      };
+      timer = setTimeout(check, FIRST_CHECK_MS, FIRST_CHECK_MS);
+    });
+    return Promise.race([guarded(connection, token, '> 0', transactionEnded)<Row>(sql, values), lost]).finally(() => {
+      clearTimeout(timer);
+    });
+  };
+}
+
 /** A transaction that has begun since the call could roll the statement back. */
 function outsideTransactions(connection: Connection, token: string): Query {
   return async <Row>(sql: string, values: Values) => {
-    const [, rows] = await Promise.all([query(connection, ADD_TOKEN, [token]), guarded(connection, token, '= 0', HAS_BEGUN)<Row>(sql, values)]);
+    const [, rows] = await Promise.all([query(connection, ADD_TOKEN, [token]), guarded(connection, token, '= 0', () => new Error(HAS_BEGUN))<Row>(sql, values)]);
     return rows;
   };
 }
 
 /** The database raises no error for a failed check, because that would abort another caller's transaction. */
-function guarded(connection: Connection, token: string, position: '> 0' | '= 0', problem: string): Query {
+function guarded(connection: Connection, token: string, position: '> 0' | '= 0', errorOf: () => Error): Query {
   return async <Row>(sql: string, values: Values) => {
     const parameter = `$${values.length + 1}::text`;
     const statement = `SELECT CASE WHEN strpos(${TOKENS}, ${parameter}) ${position}
   THEN (SELECT coalesce(json_agg(g.*), '[]') FROM (${sql}) AS g) END AS sent,
   set_config('vtq.calls', replace(${TOKENS}, ${parameter}, ''), true) IS NULL`;
     const [row] = await query<{ sent: Row[] | null }>(connection, statement, [...values, token]);
-    if (!row?.sent) throw new Error(problem);
+    if (!row?.sent) throw errorOf();
     return row.sent;
   };
 }

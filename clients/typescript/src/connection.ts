@@ -1,5 +1,7 @@
 // Runs a statement on the caller's driver or ORM. The package imports none of them.
 
+import { type Kysely, onKysely } from './kysely.js';
+
 /* eslint-disable @typescript-eslint/no-explicit-any -- These signatures must accept every release of each library. */
 interface NodePostgres {
   query(sql: string, values: any[]): Promise<{ rows: any[] }>;
@@ -9,9 +11,6 @@ interface PostgresJs {
 }
 interface Drizzle {
   execute(query: any): PromiseLike<any>;
-}
-interface Kysely {
-  executeQuery(query: any): Promise<{ rows: any[] }>;
 }
 interface Prisma {
   $queryRawUnsafe(sql: string, ...values: any[]): PromiseLike<any>;
@@ -129,14 +128,6 @@ function onKnex(db: Knex): Executor {
   return (sql, values) => {
     const bindings = Array.from(sql.matchAll(/\$(\d+)/g), (match) => values[Number(match[1]) - 1]);
     return db.raw(sql.replace(/\$\d+/g, '?'), bindings);
-  };
-}
-
-function onKysely(db: Kysely & { withoutPlugins?(): Kysely }): Executor {
-  return (sql, parameters) => {
-    // This is the value of `CompiledQuery.raw`.
-    const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
-    return (db.withoutPlugins?.() ?? db).executeQuery({ sql, parameters, query, queryId: { queryId: 'vtq' } });
   };
 }
 

@@ -137,3 +137,8 @@ export class EngineError extends Error {
 
 const CLASSES = { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter, StepTimeout, Suspended, WaitError };
 for (const [name, shared] of Object.entries(CLASSES)) shareClass(name, shared);
+
+/** The error of a call that has had to wait, and whose transaction is gone. */
+export function transactionEnded(): Error {
+  return new Error('the transaction ended before this call could send its statement, so nothing was written: await the call before COMMIT or ROLLBACK');
+}

@@ -8,7 +8,9 @@ import { drizzle as drizzleOnPg } from 'drizzle-orm/node-postgres';
 import { drizzle as drizzleOnPostgresJs } from 'drizzle-orm/postgres-js';
 import knex from 'knex';
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
+import * as kysely027 from 'kysely-0.27';
 import postgres from 'postgres';
+import postgres3 from 'postgres-3';
 import { Sequelize } from 'sequelize';
 import { DataSource } from 'typeorm';
 
@@ -66,6 +68,14 @@ export const libraries = {
   kysely: ({ pool }) => {
     const db = new Kysely({ dialect: new PostgresDialect({ pool }), plugins: [new CamelCasePlugin({ upperCase: true }), new ParseJSONResultsPlugin()] });
     return { db, transaction: (work) => db.transaction().execute(work) };
+  },
+  'kysely-027': ({ pool }) => {
+    const db = new kysely027.Kysely({ dialect: new kysely027.PostgresDialect({ pool }) });
+    return { db, transaction: (work) => db.transaction().execute(work) };
+  },
+  'postgres-3': ({ databaseUrl }) => {
+    const db = postgres3(databaseUrl);
+    return { db, transaction: (work) => db.begin(work), close: () => db.end() };
   },
   prisma: ({ databaseUrl }) => {
     const db = new PrismaClient({ adapter: new PrismaPg({ connectionString: databaseUrl }) });

@@ -6,6 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { trace } from '@opentelemetry/api';
 import { NodeTracerProvider } from '@opentelemetry/sdk-trace-node';
+import { Kysely, PostgresDialect, sql } from 'kysely-0.27';
+import pg from 'pg';
 import { App, cancelBatch, createBatch, enqueueBatch, fanOut, pause, publish, resume, scheduleAdd, scheduleRemove, sealBatch } from 'vtq-postgres';
 import { drain, enqueued } from 'vtq-postgres/testing';
 import { z } from 'zod';
@@ -124,6 +126,32 @@ test('no library keeps a step or an acknowledgement that a rollback follows at o
   assert.deepEqual(seen, Object.fromEntries(Object.keys(libraries).map((library) => [library, [[], 'in_flight']])));
 });
 
+test("a call that an old Kysely has queued does not join the connection's next transaction", async (t) => {
+  const db = new Kysely({ dialect: new PostgresDialect({ pool: new pg.Pool({ connectionString: databaseUrl, max: 1 }) }) });
+  t.after(() => db.destroy());
+  const job = new App().job('queued', nothing);
+  const wait = (tx) => sql`SELECT pg_sleep(0.3)`.execute(tx);
+  let sent;
+
+  const first = abandon((work) => db.transaction().execute(work), [wait, wait, (tx) => (sent = job.enqueue(tx, 1))]);
+  await Promise.all([first, db.transaction().execute(() => sent.catch(nothing))]);
+
+  await assert.rejects(sent, /the transaction ended before this call/);
+  assert.deepEqual(await enqueued(pool, job), []);
+});
+
+test('a call with an asynchronous schema succeeds after a long wait for a lock', async (t) => {
+  const { transaction, close } = await libraries['postgres-3'](main);
+  const blocker = await pool.connect();
+  t.after(() => Promise.all([close(), blocker.release(true)]));
+  const job = new App().job('blocked', { schema: schemaAfter(() => sleep(1)) }, nothing);
+  await blocker.query('BEGIN; LOCK vtq.default');
+
+  await Promise.all([transaction((tx) => job.enqueue(tx, 1)), blocker.query('SELECT pg_sleep(1.5); COMMIT')]);
+
+  assert.deepEqual(await enqueued(pool, job), [1]);
+});
+
 const CHANGES = [
   [['BEGIN'], ['COMMIT', 'BEGIN'], /the transaction ended before this call/],
   [['BEGIN'], ['ROLLBACK', 'BEGIN'], /the transaction ended before this call/],
@@ -135,7 +163,7 @@ for (const [before, meanwhile, error] of CHANGES) {
   test(`a call fails if ${meanwhile.join(' and ')} run while its schema waits, and the open transaction stays usable`, async (t) => {
     const client = await pool.connect();
     t.after(() => client.release(true));
-    const run = (statements) => Promise.all(statements.map((sql) => client.query(sql)));
+    const run = (statements) => Promise.all(statements.map((text) => client.query(text)));
     const job = new App().job('slow', { schema: schemaAfter(() => sleep(1).then(() => run(meanwhile))) }, nothing);
     await run(before);
 
