@@ -15,8 +15,23 @@ export interface BatchSummary {
   isCancelled: boolean;
 }
 
-/** Describes one attempt of a job. */
-export interface Context extends StepMethods {
+/** The members that release 0.1.0 lacked. New members belong here too. */
+interface LaterMembers extends StepMethods {
+  /** Whether a sleep or a wait has suspended the job. It will then run again, whatever the handler returns or throws. */
+  readonly isSuspended: boolean;
+}
+
+/**
+ * Lets a test's hand-written context omit members, which a handler still uses without a check for `undefined`. The compiler
+ * adds `undefined` to an optional member of a mapped type, unless its type mentions `void`. The intersection has no values.
+ */
+type Omittable<Members, Optional = Partial<Members>> = {
+  // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- See above.
+  [Name in keyof Optional]: Members[Name & keyof Members] | ({ is: 0 } & { is: 1 } & void);
+};
+
+/** Describes one attempt of a job. A worker provides every member. */
+export interface Context extends Omittable<LaterMembers> {
   readonly queue: string;
   readonly kind: string;
   readonly msgId: string;
@@ -37,8 +52,6 @@ export interface Context extends StepMethods {
   readonly batchSummary: BatchSummary | undefined;
   /** Aborts when the attempt times out, the job is cancelled, the lease is lost or the drain timeout expires. */
   readonly signal: AbortSignal;
-  /** Whether a sleep or a wait has suspended the job. It will then run again, whatever the handler returns or throws. */
-  readonly isSuspended: boolean;
   /**
    * Acknowledges the job in your open transaction, so that both commit or neither does. Make it the last statement.
    * It throws `LeaseLost` if this attempt no longer has the lease, and you must then roll back.

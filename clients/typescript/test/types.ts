@@ -193,3 +193,33 @@ await scheduleAdd(pool, charge, '@daily');
 // @ts-expect-error: The payload has the wrong type.
 await scheduleAdd(pool, charge, { cron: '@daily', payload: { id: '1' } });
 export const handWritten = { attempt: 2 } as Context;
+const of010 = {
+  queue: 'default',
+  kind: 'job',
+  msgId: '1',
+  attempt: 1,
+  maxAttempts: 5,
+  readCt: 1,
+  shard: 0,
+  enqueuedAt: new Date(),
+  headers: {},
+  topic: undefined,
+  batchId: undefined,
+  batchSummary: undefined,
+  signal: new AbortController().signal,
+  complete: async () => {},
+  reportProgress: () => {},
+};
+export const handWrittenFor010: Context = of010;
+declare const steps: Required<Pick<Context, 'step' | 'sleep' | 'wait' | 'waitAny' | 'start' | 'call'>>;
+export const handWrittenFor020: Context = { ...of010, ...steps, isSuspended: false };
+export interface TenantContext extends Context {
+  tenant: string;
+}
+export async function annotated({ step, isSuspended }: TenantContext): Promise<[number, boolean]> {
+  return [await step('one', () => 1), isSuspended];
+}
+// @ts-expect-error: A member that may be omitted keeps its type.
+export const wrong: Context = { ...of010, isSuspended: 'no' };
+// Without an annotation of `ctx`, a key function that 0.2.0 accepted still compiles.
+app.job('destructured', { groupKey: ({ tags }) => tags.join() }, (user: { tags: string[] }, ctx) => ctx.attempt);
