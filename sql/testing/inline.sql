@@ -95,7 +95,10 @@ BEGIN
     CASE requested
         WHEN 'done' THEN
             outcome := CASE WHEN id = ANY (vtq._ack_results(
-                queue, ARRAY[id], ARRAY[lease], NULL, ARRAY[CASE WHEN job -> 'wants_result' = 'true' THEN (result -> 'result')::text END], '{NULL}'
+                queue, ARRAY[id], ARRAY[lease], NULL,
+                ARRAY[CASE WHEN job -> 'wants_result' = 'true' AND result ->> 'result_error' IS NULL
+                    THEN (result -> 'result')::text END],
+                ARRAY[result ->> 'result_error']
             )) THEN 'done' ELSE 'stale' END;
         WHEN 'retry' THEN
             outcome := (vtq.fail(queue, id, lease, error, wait)).outcome;

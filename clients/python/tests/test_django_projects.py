@@ -1,11 +1,15 @@
 """Small Django projects with the settings, roles and modules that real ones have."""
 
+import re
 import shutil
 from pathlib import Path
 
+import psycopg
 import pytest
 from conftest import finish, rows, send, wait_until
 from django import VERSION
+
+from vtq.django._checks import QUEUE_NAME
 
 PACKAGE = "django.tasks" if VERSION >= (6, 0) else "django_tasks"
 SETUP = """
@@ -40,12 +44,65 @@ def project(url, python, tmp_path, monkeypatch):
         ('VTQ["OPTIONS"]["database"] = "jobs"', 1, "(vtq.E001)"),
         ('DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3"}}', 1, "(vtq.E002)"),
         ('VTQ["OPTIONS"]["app"] = "shop.missing.app"', 1, "(vtq.E003)"),
+        ('VTQ["QUEUES"] = ["default", "Emails"]', 1, "(vtq.E004)"),
+        ('VTQ["OPTIONS"]["queues"] = {"mail_dlq": {}}', 1, "(vtq.E004)"),
         ('INSTALLED_APPS = ["shop"]', 0, "(vtq.W001)"),
         ('DATABASES["default"]["OPTIONS"]["port"] = 1', 0, "no issues"),
     ],
 )
 def test_the_system_check_reports_unusable_settings(project, settings, code, message):
     assert finish(project('call_command("check")', settings), code).count(message) == 1
+
+
+def test_unusable_settings_stop_no_other_command(project):
+    script = 'call_command("showmigrations", skip_checks=False); call_command("test")'
+    settings = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}'
+
+    assert finish(project(script, settings)).count("(vtq.E002)") == 2
+
+
+def test_the_system_check_and_the_database_accept_the_same_queue_names(db):
+    names = ["a", "0", "a-b_c", "a" * 47, "dlq", "a_dlq_b", "", "A", "_a", "-a", "a.b", "a b", "é", "a\n", "a" * 48]
+    for name in [*names, "a_dlq", "a_archive", "a_attempts"]:
+        try:
+            is_valid = bool(db.execute("SELECT vtq.create_queue(%s)", [name]))
+        except psycopg.errors.InvalidParameterValue:
+            is_valid = False
+        assert bool(re.fullmatch(QUEUE_NAME, name)) == is_valid, name
+
+
+@pytest.mark.parametrize("keep_result", [True, False])
+def test_a_task_does_not_get_the_result_of_another_task_with_its_unique_key(project, keep_result):
+    tasks = "from vtq.django import options\n" + "".join(
+        f"@task\n@options(unique_key='ann', unique_for=3600)\ndef {name}(): return '{name}'\n"
+        for name in ("welcome", "invoice")
+    )
+    script = """
+from shop.tasks import invoice, welcome
+first = welcome.enqueue()
+for _ in "before", "after":
+    second = invoice.enqueue()
+    assert (second.task.name, second.status, second.id) == ("invoice", "FAILED", "default/0"), second
+    assert "the kind shop.tasks.welcome" in second.errors[0].traceback
+    assert welcome.enqueue().id == first.id
+    run_jobs()
+"""
+
+    finish(project(script, f'VTQ["OPTIONS"]["keep_result"] = {keep_result}', tasks=tasks))
+
+
+def test_a_task_with_an_odd_return_value_succeeds_in_a_worker(project):
+    tasks = "@task\ndef odd(index): return [object(), float('nan'), '\\0', {'a': len}][index]"
+    script = """
+from shop.tasks import odd
+results = [odd.enqueue(index) for index in range(4)]
+call_command("vtq_worker", once=True)
+for result in results:
+    result.refresh()
+    assert (result.status, result.return_value, result.errors[0].exception_class) == ("SUCCESSFUL", None, TypeError)
+"""
+
+    finish(project(script, tasks=tasks))
 
 
 def test_a_task_of_another_backend_runs_when_it_is_sent_to_vtq(project):

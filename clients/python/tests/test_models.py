@@ -66,7 +66,7 @@ def test_ordinary_models_arrive_unchanged_as_arguments_and_schedule_arguments(ap
     assert received == {f"job{number}": [describe(value)] * 2 for number, (_, value) in enumerate(PRESERVED)}
 
 
-def test_a_result_fails_its_job_only_if_it_would_arrive_wrong(app, db, caplog):
+def test_a_result_is_invalid_only_if_it_would_arrive_wrong(app, db, caplog):
     def returning(number, annotation, value):
         def handle():
             return value
@@ -78,10 +78,14 @@ def test_a_result_fails_its_job_only_if_it_would_arrive_wrong(app, db, caplog):
     expected = [value for _, value in PRESERVED] + [case[-1] for case in USABLE + REDUCED]
     jobs = [returning(number, *case[:2]) for number, case in enumerate(PRESERVED + USABLE + REDUCED + WRONG)]
 
-    assert testing.drain(app) == vtq.Summary(done=len(expected), dead=len(WRONG))
+    assert testing.drain(app) == vtq.Summary(done=len(jobs))
 
     assert [job.result(db, msg_id, timeout=120) for job, msg_id in jobs[: len(expected)]] == expected
     assert caplog.text.count("a part of the result") == len(REDUCED)
+    for job, msg_id in jobs[len(expected) :]:
+        with pytest.raises(vtq.ResultError) as raised:
+            job.result(db, msg_id, timeout=0)
+        assert raised.value.state == "invalid_result"
 
 
 @pytest.mark.parametrize(("annotation", "value", "expected"), USABLE)

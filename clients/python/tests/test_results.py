@@ -41,20 +41,33 @@ def test_a_result_has_the_handlers_return_type(app, db):
     assert quote.result(db, ids[quote], timeout=0) == testing.run(quote) == QUOTE
 
 
-def test_a_return_value_is_encoded_only_on_request(app, db):
+def test_a_return_value_is_encoded_only_on_request(app, db, caplog):
     job = app.job(lambda: threading.Lock())
     ignored, wanted = vtq.enqueue_batch(db, [job.prepare(), job.using(keep_result=True).prepare()])
 
-    assert testing.drain(app) == vtq.Summary(done=1, dead=1)
+    assert testing.drain(app) == vtq.Summary(done=2)
 
     with pytest.raises(vtq.ResultError, match="keep_result") as raised:
         job.result(db, ignored, timeout=LIMIT)
     assert raised.value.state == "unknown"
-    with pytest.raises(vtq.ResultError, match="invalid result for job") as raised:
+    with pytest.raises(vtq.ResultError) as raised:
         job.result(db, wanted, timeout=LIMIT)
-    assert raised.value.state == "dead"
+    assert raised.value.state == "invalid_result"
+    assert caplog.text.count("is done, but its result is not stored: invalid result for job") == 1
     with pytest.raises(vtq.PayloadError, match="invalid result for job"):
         testing.run(job.using(keep_result=True))
+
+
+@pytest.mark.parametrize("value", [threading.Lock(), float("nan"), "\0", "\ud800"], ids=["lock", "nan", "nul", "half"])
+def test_run_jobs_completes_a_job_whose_result_cannot_be_stored(app, db, value):
+    job = app.job(keep_result=True)(lambda: value)
+    msg_id = job.enqueue(db)
+
+    assert testing.run_jobs(db, app) == vtq.Summary(done=1)
+
+    with pytest.raises(vtq.ResultError, match="the message is done, but invalid result for job") as raised:
+        job.result(db, msg_id, timeout=0)
+    assert raised.value.state == "invalid_result"
 
 
 def test_an_unsupported_return_type_is_rejected_before_the_send(app, db):

@@ -3,7 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { Announcer } from './announcer.js';
 import { Attempt } from './attempt.js';
 import type { Link } from './channel.js';
-import { AttemptError, PayloadError, PermanentError } from './errors.js';
+import { AttemptError, PayloadError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
 import type { Definition } from './job.js';
 import { outcomeOf, reportOf } from './outcome.js';
@@ -138,7 +138,7 @@ export class Dispatcher {
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));
       const call = (): unknown => job.run(payload, ctx, saveContext);
       const returned = inJobScope(sentry, () => inSendersTrace(tracing, ctx, call));
-      result = resultProperty(ctx, returned === undefined ? undefined : await Promise.resolve(returned));
+      result = resultProperties(ctx, returned === undefined ? undefined : await Promise.resolve(returned), this.reporter);
     } catch (error) {
       const finishing = ctx.finishSteps(error);
       if (finishing) await finishing;
@@ -189,12 +189,15 @@ function failureOf({ error: recorded }: OutcomeFrame, run: Run | undefined): { e
   return { error: Object.defineProperty(error, 'stack', { value: `${error.name}: ${error.message}` }) };
 }
 
-function resultProperty(ctx: Attempt, value: unknown): string {
+/** The handler has finished its work, so a value that cannot be stored does not fail the job. */
+function resultProperties(ctx: Attempt, value: unknown, reporter: Reporter): string {
   try {
     const json = ctx.resultJson(value);
     return json === undefined ? '' : `,"result":${json}`;
   } catch (cause) {
-    // A retry would repeat the handler's work, and then fail in the same way.
-    throw new PermanentError(reportOf(cause).message, { cause });
+    const reason = reportOf(cause).message;
+    reporter.invalidResult(ctx, reason);
+    // An engine that does not know `result_error` also records an invalid result, because PostgreSQL cannot store this one.
+    return `,"result":"\\u0000","result_error":${JSON.stringify(reason)}`;
   }
 }

@@ -113,6 +113,11 @@ export class Reporter {
     warnOnce(this.#hooks.logger, { event: 'unknown_arguments', queue, kind, keys }, text);
   }
 
+  invalidResult({ queue, kind }: Context, reason: string): void {
+    const text = `job ${kind} (${queue}) is done, but its result is not stored: ${reason} (repeats are not logged)`;
+    warnOnce(this.#hooks.logger, { event: 'result_invalid', queue, kind, reason }, text);
+  }
+
   async ready(): Promise<void> {
     await this.#call('onReady', () => this.#hooks.onReady?.());
   }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 
 import pg from 'pg';
 import { App, PermanentError, ResultError } from 'vtq-postgres';
-import { drain, run } from 'vtq-postgres/testing';
+import { drain, run, runJobs } from 'vtq-postgres/testing';
 
 import { database, until } from './support.js';
 
@@ -33,10 +33,42 @@ test('a return value is encoded only on request', async () => {
   const { job, work } = await setUp('requested', () => new Map(), {});
   const [ignored, wanted] = [await job.enqueue(pool), await job.enqueue(pool, {}, { keepResult: true })];
 
-  assert.deepEqual(await work(), { done: 1, retried: 0, dead: 1, released: 0 });
+  assert.deepEqual(await work(), { done: 2, retried: 0, dead: 0, released: 0 });
 
   await assert.rejects(job.result(pool, ignored.msgId, wait), { name: 'ResultError', state: 'unknown', message: /keepResult/ });
-  await assert.rejects(job.result(pool, wanted.msgId, wait), { state: 'dead', message: /the result of job "job" is an instance of Map/ });
+  await assert.rejects(job.result(pool, wanted.msgId, wait), { state: 'invalid_result' });
+});
+
+test('a return value that cannot be stored is reported, and its job is done', async () => {
+  const cycle = {};
+  cycle.self = cycle;
+  const values = [new Set(), NaN, 1n, '\0', cycle, () => {}, { toJSON: assert.fail }];
+  const warnings = [];
+  const ignore = () => {};
+  const app = new App({ databaseUrl, logger: { debug: ignore, info: ignore, error: ignore, warn: (fields) => warnings.push(fields) } });
+  const job = app.job('job', { queue: 'odd', keepResult: true }, (index) => values[index]);
+  await app.migrate();
+
+  for (const work of [() => drain(app), () => runJobs(pool, app)]) {
+    const sent = await job.enqueueBatch(pool, values.keys());
+    assert.deepEqual(await work(), { done: values.length, retried: 0, dead: 0, released: 0 });
+    for (const { msgId } of sent) await assert.rejects(job.result(pool, msgId, wait), { name: 'ResultError', state: 'invalid_result' });
+  }
+
+  assert.equal(warnings.filter(({ event }) => event === 'result_invalid').length, values.length);
+  await assert.rejects(job.result(pool, String(values.length + 1), wait), /the result of job "job" is an instance of Set/);
+});
+
+test('a parent fails if the result of its child cannot be stored', async () => {
+  const app = new App({ databaseUrl });
+  const child = app.job('child', { queue: 'family' }, () => new Map());
+  const parent = app.job('parent', { queue: 'family', keepResult: true }, (_, ctx) => ctx.call('child', [child.prepare()]).catch(({ name }) => name));
+  await app.migrate();
+  const { msgId } = await parent.enqueue(pool);
+
+  await drain(app);
+
+  assert.equal(await parent.result(pool, msgId, { timeout: 0 }), 'ChildFailed');
 });
 
 test('a finished job keeps a result that has methods, functions or undefined elements', async () => {

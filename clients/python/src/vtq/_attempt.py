@@ -9,10 +9,13 @@ from functools import partial
 from . import _forks, _hooks, _outcome
 from ._channel import Frame
 from ._context import Context
-from ._errors import PermanentError
 from ._hooks import Failure, Hooks, Wait
 from ._job import AnyJob
+from ._log import logger
 from ._middleware import Middleware, RunInThread
+
+UNSTORABLE = ',"result":"\\u0000"'
+"""Makes an engine that does not know `result_error` record an invalid result too."""
 
 
 def run(middleware: Middleware, job: AnyJob, ctx: Context) -> str:
@@ -63,6 +66,17 @@ def reporter(hooks: Hooks, job: AnyJob | None, ctx: Context, outcome: Frame, wai
     return None
 
 
+def report_invalid_result(ctx: Context, error: Exception) -> str:
+    """Logs why a return value cannot be stored, and returns that reason as text that PostgreSQL can store."""
+    reason = str(error).replace("\0", " ").encode(errors="replace").decode()
+    logger.warning(
+        "job %s (%s/%s) is done, but its result is not stored: %s",
+        *(ctx.kind, ctx.queue, ctx.msg_id, reason),
+        extra={"event": "result_invalid", "queue": ctx.queue, "kind": ctx.kind, "msg_id": ctx.msg_id},
+    )
+    return reason
+
+
 def _suspended(ctx: Context) -> str | None:
     if ctx._suspension is None:
         return None
@@ -74,8 +88,9 @@ def _done(ctx: Context, value: object) -> str:
     ctx._raise_if_suspended()
     try:
         result = ctx._result_json(value)
-    except Exception as error:
-        # A retry would repeat the handler's work, and then fail in the same way.
-        raise PermanentError(str(error)) from error
-    suffix = ("" if result is None else f',"result":{result}') + (',"wants_outcome":true' if ctx._on_done else "")
+        suffix = "" if result is None else f',"result":{result}'
+    except Exception as error:  # noqa: BLE001
+        # The handler has finished its work, so the job does not fail.
+        suffix = f'{UNSTORABLE},"result_error":{json.dumps(report_invalid_result(ctx, error))}'
+    suffix += ',"wants_outcome":true' if ctx._on_done else ""
     return f'{{"type":"result","id":{ctx._frame["id"]},"outcome":"done"{suffix}}}'

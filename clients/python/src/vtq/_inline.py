@@ -134,6 +134,7 @@ class Run:
         return await self._settle(ctx, f'{result[:-1]},"timed_out":true}}' if ctx.cancelled else result)
 
     async def _settle(self, ctx: Context, result: str) -> Frame:
+        result = result.replace(_attempt.UNSTORABLE, "")
         return cast(Frame, json.loads(await self._write(_SETTLE, f'{{"job":{_lease(ctx)},"result":{result}}}')))
 
     async def _report(self, job: AnyJob | None, ctx: Context, outcome: Frame) -> None:

@@ -36,4 +36,4 @@ for task in (late, unstorable, good):
     task.enqueue()
 call_command("vtq_worker", once=True)
 
-assert sorted(reported) == [("good", "SUCCESSFUL"), ("late", "FAILED"), ("unstorable", "FAILED")], reported
+assert sorted(reported) == [("good", "SUCCESSFUL"), ("late", "FAILED"), ("unstorable", "SUCCESSFUL")], reported

@@ -171,13 +171,14 @@ def test_a_timeout_is_an_error_of_the_result(db):
     assert (result.status, result.errors[0].exception_class) == ("FAILED", TimeoutError)
 
 
-def test_an_unsupported_return_value_is_a_type_error(db, finished):
+def test_an_unsupported_return_value_is_an_error_of_a_successful_task(db, finished):
     good, bad = tasks.odd_value.enqueue(True), tasks.odd_value.enqueue(False)
 
-    assert run_jobs() == vtq.Summary(done=1, dead=1)
+    assert run_jobs() == vtq.Summary(done=2)
     good.refresh()
     bad.refresh()
     assert good.return_value == "2020-01-02"
+    assert (bad.status, bad.return_value) == ("SUCCESSFUL", None)
     assert bad.errors[0].exception_class is finished[1].errors[0].exception_class is TypeError
 
 

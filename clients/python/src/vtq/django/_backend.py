@@ -6,7 +6,6 @@ import os
 import re
 import threading
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from typing import Any
 
 from django import db
@@ -54,7 +53,8 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
     def check(self, **kwargs: Any) -> list[CheckMessage]:
         # With both packages, each has an instance of this backend.
         is_repeat = _tasks.creator_of(self) is not _tasks.default
-        return [] if is_repeat else list(_checks.check(self.alias, self.database, self._configured_app))
+        queues = {*self.queues, *self._queue_options, *(queue for alias, queue in _queues if alias == self.alias)}
+        return [] if is_repeat else list(_checks.check(self.alias, self.database, queues, self._configured_app))
 
     def validate_task(self, task: Any) -> None:
         package = _tasks.package_of(task)
@@ -83,16 +83,18 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         _results.update(result, id=f"{task.queue_name}/{msg_id}", task=task)
         if msg_id.outcome != "skipped":
             _tasks.package_of(task).signals.task_enqueued.send(type(self), task_result=result)
-        elif self.supports_get_result:
-            # The ID belongs to the task that has the unique key.
-            with suppress(_tasks.creator_of(self).TaskResultDoesNotExist):
-                return self.get_result(result.id)
-        return result
+            return result
+        # The ID belongs to the job that has the unique key.
+        stored = _results.read(self.database, task.queue_name, msg_id) if self.supports_get_result else None
+        holder = msg_id._kind or (stored or {}).get("task", task.module_path)
+        if holder != task.module_path:
+            return _results.skipped(result, holder)
+        return result if stored is None else _results.build(task, self.alias, result.id, stored)
 
     def get_result(self, result_id: str) -> Any:
         if not self.supports_get_result:
             raise NotImplementedError(f"the task backend {self.alias!r} stores no results: set OPTIONS['keep_result']")
-        parts = re.fullmatch(r"([a-z0-9][a-z0-9_-]{0,46})/([0-9]{1,18})", str(result_id))
+        parts = re.fullmatch(rf"({_checks.QUEUE_NAME})/([0-9]{{1,18}})", str(result_id))
         does_not_exist = _tasks.creator_of(self).TaskResultDoesNotExist
         if not parts or (self.queues and parts[1] not in self.queues):
             raise does_not_exist(result_id)

@@ -13,7 +13,8 @@ from weakref import WeakKeyDictionary
 from django import db
 from django.utils import timezone
 
-from .. import Context, Failure, PayloadError, PermanentError
+from .. import Context, Failure, PayloadError
+from .._attempt import report_invalid_result
 from . import _connections, _results
 from ._results import Record, update
 from ._tasks import normalize_json, package_of
@@ -44,9 +45,11 @@ def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
         # The task has succeeded only once that is recorded, so the running result stays as it is.
         finished = copy.copy(result)
         update(finished, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
-        update(finished, _return_value=_return_value(ctx, value))
+        value, problem = _return_value(ctx, value)
+        update(finished, _return_value=value, errors=result.errors + _results.return_errors(base, problem))
         ctx._on_done = partial(_send_finished, backend, ctx, finished)
-        return _results.to_record(finished, ctx.headers.get(_results.HEADER))
+        record = _results.to_record(finished, ctx.headers.get(_results.HEADER))
+        return record if problem is None else record | {"return_error": problem}
 
     return handle
 
@@ -109,17 +112,16 @@ def _deliveries(backend: _Backend, ctx: Context) -> list[Record]:
     return [*earlier, current | {"outcome": "running"}] if ctx.attempt else earlier
 
 
-def _return_value(ctx: Context, value: object) -> object:
-    """Converts a value as Django does. Other values that vtq can store, such as dates, are accepted too."""
+def _return_value(ctx: Context, value: object) -> tuple[object, str | None]:
+    """Converts a value as Django does, or returns why it cannot be stored. vtq also stores values such as dates."""
+    with suppress(TypeError, ValueError, RecursionError):
+        value = normalize_json(value)
     try:
-        return normalize_json(value)
-    except (TypeError, ValueError) as error:
-        with suppress(PayloadError):
-            ctx._result_json(value)
-            return value
-        ctx._error_code = _class_path(error)
-        # A retry would repeat the task's work, and then fail in the same way.
-        raise PermanentError(f"the return value cannot be stored as JSON: {error}") from error
+        ctx._result_json(value)
+    except Exception as error:  # noqa: BLE001
+        # The task has finished its work, so it does not fail.
+        return None, report_invalid_result(ctx, error)
+    return value, None
 
 
 def _class_path(error: BaseException) -> str:

@@ -108,8 +108,26 @@ def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
     )
     if "failure" in record and not result.errors:
         result.errors.append(_error(base, {"error_message": record["failure"]}))
+    result.errors.extend(return_errors(base, record.get("return_error")))
     update(result, _return_value=record.get("return_value"))
     return result
+
+
+def skipped(result: Any, holder: str | None) -> Any:
+    """Marks a task that will never run, because another kind of job has its unique key. No message has the ID 0."""
+    base = package_of(result.task).base
+    text = f"the task was not enqueued, because a job of the kind {holder} ({result.id}) has its unique key"
+    text += ": begin each key with the name of its task"
+    result.errors.append(_error(base, {"error_code": "vtq.ResultError", "error_message": text}))
+    update(result, id=f"{result.task.queue_name}/0", status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
+    return result
+
+
+def return_errors(base: Any, problem: str | None) -> list[Any]:
+    """Returns the error of a successful task whose return value cannot be stored, if it has one."""
+    if problem is None:
+        return []
+    return [_error(base, {"error_code": "builtins.TypeError", "error_message": f"the return value is lost: {problem}"})]
 
 
 def to_record(result: Any, sent: Record | None) -> Record:
