@@ -8,6 +8,7 @@ import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
 import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type Owner, type Queues, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
+import { warnOnce } from './logger.js';
 import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
 import type { SurvivesJson } from './payload.js';
 import { PROTOCOL } from './protocol.js';
@@ -28,7 +29,8 @@ export interface AppOptions extends Hooks {
 
 /**
  * The payload's type in options. The compiler checks them before a handler that has an unannotated parameter, so the
- * payload is not yet known then. A separate type parameter keeps the options from fixing it.
+ * payload is not yet known then. A separate type parameter keeps the options from fixing it. Any stricter type than `any`
+ * would reject correct key functions too, so `keys.ts` looks for a misspelled property when a job is sent.
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-invalid-void-type -- `void` is the default payload.
 type SoFar<Payload> = [Payload] extends [void] ? any : Payload;
@@ -68,7 +70,7 @@ export class App {
   job(kind: string, second: JobOptions<unknown, unknown, Queues> | Handler<unknown>, third?: Handler<unknown>): Job {
     if (typeof second === 'function' && third) throw new TypeError(`job ${inspect(kind)} takes its handler last`);
     const [options, handler] = typeof second === 'function' ? [{}, second] : [second, third];
-    return this.#add(new Definition(kind, options, checkHandler(kind, handler), this.#owner()));
+    return this.#add(new Definition(kind, options, this.#checkHandler(kind, handler), this.#owner()));
   }
 
   /** Attaches the handler of a declared job. The returned job also works with the test helper `run`. */
@@ -80,7 +82,16 @@ export class App {
     const job: unknown = declared;
     if (!(job instanceof Definition)) throw new TypeError('the first argument of app.handle must be a job that declareJob has returned');
     const checked = checkOptions('app.handle', options, ['onDeadLetter']) as JobOptions;
-    return this.#add(job.withHandler(checkHandler(job.kind, handler), checked, this.#owner())) as Job<Payload, Result, Received>;
+    return this.#add(job.withHandler(this.#checkHandler(job.kind, handler), checked, this.#owner())) as Job<Payload, Result, Received>;
+  }
+
+  #checkHandler(kind: string, handler: unknown): Handler<unknown> {
+    if (typeof handler !== 'function') throw new TypeError(`job ${inspect(kind)} needs a handler function as its last argument`);
+    if (types.isGeneratorFunction(handler)) {
+      const text = `the handler of job ${inspect(kind)} is a generator, whose body runs only if middleware iterates it: use an async function`;
+      warnOnce(this.#hooks.logger, { event: 'generator_handler', kind }, text);
+    }
+    return handler as Handler<unknown>;
   }
 
   #owner(): Owner {
@@ -147,10 +158,4 @@ export class App {
     const manifest = { protocol: PROTOCOL, queues, schedules: [...schedules.values()] };
     return { ...manifest, ...(subscriptions.length > 0 && { subscriptions }) };
   }
-}
-
-function checkHandler(kind: string, handler: unknown): Handler<unknown> {
-  if (typeof handler !== 'function') throw new TypeError(`job ${inspect(kind)} needs a handler function as its last argument`);
-  if (types.isGeneratorFunction(handler)) throw new TypeError(`the handler of job ${inspect(kind)} is a generator, whose body would never run: use an async function`);
-  return handler as Handler<unknown>;
 }

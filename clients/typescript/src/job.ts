@@ -1,4 +1,4 @@
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
@@ -11,6 +11,7 @@ import { Suspended } from './errors.js';
 import { andThen, type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
+import { keysOf } from './keys.js';
 import type { Logger } from './logger.js';
 import { type Message, Prepared } from './message.js';
 import {
@@ -29,7 +30,7 @@ import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type Jo
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
-import { describeOptions, type Encoded, keysOf, send, type Sent } from './send.js';
+import { describeOptions, type Encoded, send, type Sent } from './send.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
@@ -137,7 +138,7 @@ type DefinitionOptions = JobOptions<unknown, unknown, Queues> & { schema?: Stand
 export class Definition implements Job {
   readonly kind: string;
   readonly queue: string;
-  /** The names and patterns that `inQueue` can select. The first is `queue`. */
+  /** The names and patterns that `inQueue` can select. */
   readonly queues: readonly string[];
   readonly codec: Codec;
   readonly defaults: SendOptions;
@@ -154,6 +155,7 @@ export class Definition implements Job {
     options: DefinitionOptions,
     handler: Handler<unknown> | undefined,
     owner: Owner,
+    selectable?: readonly string[],
   ) {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
@@ -172,7 +174,7 @@ export class Definition implements Job {
     if (typeof defaults.keepResult !== 'boolean') seconds('keepResult', defaults.keepResult ?? 0);
 
     this.kind = kind;
-    this.queues = queues;
+    this.queues = selectable ?? queues;
     this.queue = queues[0] as string;
     this.codec = new Codec(`the payload of job ${JSON.stringify(kind)}`, schema);
     this.defaults = defaults;
@@ -261,7 +263,7 @@ export class Definition implements Job {
           'workers run it only there. To add a queue, define the job with an array in the option queue',
       );
     }
-    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#owner);
+    return new Definition(this.kind, { ...this.#options, queue }, this.#handler, this.#owner, this.queues);
   }
 
   /** Returns the job's queue, which must not be a pattern. */
@@ -278,15 +280,15 @@ export class Definition implements Job {
       if (options.visibleAt) merged.delay = options.delay;
       if (merged.batchId !== undefined) merged.batchId = checkId('batchId', merged.batchId);
       const keys = { uniqueKey, groupKey, exclusiveKey };
+      const { logger } = this.#owner;
       const messages = Array.from(payloads, (payload) => {
         texts.push(this.codec.serialize(payload));
-        return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload) };
+        return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload, this.kind, logger) };
       });
       // The database rejects these options in a send without a unique key.
       if (typeof uniqueKey === 'function' && !messages.some((message) => 'uniqueKey' in message.keys)) {
         for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
       }
-      const { logger } = this.#owner;
       return { ...this.#scope(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
     } catch (error) {
       return { error, texts };
@@ -321,6 +323,10 @@ export class Definition implements Job {
       };
       return Promise.resolve(middleware(ctx, next, payload)).then((returned) => (returned === undefined ? result : returned));
     }
+    // Middleware may run a generator. Otherwise the job would succeed without its work.
+    if (index === 0 && types.isGeneratorFunction(this.#handler)) {
+      throw new TypeError(`the handler of job ${inspect(this.kind)} is a generator, and no middleware runs its body: use an async function`);
+    }
     try {
       return this.#handler.call(undefined, payload, ctx);
     } finally {
@@ -345,7 +351,7 @@ export class Definition implements Job {
     const { payload, name = this.kind, ...schedule } = this.#checkSchedule(given);
     const { headers, delay, priority, maxAttempts, backoff, timeout } = this.defaults;
     return andThen(this.codec.encode(payload), (text) => {
-      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload) };
+      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload, this.kind, this.#owner.logger) };
       return { ...toSql(schedule), ...messageToSql(options), ...this.#scope(), payload: text, headers, name };
     });
   }

@@ -1,8 +1,7 @@
-import { inspect } from 'node:util';
-
 import type { Query } from './binding.js';
 import { seconds } from './duration.js';
-import { kindsSql } from './kinds.js';
+import type { KeyOption, Keys } from './keys.js';
+import { kindsSql, mayCheck } from './kinds.js';
 import { type Logger, warnOnce } from './logger.js';
 import { KEY_OPTIONS, type SendOptions, toSql } from './options.js';
 import { KIND_HEADER } from './protocol.js';
@@ -23,9 +22,6 @@ export interface Encoded {
   messages: { json: string; keys: Keys }[];
   logger: Logger | undefined;
 }
-
-type KeyOption = (typeof KEY_OPTIONS)[number];
-type Keys = Partial<Record<KeyOption, string>>;
 
 const SQL_KEYS = { uniqueKey: 'unique_key', groupKey: 'group_key', exclusiveKey: 'exclusive_key' };
 
@@ -57,7 +53,8 @@ export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[
     sends.length === 1
       ? [`[${first.messages.map((message) => `{${ownProperties(message)}}`).join()}]`, `{${sharedProperties(first)}}`]
       : [`[${sends.map(describe).join()}]`, '{}'];
-  if (!sends.some(({ messages }) => messages.some(({ keys }) => 'uniqueKey' in keys))) return run<Sent>(ENQUEUE, values);
+  const keyed = sends.find(({ messages }) => messages.some(({ keys }) => 'uniqueKey' in keys));
+  if (!keyed || !mayCheck(keyed.kind, sends.length * first.messages.length)) return run<Sent>(ENQUEUE, values);
   const rows = await run<Sent & { holder: string | null }>(ENQUEUE_UNIQUE, values);
   warnAboutOtherKinds(sends, rows);
   return Array.from(rows, ({ msgId, outcome }) => ({ msgId, outcome }));
@@ -101,16 +98,4 @@ export function describeOptions({ keepResult, ...options }: Encoded['options']):
   if (options.timeout === null) described.timeout = 'none';
   if (keepResult !== undefined && keepResult !== false) described.keep_result = keepResult === true || seconds('keepResult', keepResult);
   return described;
-}
-
-/** Computes the keys of one message. */
-export function keysOf(options: Pick<SendOptions, KeyOption>, payload: unknown): Keys {
-  const keys: Keys = {};
-  for (const name of KEY_OPTIONS) {
-    const option = options[name];
-    const key: unknown = (typeof option === 'function' ? option(payload) : option) ?? undefined;
-    if (typeof key === 'string') keys[name] = key;
-    else if (key !== undefined) throw new TypeError(`${name} is ${inspect(key)}: it must be a string`);
-  }
-  return keys;
 }

@@ -88,6 +88,8 @@ test('a job with several queues runs in the one that the call selects', async ()
 
   assert.deepEqual(seen.sort(), [[1, 'normal'], [2, 'urgent']]);
   assert.deepEqual(await rows("SELECT queue FROM vtq.schedule_list() WHERE name = 'mail'"), [{ queue: 'normal' }]);
+  assert.equal(job.inQueue('urgent').inQueue('normal').queue, 'normal');
+  assert.equal(new App().job('job', { queue: 'tenant_*' }, nothing).inQueue('tenant_a').inQueue('tenant_b').queue, 'tenant_b');
   assert.throws(() => job.inQueue('bulk'), /matches 'normal' or 'urgent', not 'bulk'/);
   assert.throws(() => app.job('mail', { queue: ['bulk', 'urgent'] }, nothing), /queue 'urgent' already has a job/);
 });

@@ -49,7 +49,6 @@ test('a startup hook that is a generator surrounds the jobs, and also ends if a 
   await assert.rejects(drain(app, { onStartup: [lifespan, assert.fail] }), assert.AssertionError);
 
   assert.deepEqual(events, ['open', 'job', 'down', 'close', 'open', 'close']);
-  assert.throws(() => app.job('generator', lifespan), /the handler of job 'generator' is a generator/);
 });
 
 test('the commands await an exported promise or factory', async () => {

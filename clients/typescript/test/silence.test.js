@@ -42,6 +42,20 @@ test("a send that meets another kind's unique key warns once for each outcome", 
   assert.match(warnings[0].text, /^job invoice was not enqueued, because it has the unique key of a job of the kind welcome \(keys\/2\)/);
 });
 
+test('a busy sender looks up the holders of only some of its keys', async (t) => {
+  const { app } = newApp();
+  const job = app.job('busy', { queue: 'busy', uniqueKey: 'same' }, nothing);
+  await app.migrate();
+  t.mock.method(performance, 'now', () => 0);
+  let lookups = 0;
+  const counting = { query: (sql, values) => ((lookups += Number(sql.includes('vtq.find'))), pool.query(sql, values)) };
+
+  await job.enqueueBatch(counting, Array(4500).fill(1));
+  for (let count = 0; count < 20; count++) assert.equal((await job.enqueue(counting, 1)).outcome, 'skipped');
+
+  assert.equal(lookups, 10);
+});
+
 test('the grant send_unique suffices for that warning, which a declared job prints', async (t) => {
   const { welcome } = await twoKinds('granted');
   const { msgId } = await welcome.enqueue(pool, 'ann');
@@ -116,6 +130,37 @@ test('a key function that returns undefined means no key', async () => {
   await job.enqueueBatch(pool, [{ key: 'a', n: 1 }, {}, { key: 'a', n: 2 }]);
 
   assert.deepEqual(await enqueued(pool, job), [{}, {}, {}, { key: 'a', n: 2 }, {}]);
+});
+
+test('a key function that misspells a property fails, and one that puts a missing property into its key warns', async () => {
+  const { app, warnings } = newApp();
+  const job = app.job('job', { queue: 'misspelled' }, nothing);
+  await app.migrate();
+  const user = Object.freeze({ email: 'ann', userId: 1, line1: 'a', team: { name: 'b' } });
+  const send = (uniqueKey) => job.enqueue(pool, user, { uniqueKey });
+
+  for (const key of [(u) => u.emial, (u) => `welcome/${u.mail}`, (u) => u.user_id, (u) => u.team.nane]) {
+    await assert.rejects(send(key), /^TypeError: the uniqueKey of job 'job' reads the property '\w+', which the payload lacks: write '(email|userId|name)'/);
+  }
+  for (const key of [(u) => u.token, (u) => u.userIds, (u) => u.line2, (u) => ('mail' in u ? u.mail : undefined), () => 'undefined']) await send(key);
+  assert.deepEqual(warnings, []);
+  await send((u) => `welcome/${u.token}`);
+
+  assert.deepEqual(warnings.map(({ event, property }) => [event, property]), [['key_property_missing', 'token']]);
+  assert.equal((await enqueued(pool, job)).length, 6);
+});
+
+test('a generator as a handler causes a warning, and fails its job unless middleware can run it', async () => {
+  const { app, warnings } = newApp();
+  const job = app.job('generator', function* () {
+    yield 'ran';
+  });
+  assert.deepEqual(warnings.map(({ event }) => event), ['generator_handler']);
+  await assert.rejects(run(job), /the handler of job 'generator' is a generator, and no middleware runs its body/);
+
+  app.middleware(async (_, next) => [...(await next())]);
+
+  assert.deepEqual(await run(job), ['ran']);
 });
 
 test('a worker warns once about the keys that its schema removes, but not about those that it renames', async () => {

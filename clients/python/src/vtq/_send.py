@@ -154,7 +154,7 @@ def _is_checked(messages: Sequence[Message]) -> bool:
     """Returns whether to ask which kinds hold the unique keys. `describe_all` rejects what is not a message."""
     for message in messages:
         if isinstance(message, Message) and "unique_key" in message._options:
-            return _kinds.may_check(message.kind)
+            return _kinds.may_check(message.kind, len(messages))
     return False
 
 
