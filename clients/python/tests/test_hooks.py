@@ -54,9 +54,9 @@ def test_every_cause_of_a_dead_letter_reaches_the_hooks_and_the_logger(app, db, 
     def late():
         time.sleep(0.5)
 
-    @app.job(keep_result=True)
-    def unstorable():
-        return object()
+    @app.job
+    def refused():
+        raise vtq.PermanentError("no such account")
 
     @app.job
     def undecodable(number: int): ...
@@ -68,7 +68,7 @@ def test_every_cause_of_a_dead_letter_reaches_the_hooks_and_the_logger(app, db, 
     def deferred():
         raise vtq.Defer(3600)
 
-    vtq.enqueue_batch(db, [job.prepare() for job in (cancelled, late, unstorable, deferred)])
+    vtq.enqueue_batch(db, [job.prepare() for job in (cancelled, late, refused, deferred)])
     send(db, "undecodable")
     db.execute(
         """SELECT vtq.send('default', '{}', '{"vtq_kind": "expired"}', expires_at => now() + interval '0.1 s')"""
@@ -80,7 +80,7 @@ def test_every_cause_of_a_dead_letter_reaches_the_hooks_and_the_logger(app, db, 
     assert {kind: type(error) for kind, error in heard.items()} == {
         "cancelled": TimeoutError,
         "late": TimeoutError,
-        "unstorable": vtq.PermanentError,
+        "refused": vtq.PermanentError,
         "undecodable": vtq.PayloadError,
         "expired": vtq.AttemptError,
     }

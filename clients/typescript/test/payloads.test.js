@@ -87,9 +87,10 @@ test('results, schedule payloads and published messages are checked in the same 
   const other = new App({ databaseUrl });
   const job = other.job('job', { queue: 'opaque', keepResult: true }, () => new Headers());
   await other.migrate();
-  await job.enqueue(pool);
+  const { msgId } = await job.enqueue(pool);
+  await drain(other);
 
-  assert.equal((await drain(other, { onError() {} })).dead, 1);
+  await assert.rejects(job.result(pool, msgId, { timeout: 0 }), { state: 'invalid_result' });
   await assert.rejects(publish(pool, 'topic', new Headers()), /^PayloadError: .* instance of Headers/);
   await assert.rejects(async () => {
     other.job('tick', { schedule: { cron: '0 0 1 1 *', payload: new Headers() } }, () => {});

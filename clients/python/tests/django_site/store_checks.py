@@ -326,7 +326,7 @@ def test_a_dropped_connection_is_replaced(transactional_db):
 
 
 def test_flush_removes_messages_and_keeps_the_configuration(transactional_db, monkeypatch):
-    done, dead = tasks.sync.enqueue(1), tasks.odd_value.enqueue(False)
+    done, dead = tasks.sync.enqueue(1), tasks.slow.enqueue()
     run_jobs()
     queued = tasks.note.enqueue("queued")
     vtq.fan_out(connection, [jobs.write.prepare("member")], on_end=jobs.write.prepare("follow-up"))
