@@ -215,6 +215,17 @@ stage_upgrade() {
         env VTQ_PREVIOUS="$cache/vtq-0.2.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
+# Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
+stage_citus() {
+    local library
+    library=$(compgen -G '/usr/lib/postgresql/*/lib/citus.so' | tail -n 1) ||
+        give_up 'Citus is not installed in /usr/lib/postgresql: install it, or set VTQ_PG_BIN and run tests/citus/run'
+    packages base python node
+    build_program
+    step 'Citus under load, with crashes, a new node, a rebalance and a migration' 20m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PG_BIN="${library%/lib/citus.so}/bin" VTQ="$(target_dir)/debug/vtq" tests/citus/run --rounds 100
+}
+
 stage_compatibility() {
     packages base python node
     build_program

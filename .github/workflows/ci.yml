@@ -45,6 +45,25 @@ jobs:
           key: ${{ matrix.stage }}
       - run: bash .ci/run ${{ matrix.stage }}
 
+  citus:
+    runs-on: ubuntu-latest
+    # The drill starts its own servers. The image's health check expects one that is not running.
+    container:
+      image: citusdata/citus:13.2.0-pg15
+      options: --init --no-healthcheck
+    timeout-minutes: 45
+    steps:
+      - name: Install what the actions need
+        run: apt-get update && apt-get install --yes --no-install-recommends build-essential ca-certificates curl git
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: Swatinem/rust-cache@v2
+      - run: bash .ci/run citus
+
   oldest-rust:
     runs-on: ubuntu-latest
     steps:

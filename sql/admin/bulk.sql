@@ -7,7 +7,7 @@
 --   writes   vtq.<queue>; vtq.<queue>_attempts if it was in flight, or with on_ack = delete. Its worker detects this when
 --            it next extends the lease
 --   index    primary key
---   raises   VT001
+--   raises   VT001, VT008
 CREATE OR REPLACE FUNCTION vtq.cancel(queue text, msg_id bigint)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -19,6 +19,9 @@ DECLARE
     setting vtq._queue := vtq._setting(queue);
     batch_id bigint;
 BEGIN
+    IF vtq._forwards() THEN
+        PERFORM vtq_citus.reject_remote(queue, ARRAY[msg_id]);
+    END IF;
     -- The message is locked first, so that its lane does not change while it is removed.
     EXECUTE format('SELECT m.batch_id FROM vtq.%I AS m WHERE m.msg_id = $1 FOR UPDATE', queue) INTO batch_id USING msg_id;
     IF vtq._cancel(queue, ARRAY[msg_id]) = 0 THEN

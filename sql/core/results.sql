@@ -29,6 +29,11 @@ BEGIN
     IF msg_id IS NULL THEN
         RAISE EXCEPTION 'msg_id is null, but must be the ID that the send returned' USING ERRCODE = '22023';
     END IF;
+    IF vtq._forwards() THEN
+        IF vtq_citus.request_result(queue, msg_id, kept) THEN
+            RETURN msg_id;
+        END IF;
+    END IF;
     EXECUTE format($sql$
         WITH marked AS (
             UPDATE vtq.%1$I AS m
@@ -86,7 +91,7 @@ COMMENT ON FUNCTION vtq.ack_with_result(text, bigint, integer, jsonb, integer)
 --            unknown, no result was requested, it has expired, or an earlier queue of this name issued the ID ·
 --            error: a sentence for every state but pending and done
 --   index    primary keys
---   raises   VT001, 22023
+--   raises   VT001, VT008, 22023
 -- It is not STABLE, because a table that is compacted after the caller's snapshot would look empty.
 CREATE OR REPLACE FUNCTION vtq.results(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, state text, result jsonb, error text, ended_at timestamptz)
@@ -100,6 +105,9 @@ DECLARE
 BEGIN
     IF msg_ids IS NULL THEN
         RAISE EXCEPTION 'msg_ids is null, but must be an array' USING ERRCODE = '22023';
+    END IF;
+    IF vtq._forwards() THEN
+        PERFORM vtq_citus.reject_remote(queue, msg_ids);
     END IF;
     RETURN QUERY EXECUTE format($sql$
         SELECT i.msg_id, CASE WHEN m.is_awaited THEN 'pending' ELSE coalesce(r.state, 'unknown') END, r.result,

@@ -70,6 +70,25 @@ BEGIN
         IF has_keys AND num_nonnulls(VARIADIC group_keys || exclusive_keys) > 0 THEN
             PERFORM vtq._check_tags(unique_keys, group_keys, exclusive_keys);
         END IF;
+        IF vtq._forwards() AND num_nonnulls(VARIADIC unique_keys || group_keys || exclusive_keys) > 0 THEN
+            -- With on_conflict error, a shard would report a position within its own messages.
+            FOR place, msg_id, outcome IN SELECT * FROM vtq_citus.send(
+                queue, messages, headers, unique_keys, group_keys, exclusive_keys, jsonb_build_object(
+                    'delay', delay, 'visible_at', visible_at, 'priority', priority, 'max_attempts', max_attempts,
+                    'policy', policy, 'expires_at', expires_at, 'retry_until', retry_until, 'max_wait', max_wait,
+                    'unique_until', unique_until, 'unique_for', unique_for, 'on_conflict', nullif(on_conflict, 'error')
+                ), batch_ids IS NOT NULL
+            ) LOOP
+                IF conflict_action = 'error' AND outcome = 'skipped' THEN
+                    PERFORM vtq._key_taken(queue, k.key, msg_id, place, cardinality(messages) > 1)
+                    FROM unnest(unique_keys) WITH ORDINALITY AS k (key, n) WHERE k.n = place;
+                END IF;
+                RETURN NEXT;
+            END LOOP;
+            IF FOUND THEN
+                RETURN;
+            END IF;
+        END IF;
         PERFORM vtq._check_shard_of_keys(unique_keys || group_keys || exclusive_keys);
     END IF;
     IF has_keys AND num_nonnulls(VARIADIC group_keys) > 1 THEN
@@ -158,6 +177,27 @@ COMMENT ON FUNCTION vtq.send_batch_report(
     text, interval, text[], text[]
 )
     IS 'Like vtq.send_batch, but also returns each message''s outcome: sent, superseded, skipped or replaced.';
+
+-- vtq._forwards: whether this database is a Citus coordinator with the front end, examples/citus/front.sql.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._forwards()
+RETURNS boolean LANGUAGE sql STABLE
+AS $$ SELECT to_regnamespace('vtq_citus') IS NOT NULL AND vtq._has_front_end() $$;
+
+-- vtq._has_front_end: the rest of vtq._forwards. Only the coordinator has the table vtq_citus.node.
+-- A schema of another role is ignored, because its functions would run with the privileges of vtq's callers.
+CREATE OR REPLACE FUNCTION vtq._has_front_end()
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM FROM pg_catalog.pg_namespace AS f, pg_catalog.pg_namespace AS v
+    WHERE f.nspname = 'vtq_citus' AND v.nspname = 'vtq' AND pg_has_role(f.nspowner, v.nspowner, 'MEMBER');
+    RETURN CASE WHEN FOUND THEN to_regclass('vtq_citus.node') IS NOT NULL ELSE false END;
+END;
+$$;
 
 -- vtq._key_taken: raises the error of a send with on_conflict error.
 --   holder_id   the message that has the key

@@ -12,7 +12,7 @@
 --            has seen the wait time out · unknown: there is no such message, or it is completed
 --   writes   vtq._step, vtq.<queue>; wakes sleeping workers
 --   index    primary keys, _step_moved
---   raises   VT001, VT004, 22023, 40001
+--   raises   VT001, VT004, VT008, 22023, 40001
 -- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
 CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
 RETURNS text
@@ -32,6 +32,9 @@ BEGIN
     queue := vtq._lock_current_name(queue);
     IF msg_id IS NULL THEN
         RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
+    END IF;
+    IF vtq._forwards() THEN
+        PERFORM vtq_citus.reject_remote(queue, ARRAY[msg_id]);
     END IF;
     address := queue || '/' || msg_id;
     run := vtq._lock_step_owner(queue, msg_id);

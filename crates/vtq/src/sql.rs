@@ -304,6 +304,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/dlq_find",
     "inspect/dlq_list",
     "inspect/doctor/batches",
+    "inspect/doctor/citus",
     "inspect/doctor/doctor",
     "inspect/doctor/maintenance",
     "inspect/doctor/queue",

@@ -54,7 +54,7 @@ BEGIN
             SELECT 0 AS position, p.position AS part_position, p.part, NULL AS queue
             FROM unnest(
                 '{server,lock_table,replication,sequences,search_path,changes,isolation,locks,vacuum,shared_storage}'::text[]
-                    || '{workers,schedules,members,batches,grants}'
+                    || '{workers,schedules,members,batches,grants,citus}'
             ) WITH ORDINALITY AS p (part, position)
             UNION ALL
             SELECT q.position, p.position, p.part, q.queue

@@ -1,6 +1,7 @@
 //! Queues over several databases. What happens when one of them is away is in `tests/chaos/shards.rs`.
 
 mod batches;
+mod citus;
 mod health;
 mod inspect;
 mod join;

@@ -20,7 +20,8 @@ fn codes(source: &str, quote: char) -> impl Iterator<Item = &str> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
     source.split(quote).filter(move |text| {
         text.split_once('.').is_some_and(|(subject, problem)| {
-            is_word(subject) && is_word(problem) && !["vtq", "pgmq", "pg_catalog"].contains(&subject)
+            let schemas = ["vtq", "vtq_citus", "pgmq", "pg_catalog"];
+            is_word(subject) && is_word(problem) && !schemas.contains(&subject)
         })
     })
 }
@@ -32,8 +33,9 @@ fn every_finding_has_a_test_that_applies_its_fix() {
     let rust = ["admin/doctor.rs", "shards/diagnose.rs"]
         .map(|file| read(&root.join("crates/vtq/src").join(file)))
         .concat();
-    let tests =
-        ["crates/vtq-cli/tests", "tests/it", "tests/chaos"].map(|path| read(&root.join(path))).concat();
+    let tests = ["crates/vtq-cli/tests", "tests/it", "tests/chaos", "tests/citus"]
+        .map(|path| read(&root.join(path)))
+        .concat();
     let all: BTreeSet<&str> = codes(&sql, '\'').chain(codes(&rust, '"')).collect();
 
     let is_tested = |code: &&str| WITHOUT_SERVER.contains(code) || tests.contains(&format!("\"{code}\""));
