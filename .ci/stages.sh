@@ -131,6 +131,12 @@ stage_python() {
         clients/python/tests/wagtail/run "$(target_dir)/debug/vtq"
 }
 
+stage_rust() {
+    packages base rust
+    step 'Rust applications outside the workspace' 45m bash tests/applications/check "$scratch/applications"
+    cargo_test "the examples in the sqlx methods' documentation" 20m cargo test --workspace --no-default-features --doc sqlx
+}
+
 stage_chaos() {
     local pooler
     packages base python node chaos

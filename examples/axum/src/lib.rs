@@ -1,0 +1,70 @@
+//! A shop whose orders are fulfilled by a job.
+
+mod fulfil;
+mod routes;
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use axum_server::Handle;
+use axum_server::tls_rustls::RustlsConfig;
+use sqlx::PgPool;
+use tokio_util::sync::CancellationToken;
+use vtq::{Vtq, Worker};
+
+use crate::fulfil::Fulfil;
+
+/// How long requests and jobs may take to finish at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Clone)]
+pub struct Shop {
+    pool: PgPool,
+    vtq: Vtq,
+}
+
+impl Shop {
+    /// Connects, and creates the tables and the queue.
+    pub async fn open(url: &str) -> anyhow::Result<Self> {
+        let (pool, vtq) = (PgPool::connect(url).await?, Vtq::connect(url).await?);
+        sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
+        vtq.migrate().await?;
+        vtq.create::<Fulfil>().await?;
+        Ok(Self { pool, vtq })
+    }
+
+    /// Runs the server and the worker. After `shutdown`, or if one of them fails, both stop gracefully.
+    pub async fn serve(
+        self,
+        listener: TcpListener,
+        tls: RustlsConfig,
+        shutdown: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        let worker = Worker::builder(&self.vtq)
+            .job::<Fulfil>(self.pool.clone())
+            .drain_timeout(DRAIN_TIMEOUT)
+            .build()?;
+        listener.set_nonblocking(true)?;
+        let (handle, stop) = (Handle::new(), CancellationToken::new());
+        let server = axum_server::from_tcp_rustls(listener, tls)?.handle(handle.clone());
+
+        // `select!` would drop the worker, which aborts its jobs. So each part only tells the others to stop.
+        let (served, worked, ()) = tokio::join!(
+            async {
+                let _stop_on_exit = stop.clone().drop_guard();
+                server.serve(routes::router(self).into_make_service()).await
+            },
+            async {
+                let _stop_on_exit = stop.clone().drop_guard();
+                worker.run(stop.cancelled()).await
+            },
+            async {
+                stop.run_until_cancelled(shutdown).await;
+                stop.cancel();
+                handle.graceful_shutdown(Some(DRAIN_TIMEOUT));
+            },
+        );
+        worked?;
+        Ok(served?)
+    }
+}

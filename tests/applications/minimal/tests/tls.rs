@@ -1,0 +1,79 @@
+//! TLS without a provider, and with the application's.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::process::Command;
+
+use vtq::{ErrorKind, Vtq};
+use vtq_dev::{Cluster, StopMode};
+
+/// Starts a server that accepts both plaintext and TLS, up to this version.
+fn server(max_version: &str) -> Cluster {
+    let mut cluster = Cluster::builder().fetch_if_missing().start().unwrap();
+    let data = cluster.data_dir();
+    let arguments = "req -x509 -newkey rsa:2048 -nodes -subj /CN=db -keyout server.key -out server.crt";
+    let made = Command::new("openssl").args(arguments.split(' ')).current_dir(&data).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    for name in ["server.key", "server.crt"] {
+        chown(data.join(name), Some(fs::metadata(&data).unwrap().uid()), None).unwrap();
+    }
+    let settings = format!("ssl = on\nssl_max_protocol_version = '{max_version}'\n");
+    fs::write(data.join("postgresql.auto.conf"), settings).unwrap();
+    cluster.restart(StopMode::Fast).unwrap();
+    cluster
+}
+
+async fn connect(cluster: &Cluster, mode: &str) -> vtq::Result<Vtq> {
+    Vtq::connect(&format!("{}?sslmode={mode}", cluster.url())).await
+}
+
+async fn assert_refused(cluster: &Cluster, feature: &str) {
+    for mode in ["prefer", "require"] {
+        let error = connect(cluster, mode).await.unwrap_err();
+
+        assert!(
+            error.kind() == ErrorKind::InvalidConfig && error.to_string().contains(feature),
+            "{mode}: {error:?}"
+        );
+    }
+    connect(cluster, "disable").await.unwrap();
+}
+
+#[cfg(not(feature = "own-tls"))]
+#[tokio::test]
+async fn missing_provider_is_named_and_never_leads_to_plaintext() {
+    assert_refused(&server("TLSv1.3"), "feature `ring` or `aws-lc-rs`").await;
+}
+
+#[cfg(feature = "own-tls")]
+#[tokio::test]
+async fn missing_tls_1_2_is_named_and_never_leads_to_plaintext() {
+    assert_refused(&server("TLSv1.2"), "feature `tls12`").await;
+}
+
+#[cfg(feature = "own-tls")]
+#[tokio::test]
+async fn provider_of_the_application_is_used_but_not_installed() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use rustls::crypto::{CryptoProvider, GetRandomFailed, SecureRandom, aws_lc_rs};
+
+    #[derive(Debug)]
+    struct Observed(AtomicBool);
+    static RANDOM: Observed = Observed(AtomicBool::new(false));
+
+    impl SecureRandom for Observed {
+        fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
+            self.0.store(true, Ordering::SeqCst);
+            aws_lc_rs::default_provider().secure_random.fill(bytes)
+        }
+    }
+    let cluster = server("TLSv1.3");
+
+    connect(&cluster, "require").await.unwrap();
+    let own = CryptoProvider { secure_random: &RANDOM, ..aws_lc_rs::default_provider() };
+    own.install_default().expect("vtq has not installed a provider");
+    connect(&cluster, "require").await.unwrap();
+
+    assert!(RANDOM.0.load(Ordering::SeqCst));
+}
