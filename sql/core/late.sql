@@ -84,6 +84,47 @@ BEGIN
 END;
 $$;
 
+-- vtq._renew: extends a worker's leases, and reports what has become of each.
+--   arguments   as in vtq.extend
+--   returns  a row for each lease · place: its position in the arrays · state: held, interrupted (extended too),
+--            settled (see vtq._endings) or gone
+--   writes, raises   as in vtq.extend
+--   index    primary keys
+CREATE OR REPLACE FUNCTION vtq._renew(
+    queue text, msg_ids bigint[], read_cts integer[], visibility_timeout interval, started boolean[], holder integer
+)
+RETURNS TABLE (place bigint, state text)
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    held bigint[] := ARRAY(SELECT vtq.extend(queue, msg_ids, read_cts, visibility_timeout, started, holder));
+    interrupted bigint[];
+    settled bigint[];
+    missing record;
+BEGIN
+    -- The result of vtq.extend is sorted, so width_bucket is a binary search.
+    SELECT array_agg(l.id) AS ids, array_agg(l.read_ct) AS read_cts, array_agg(l.has_started) AS started
+    INTO missing
+    FROM unnest(msg_ids, read_cts, started) AS l (id, read_ct, has_started)
+    WHERE held[width_bucket(l.id, held)] IS DISTINCT FROM l.id;
+    IF missing.ids IS NOT NULL THEN
+        interrupted := ARRAY(
+            SELECT vtq.extend(queue, missing.ids, missing.read_cts, visibility_timeout, missing.started, -holder)
+        );
+        settled := ARRAY(SELECT e.msg_id FROM vtq._endings(queue, missing.ids, missing.read_cts) AS e ORDER BY 1);
+    END IF;
+    RETURN QUERY
+    SELECT l.n, CASE l.id
+        WHEN held[width_bucket(l.id, held)] THEN 'held'
+        WHEN interrupted[width_bucket(l.id, interrupted)] THEN 'interrupted'
+        WHEN settled[width_bucket(l.id, settled)] THEN 'settled'
+        ELSE 'gone'
+    END
+    FROM unnest(msg_ids) WITH ORDINALITY AS l (id, n);
+END;
+$$;
+
 -- vtq._release_interrupted: releases interrupted messages whose handlers have stopped.
 --   queue, msg_ids, read_cts   the leases
 --   holder                     the number of the worker that received them

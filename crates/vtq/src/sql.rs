@@ -390,11 +390,12 @@ macro_rules! columns {
 pub(crate) const READ: &str = concat!("SELECT ", columns!(), " FROM vtq.read($1, $2, $3)");
 /// A worker reads with the per-queue function; see [`per_queue::claim`]. If that is missing, this public function reports why.
 /// If an older vtq built it with fewer columns, this function is used until `vtq migrate` has run.
+/// The read of a worker whose queue was renamed. It cannot see the keys, so each message has one that never makes it wait.
 pub(crate) const CLAIM: &str = concat!(
     "SELECT ",
     columns!(),
-    ", false AS has_lane, (SELECT max_attempts::integer FROM vtq._queue WHERE queue = $1) \
-FROM vtq.read($1, $2, $3, $4, $5, $6)"
+    ", false AS has_lane, (SELECT max_attempts::integer FROM vtq._queue WHERE queue = $1), \
+''::text AS held_key, 2147483647 AS key_limit FROM vtq.read($1, $2, $3, $4, $5, $6)"
 );
 
 /// Direct calls of the per-queue functions that the public functions delegate to. They save one plan per call and one
@@ -422,7 +423,8 @@ pub(crate) mod per_queue {
     pub(crate) fn claim(queue: &QueueName, function: &str) -> String {
         let columns = columns!();
         format!(
-            "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
+            "SELECT {columns}, has_lane, max_attempts, held_key, key_limit \
+             FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
              WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false)"
         )
     }
@@ -430,14 +432,6 @@ pub(crate) mod per_queue {
     /// Reads the table directly. Its only parameter is an array of message ids.
     pub(crate) fn unstarted_counts(queue: &QueueName) -> String {
         format!("SELECT msg_id, unstarted_ct::integer FROM vtq.\"{queue}\" WHERE msg_id = ANY ($1)")
-    }
-
-    /// Reads the table directly. Its only parameter is a message id.
-    pub(crate) fn kind_and_key(queue: &QueueName) -> String {
-        format!(
-            "SELECT m.headers ->> 'vtq_kind', m.lane IS NOT NULL OR vtq._holds_key(m) \
-             FROM vtq.\"{queue}\" AS m WHERE m.msg_id = $1"
-        )
     }
 
     /// Returns the dead letters above the id `$1` that the same statement has moved for the same reason.
@@ -457,10 +451,6 @@ pub(crate) mod per_queue {
     pub(crate) fn extend(queue: &QueueName) -> String {
         format!("SELECT * FROM vtq.\"_{queue}.extend\"($2, $3, $4, NULL, NULL)")
     }
-
-    pub(crate) fn renew(queue: &QueueName) -> String {
-        format!("SELECT * FROM vtq.\"_{queue}.extend\"($2, $3, $4, $5, vtq._as_worker($6, NULL))")
-    }
 }
 
 /// Settings for a worker's auxiliary writes, which wait neither for the disk nor for locks.
@@ -473,7 +463,8 @@ UPDATE vtq._worker SET in_flight = in_flight WHERE worker_id = $1 AND current_se
 pub(crate) const PEEK: &str = concat!("SELECT ", columns!(), " FROM vtq.peek($1, $2)");
 pub(crate) const ACK: &str = "SELECT ARRAY(SELECT vtq.ack($1, $2, $3, $4))";
 pub(crate) const EXTEND: &str = "SELECT vtq.extend($1, $2, $3, $4)";
-pub(crate) const RENEW: &str = "SELECT vtq.extend($1, $2, $3, $4, $5, $6)";
+pub(crate) const RENEW: &str =
+    "SELECT state FROM vtq._renew($1, $2, $3, $4, $5, vtq._as_worker($6, NULL)) ORDER BY place";
 pub(crate) const ENDINGS: &str = "SELECT msg_id, ending FROM vtq._endings($1, $2, $3)";
 pub(crate) const LOCKED: &str = "SELECT vtq._locked($1, $2)";
 pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";

@@ -82,7 +82,7 @@ use crate::queue::step::Stored;
 use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::RawJson;
-use crate::worker::{Cancel, CancelCause, Context};
+use crate::worker::{Cancel, CancelCause, Context, Event};
 
 /// Creates a context without a database, for tests in which the message does not matter.
 pub fn context() -> Context {
@@ -168,7 +168,7 @@ impl Delivery {
 
     /// Cancels this delivery's context, as a worker would.
     pub fn cancel(&self, cause: CancelCause) {
-        self.cancel.give(cause);
+        self.cancel.report(Event::Cancel(cause));
     }
 }
 

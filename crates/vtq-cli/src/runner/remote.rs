@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `pool.rs` | passes a message to a process, and converts the reply to an outcome |
 //! | `outcome.rs` | tells the application what was recorded |
-//! | `process.rs` | tracks the calls of one process, and decides which are stuck |
+//! | `process.rs` | tracks the calls of one process |
+//! | `blocking.rs` | decides which calls could run, and whether the event loop is frozen |
 //! | `parent.rs`, `children.rs` | read from the processes, and handle their end |
 //! | `steps.rs` | answers the requests for steps |
 //! | `outbox.rs` | passes the log to the application |
 
+mod blocking;
 pub(crate) mod children;
 mod frame;
 mod marker;
@@ -186,7 +188,7 @@ impl Remote {
                     });
                     let process = &mut processes[chosen];
                     *last_id += 1;
-                    let reply = process.expect(*last_id, call, self.0.grace);
+                    let reply = process.expect(*last_id, call);
                     write(process, *last_id, limit);
                     if std::mem::take(is_idle) {
                         self.0.outbox.changed.notify_one();
@@ -216,7 +218,7 @@ impl Remote {
             return Ok(false);
         };
         let mut has_stop = false;
-        process.heard(now);
+        process.pulse.heard();
         process.read_marker(now);
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             // The parser's error may quote the line, which may contain a payload.
@@ -232,8 +234,8 @@ impl Remote {
                 }
                 ("started", Some(id)) => process.start(id, frame.runs_on, now),
                 ("returned", Some(id)) => process.take_back(id),
-                ("blocking", id) => process.set_blocker(id),
-                ("pong", _) => process.answered(),
+                ("blocking", id) => process.pulse.name(id),
+                ("pong", _) => process.pulse.answered(),
                 ("logged", Some(id)) => self.0.outbox.confirm(id),
                 ("progress", Some(id)) => {
                     // Progress is only informative, so an invalid or late frame is ignored.

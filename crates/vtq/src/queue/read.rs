@@ -49,6 +49,8 @@ impl ReadOptions {
 /// The columns that follow the ones that [`Message::from_row`] reads.
 const HAS_LANE: usize = 12;
 const MAX_ATTEMPTS: usize = 13;
+const HELD_KEY: usize = 14;
+const KEY_LIMIT: usize = 15;
 
 /// How long a quick claim waits for a row lock.
 const QUICK_CLAIM_LOCK_TIMEOUT: &str = "50ms";
@@ -90,6 +92,15 @@ pub(crate) struct Claimed {
     pub(crate) message: Message,
     /// Whether other messages may be waiting for this one to end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
+    pub(crate) key: Option<Key>,
+}
+
+/// The group, exclusive or unique key that a leased message holds.
+#[derive(Debug, Clone)]
+pub(crate) struct Key {
+    pub(crate) name: String,
+    /// How many messages of the queue may hold it at once.
+    pub(crate) limit: usize,
 }
 
 /// Reads for a worker: after its read positions, and with its number as the holder. With `is_quick` it uses
@@ -120,7 +131,9 @@ pub(crate) async fn claim<C: Caller>(
     let claimed = |row| {
         let mut message = Message::from_row(row)?;
         message.max_attempts = call::column(row, MAX_ATTEMPTS, &what)?;
-        Ok(Claimed { message, has_lane: call::column(row, HAS_LANE, &what)? })
+        let limit = call::column::<i32>(row, KEY_LIMIT, &what)?.unsigned_abs() as usize;
+        let key = call::column::<Option<String>>(row, HELD_KEY, &what)?.map(|name| Key { name, limit });
+        Ok(Claimed { message, has_lane: call::column(row, HAS_LANE, &what)?, key })
     };
     let mut claimed: Vec<Claimed> = rows.iter().map(claimed).collect::<Result<_>>()?;
     sort_by_due_time(&mut claimed);
@@ -165,7 +178,7 @@ mod tests {
 
     fn claimed(seconds: i64, id: MessageId, priority: i16) -> Claimed {
         let ready_at = DateTime::from_timestamp(seconds, 0).unwrap();
-        Claimed { message: Message::example(id, ready_at, priority), has_lane: false }
+        Claimed { message: Message::example(id, ready_at, priority), has_lane: false, key: None }
     }
 
     fn lined_up(mut all: Vec<Claimed>) -> Vec<MessageId> {

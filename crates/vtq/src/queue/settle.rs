@@ -103,20 +103,39 @@ pub(crate) async fn extend<C: Caller>(
     call::per_queue_values(client, &what, &first, sql::EXTEND, &params).await
 }
 
-/// Extends leases without waiting for the WAL flush, and reports for each lease whether its run has started.
+/// What a renewal has found out about a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaseState {
+    Held,
+    /// An operator has interrupted the attempt. The lease is extended too.
+    Interrupted,
+    /// The handler has recorded an outcome itself, or a client has deleted the message.
+    Settled,
+    Gone,
+}
+
+/// Extends leases without waiting for the WAL flush, and reports for each whether its attempt has started. Returns their
+/// states in the same order.
 pub(crate) async fn renew<C: Caller>(
     client: &C,
     queue: &QueueName,
     leases: &[(Lease, bool)],
     visibility_timeout: Duration,
     holder: i32,
-) -> Result<Vec<MessageId>> {
+) -> Result<Vec<LeaseState>> {
     let (leases, started): (Vec<Lease>, Vec<bool>) = leases.iter().copied().unzip();
     let leases = LeaseParams::new(queue, &leases);
     let timeout = Interval(visibility_timeout);
     let params = leases.and(&[&timeout, &started, &holder]);
-    let what = format!("extend leases in queue `{queue}`");
-    call::per_queue_values(client, &what, &sql::per_queue::renew(queue), sql::RENEW, &params).await
+    let words: Vec<String> =
+        call::values(client, &format!("extend leases in queue `{queue}`"), sql::RENEW, &params).await?;
+    let state = |word: &String| match word.as_str() {
+        "held" => LeaseState::Held,
+        "interrupted" => LeaseState::Interrupted,
+        "settled" => LeaseState::Settled,
+        _ => LeaseState::Gone,
+    };
+    Ok(words.iter().map(state).collect())
 }
 
 /// Looks up the outcomes that handlers recorded themselves for leases that are gone; see `vtq._endings`.

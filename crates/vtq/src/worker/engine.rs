@@ -17,10 +17,10 @@ use crate::client::Vtq;
 use crate::error::{Error, ErrorKind, Result};
 use crate::migrate::SchemaState;
 use crate::shards::reach::identity;
+use crate::worker::attempt::{Attempt, CancelCause, Event, Location};
 use crate::worker::builder::check_renew_interval;
 use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::CancelCause;
 use crate::worker::mutex::lock;
 use crate::worker::shared::report::Report;
 use crate::worker::shared::served::QueueSetting;
@@ -33,6 +33,8 @@ use crate::worker::{fetch, listen, maintain, schedule, settle};
 
 /// The minimum time allowed for recording the last outcomes, even if the drain timeout has expired.
 const FINAL_SETTLE_LIMIT: Duration = Duration::from_secs(10);
+/// How long a process may take to end after the grace period. It first gets a second to exit by itself.
+const KILL_LIMIT: Duration = Duration::from_secs(2);
 /// How often to check a database that has not joined the shards yet. That state may last for an entire rollout.
 const JOIN_POLL: Duration = Duration::from_secs(2);
 
@@ -85,7 +87,7 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
     let drained_by = Instant::now() + shared.settings.drain_timeout;
     drain(&shared).await;
     // Their leases are left to expire, which gives the process time to exit before their keys are free.
-    let stuck_ct = shared.deliveries().stuck_ct();
+    let stuck_ct = shared.deliveries().attempts(|state| state.has_handler() && state.needs_outcome()).len();
     shared.tally().interrupted += stuck_ct as u64;
     shared.close.cancel();
     let left = drained_by.saturating_duration_since(Instant::now()).max(FINAL_SETTLE_LIMIT);
@@ -213,31 +215,21 @@ fn check_queues(shared: &Shared, settings: &HashMap<String, QueueSetting>) -> Re
 /// Releases unstarted messages, waits for running handlers, and cancels them after the drain timeout. Renewals continue.
 async fn drain(shared: &Arc<Shared>) {
     shared.release_waiting(None, "not started before shutdown");
-    let running = shared.deliveries().running().len();
+    let running = shared.deliveries().attempts(Attempt::is_awaited).len();
     shared.events.emit(WorkerEvent::Stopping { running });
     wait_for_runs(shared, shared.settings.drain_timeout).await;
 
-    let late = shared.deliveries().running();
-    if late.is_empty() {
-        return;
-    }
-    for (queue, lease, cancel) in &late {
-        cancel.give(CancelCause::Shutdown);
-        let queue = shared.queues[*queue].name.clone();
-        shared.events.emit(WorkerEvent::Cancelled { queue, id: lease.id, cause: CancelCause::Shutdown });
-    }
-    wait_for_runs(shared, shared.settings.grace + Duration::from_millis(500)).await;
+    shared.apply_to_all(Attempt::is_awaited, Event::Cancel(CancelCause::Shutdown));
+    let can_kill = shared.capsules.iter().any(|pool| pool.location == Location::Supervised);
+    let margin = Duration::from_millis(500) + KILL_LIMIT * u32::from(can_kill);
+    wait_for_runs(shared, shared.settings.grace + margin).await;
     // A handler that blocks its thread cannot be dropped, but its message is still released.
-    let blocking = shared.deliveries().running();
-    for (queue, lease, _) in blocking {
-        shared.tally().interrupted += 1;
-        shared.release(queue, lease, "interrupted by shutdown");
-    }
+    shared.apply_to_all(Attempt::is_awaited, Event::Abandon);
 }
 
 async fn wait_for_runs(shared: &Shared, limit: Duration) {
     let until = Instant::now() + limit;
-    while !shared.deliveries().running().is_empty() {
+    while !shared.deliveries().attempts(Attempt::is_awaited).is_empty() {
         let Some(left) = until.checked_duration_since(Instant::now()) else { return };
         let _ =
             timeout(left.min(Duration::from_millis(100)), shared.wake.wait(&[WakeReason::SlotFree])).await;

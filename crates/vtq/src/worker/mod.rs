@@ -6,6 +6,7 @@
 //! Handlers run on the caller's runtime. The worker reads messages, extends leases and records outcomes on a dedicated
 //! thread.
 
+mod attempt;
 mod backoff;
 mod builder;
 mod connection;
@@ -30,6 +31,10 @@ mod shared;
 mod spare;
 mod upkeep;
 
+pub use attempt::CancelCause;
+pub(crate) use attempt::Event;
+#[doc(hidden)]
+pub use attempt::Location;
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
 pub use ending::Ending;
 pub use event::WorkerEvent;
@@ -37,14 +42,11 @@ pub use handler::batch::batch_fn;
 #[doc(hidden)]
 pub use handler::cancel::Blame;
 pub(crate) use handler::cancel::Cancel;
-pub use handler::cancel::CancelCause;
 pub use handler::context::Context;
 #[doc(hidden)]
 pub use handler::kind::select_kind;
 pub use handler::middleware::Next;
 pub use handler::outcome::{IntoOutcome, Outcome};
-#[doc(hidden)]
-pub use handler::remote::Location;
 #[doc(hidden)]
 pub use handler::steps::{CHILD_FAILED, StepRefusal, TIMED_OUT};
 pub use handler::transaction::Transaction;

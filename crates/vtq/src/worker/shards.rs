@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::worker::attempt::Attempt;
 use crate::worker::builder::{WakeUp, WorkerBuilder};
 use crate::worker::engine;
 use crate::worker::event::WorkerEvent;
@@ -109,7 +110,8 @@ impl EventFilter {
             WorkerEvent::Started { .. } => !self.has_started.swap(true, Ordering::Relaxed),
             WorkerEvent::Stopping { running } => {
                 let engines = self.engines.get().into_iter().flatten().filter_map(Weak::upgrade);
-                *running = engines.map(|shared| shared.deliveries().running().len()).sum();
+                *running =
+                    engines.map(|shared| shared.deliveries().attempts(Attempt::is_awaited).len()).sum();
                 // In a worker that runs once, one engine can stop while the others continue.
                 self.stop.is_cancelled() && !self.has_stopped.swap(true, Ordering::Relaxed)
             }

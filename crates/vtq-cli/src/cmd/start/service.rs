@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use vtq::signals::Signals;
-use vtq::worker::{Location, Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
+use vtq::worker::{Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
 use vtq::{Vtq, Worker};
 
 use super::otlp::Traces;
@@ -192,12 +192,7 @@ fn builder(
 ) -> anyhow::Result<WorkerBuilder> {
     let (queues, handler) = (handlers.served.clone(), handlers.name.clone());
     let (log, name) = (log.clone(), name.clone());
-    let margin = match remote.as_ref().map(Remote::location) {
-        Some(Location::Parent) => Duration::ZERO,
-        // A handler process first gets a second to exit by itself.
-        Some(_) => 2 * REAP_MARGIN,
-        None => REAP_MARGIN,
-    };
+    let margin = if remote.is_some() { Duration::ZERO } else { REAP_MARGIN };
     let mut builder = Worker::builder(vtq);
     if let Some(remote) = remote.clone().filter(Remote::wants_outcomes) {
         builder = builder.on_swept(move |queue, letter| {

@@ -23,8 +23,9 @@ use tokio_util::task::TaskTracker;
 use vtq::worker::Location;
 
 use super::Remote;
+use super::blocking::Verdict;
 use super::memory::Meter;
-use super::process::{End, Process, Verdict};
+use super::process::{End, Process};
 use super::socket::{self, Descriptor, Reader, Writer};
 use crate::args::start::StartArgs;
 use crate::manifest::Manifest;
@@ -377,31 +378,24 @@ fn check(remote: &Remote, process: &mut Process, now: Instant) {
     if process.end.is_some() {
         return;
     }
-    let grace = remote.0.grace;
-    let mut end = End::Replaced;
-    match process.check(now, grace) {
+    let verdict = process.check(now);
+    match verdict {
         Verdict::Healthy => {}
-        Verdict::HasStuck => remote.retire(process, "stuck", "a handler ignores its timeout"),
-        Verdict::Frozen(cause) => {
-            remote.retire(
-                process,
-                "blocked",
-                "its event loop is blocked, and a handler has exceeded its timeout",
-            );
-            end = cause;
-        }
+        _ if process.is_cut_off() => process.retired.cancel(),
+        Verdict::HasStuck => remote.retire(process, "stuck", "a handler ignores its cancellation"),
+        _ => remote.retire(
+            process,
+            "blocked",
+            "its event loop is blocked, and a handler has exceeded its timeout",
+        ),
     }
     if process.signalled_at.take_if(|at| now >= *at + SIGNAL_DELAY).is_some()
         && !remote.0.shutdown.has_begun()
     {
         remote.retire(process, "signal", "it has received a signal");
     }
-    if process.is_interrupted() {
-        process.interrupted_at.get_or_insert(now);
-    }
-    let is_grace_over = process.interrupted_at.is_some_and(|at| now.saturating_duration_since(at) >= grace);
-    if is_grace_over && process.is_interrupted() || !process.accepts_calls() && !process.has_work(now) {
-        dismiss(process, end);
+    if !process.accepts_calls() && !process.has_work(now) {
+        dismiss(process, verdict.end().unwrap_or(End::Replaced));
     }
 }
 

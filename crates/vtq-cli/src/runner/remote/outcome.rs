@@ -15,7 +15,7 @@ use vtq::{Context, Lease, Message, MessageId, QueueName};
 
 use super::Remote;
 use super::frame::{Error, Job, Outbound, Recorded};
-use super::process::{Call, Link, Reply};
+use super::process::{Call, Link, Reply, Work};
 use crate::runner::log::Line;
 
 /// How long the hooks for one outcome may run.
@@ -162,7 +162,11 @@ impl Remote {
         let preferred = origin.as_ref().map(|origin| origin.process);
         for _ in 0..3 {
             let sending = self.send(
-                Call { job: None, timeout: Some(HOOK_TIMEOUT), is_isolated: false, limit: None },
+                Call {
+                    work: Work::Hooks { limit: HOOK_TIMEOUT + self.0.grace, started_at: None },
+                    is_isolated: false,
+                    limit: None,
+                },
                 preferred,
                 |process, id, _| {
                     let job_id = origin

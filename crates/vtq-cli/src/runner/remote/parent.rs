@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use vtq::worker::{Location, Stopped};
 
 use super::frame::Outbound;
-use super::process::{Process, Verdict};
+use super::process::Process;
 use super::socket::{self, Descriptor, Reader, Writer};
 use super::{Remote, stopped_frame};
 use crate::manifest::Manifest;
@@ -135,8 +135,8 @@ impl Remote {
 }
 
 fn check(remote: &Remote, process: &mut Process, now: Instant) {
-    let Verdict::Frozen(end) = process.check(now, remote.0.grace) else { return };
-    let blocked_for = process.blocked_for(now);
+    let Some(end) = process.check(now).end() else { return };
+    let blocked_for = process.pulse.blocked_for(now);
     if blocked_for >= BLOCKED_LIMIT {
         let (remote, id) = (remote.clone(), process.id);
         // The caller has locked the state.

@@ -11,7 +11,7 @@ use vtq::{Context, Failure, Message};
 
 use super::frame::{Limit, Outbound};
 use super::outcome::{Attempt, Origin};
-use super::process::{Call, End, Link, Reply};
+use super::process::{Call, End, Link, Reply, Work};
 use super::{Remote, Sent, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
@@ -105,16 +105,11 @@ impl Pool {
     }
 
     async fn run_as(&self, kind: String, message: Message, context: &Context) -> RunResult {
-        let timeout = message.timeout;
         let attempt = Arc::new(Attempt::new(message, kind, context));
         let mut has_seen_crash = false;
         loop {
-            let call = Call {
-                job: Some(context.clone()),
-                timeout,
-                is_isolated: attempt.is_suspect,
-                limit: self.limit,
-            };
+            let call =
+                Call { work: Work::Job(context.clone()), is_isolated: attempt.is_suspect, limit: self.limit };
             let Some(mut run) = self.send(call, &attempt, context).await else {
                 return context
                     .cancelled()
@@ -134,10 +129,7 @@ impl Pool {
                     }
                 },
                 Reply::Returned => released("no slot became free in time"),
-                Reply::Stuck => cancelled(match context.cancelled() {
-                    Some(CancelCause::Interrupted) => CancelCause::Interrupted,
-                    _ => CancelCause::TimedOut,
-                }),
+                Reply::Stuck => cancelled(context.cancelled().unwrap_or(CancelCause::TimedOut)),
                 Reply::Lost(end, blame) => lost(end, blame, context),
             };
             if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {
@@ -273,7 +265,7 @@ fn lost(end: End, blame: Option<Blame>, context: &Context) -> RunResult {
     if let Some(cause) = context.cancelled().filter(|cause| *cause != CancelCause::TimedOut) {
         return cancelled(cause);
     }
-    blame.into_iter().for_each(|blame| context.set_blame(blame));
+    context.set_blame(blame);
     match (end, blame) {
         (End::Crashed { description, code }, Some(Blame::Culprit)) => {
             let failure =

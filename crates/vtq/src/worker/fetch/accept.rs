@@ -2,68 +2,56 @@
 
 use std::time::{Duration, Instant};
 
-use crate::message::Message;
 use crate::queue::read::Claimed;
+use crate::queue::settle::LeaseState;
+use crate::worker::attempt::{Attempt, Event, Rules};
 use crate::worker::handler::cancel::Cancel;
-use crate::worker::handler::outcome::Outcome;
-use crate::worker::shared::held::{Begun, HeldDelivery, Phase};
+use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::moment::Moment;
-use crate::worker::shared::report::{Ended, Report};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 
+/// How long a prefetched message on its last attempt may wait for a slot. A crash would dead-letter it.
+const LAST_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
+
 /// Registers the messages of a read as held deliveries, and queues them for a slot.
 pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
-    let begun = begin(shared, queue, claimed, leased_at);
-    shared.capsules[shared.queues[queue].source.capsule].accept(begun);
-}
-
-/// Registers the messages of a read as held deliveries. Returns the ones that are to run.
-fn begin(shared: &Shared, queue: usize, mut claimed: Vec<Claimed>, leased_at: Moment) -> Vec<Delivery> {
-    claimed.iter_mut().for_each(|one| one.message.parse_kind());
-    let leased_for = shared.visibility_timeout(queue);
-    let read_at = Instant::now();
-    let due_for = |message: &Message| {
-        let read_at = message.last_read_at.unwrap_or(message.ready_at);
-        (read_at - message.ready_at).to_std().unwrap_or_default()
-    };
-    let delivery = |Claimed { message, has_lane }: &Claimed| HeldDelivery {
-        lease: message.lease,
-        enqueued_at: message.enqueued_at,
-        ready_at: message.ready_at,
-        attempt: message.attempt,
-        is_last_attempt: message.is_last_attempt(),
-        cancel: Cancel::default(),
-        phase: Phase::Waiting,
-        is_start_recorded: false,
-        has_lane: *has_lane,
-        batch_id: message.batch_id(),
-        kind: message.parsed_kind.clone(),
-        leased_at,
-        leased_for,
-        due_for: due_for(message),
-        read_at,
-        waited: None,
-    };
-    let hows: Vec<Begun> = {
-        let mut deliveries = shared.deliveries();
-        claimed.iter().map(|one| deliveries.begin(queue, delivery(one))).collect()
-    };
-    let mut begun = Vec::with_capacity(claimed.len());
-    for (Claimed { message, .. }, how) in claimed.into_iter().zip(hows) {
-        if matches!(how, Begun::Overtook | Begun::ReusedLease) {
-            shared.lease_lost(queue, message.lease.id);
-        }
-        match how {
-            Begun::New | Begun::Overtook => begun.push(Delivery { queue, message }),
-            Begun::Held => {}
-            Begun::ReusedLease => {
-                let outcome =
-                    Outcome::released("the queue was recreated, and an older delivery has the same lease");
-                let ended = Ended::new(queue, message.lease, message.attempt, Duration::ZERO, outcome);
-                let _ = shared.reports.send(Report::Ended(ended));
+    let pool = &shared.capsules[shared.queues[queue].source.capsule];
+    let (leased_for, read_at) = (shared.visibility_timeout(queue), Instant::now());
+    let mut accepted = Vec::with_capacity(claimed.len());
+    for Claimed { mut message, has_lane, key } in claimed {
+        message.parse_kind();
+        let (lease, is_last_attempt) = (message.lease, message.is_last_attempt());
+        let (location, grace) = (pool.location, shared.settings.grace);
+        let rules = Rules { location, timeout: message.timeout, grace, has_key: key.is_some() };
+        let state = Attempt::new(rules, is_last_attempt.then(|| read_at + LAST_ATTEMPT_WAIT));
+        let attempt = Cancel::new(queue, lease, message.attempt, message.parsed_kind.clone(), state);
+        let due_for = message.last_read_at.unwrap_or(message.ready_at) - message.ready_at;
+        let held = HeldDelivery {
+            cancel: attempt.clone(),
+            enqueued_at: message.enqueued_at,
+            ready_at: message.ready_at,
+            is_last_attempt,
+            has_lane,
+            batch_id: message.batch_id(),
+            leased_at,
+            leased_for,
+            due_for: due_for.to_std().unwrap_or_default(),
+            read_at,
+        };
+        let Ok(older) = shared.deliveries().begin(held) else { continue };
+        if let Some(older) = older {
+            shared.apply(
+                &older,
+                Event::Renewed { lease: LeaseState::Gone, with_start: false, may_have_expired: true },
+            );
+            if older.lease == lease {
+                let why = "the queue was recreated, and an older delivery has the same lease";
+                shared.apply(&attempt, Event::Release(why));
+                continue;
             }
         }
+        accepted.push(Delivery { attempt, message });
     }
-    begun
+    pool.accept(accepted);
 }

@@ -1,59 +1,43 @@
-//! The signal that asks a handler to stop early.
+//! The record of one attempt, which its handler shares with the worker.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
+use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OnceCell, oneshot};
 
+use crate::message::Lease;
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::queue::step::{Stored, Suspension};
+pub(crate) use crate::worker::attempt::CancelCause;
+use crate::worker::attempt::{Actions, Attempt, Event, Rules};
 use crate::worker::ending::Ending;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
 
-/// The reason why a handler is asked to stop early.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum CancelCause {
-    /// The message was redelivered or cancelled, so this attempt can no longer complete it.
-    LeaseLost,
-    /// The attempt exceeded its timeout. It is recorded as timed out, regardless of the handler's result.
-    TimedOut,
-    /// The worker is stopping, and the drain timeout has expired. The message is released.
-    Shutdown,
-    /// An operator has interrupted the attempt. The message is released when the handler has stopped, regardless of its result.
-    Interrupted,
-}
-
 /// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Blame {
-    /// Several handlers were running. This applies to a released message.
+    /// It may have ended the process. This applies to a released message.
     Suspect,
-    /// No other handler was running. This applies to a failed attempt.
+    /// It is known to have ended or blocked the process. This applies to a failed attempt.
     Culprit,
 }
 
-/// State that an attempt shares with its worker: a one-time cancellation signal with its cause, when the handler
-/// started, whether it has acknowledged the message itself, and what it has reported.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Cancel {
-    // Every message has one, so it is a single allocation. A `CancellationToken` also supports children, which are not
-    // needed.
-    signal: Arc<Signal>,
-}
+/// A handle to the only record of an attempt.
+#[derive(Debug, Clone)]
+pub(crate) struct Cancel(Arc<Record>);
 
-#[derive(Debug, Default)]
-struct Signal {
-    cause: OnceLock<CancelCause>,
-    given: Notify,
-    started_at: OnceLock<Instant>,
-    /// The microseconds that do not count toward the timeout.
-    excused: AtomicU64,
-    is_stuck: AtomicBool,
-    is_settled: AtomicBool,
+#[derive(Debug)]
+pub(crate) struct Record {
+    /// The index in `Shared::queues`.
+    pub(crate) queue: usize,
+    pub(crate) lease: Lease,
+    pub(crate) number: i32,
+    pub(crate) kind: Option<Arc<str>>,
+    state: Mutex<Attempt>,
+    changed: Notify,
     output: Mutex<Output>,
 }
 
@@ -79,68 +63,91 @@ pub(crate) struct StepState {
     pub(crate) suspension: Option<Suspension>,
 }
 
+impl std::ops::Deref for Cancel {
+    type Target = Record;
+
+    fn deref(&self) -> &Record {
+        &self.0
+    }
+}
+
+/// A running attempt without a worker, for tests of handlers.
+impl Default for Cancel {
+    fn default() -> Self {
+        let record = Self::new(0, Lease { id: 1, read_ct: 1 }, 1, None, Attempt::new(Rules::default(), None));
+        record.report(Event::Begin { may_have_expired: false });
+        record
+    }
+}
+
 impl Cancel {
-    /// Cancels the attempt. Only the first cause is kept.
-    pub(crate) fn give(&self, cause: CancelCause) {
-        if self.signal.cause.set(cause).is_ok() {
-            self.signal.given.notify_waiters();
+    pub(crate) fn new(
+        queue: usize,
+        lease: Lease,
+        number: i32,
+        kind: Option<Arc<str>>,
+        state: Attempt,
+    ) -> Self {
+        let (changed, output) = Default::default();
+        Self(Arc::new(Record { queue, lease, number, kind, state: Mutex::new(state), changed, output }))
+    }
+
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Returns a copy of the current state.
+    pub(crate) fn state(&self) -> Attempt {
+        *lock(&self.state)
+    }
+
+    /// Applies an event. `act` runs before anything else can see the new state.
+    pub(crate) fn step(&self, event: Event, now: Instant, act: impl FnOnce(&Attempt, Actions)) -> Actions {
+        let mut state = lock(&self.state);
+        let actions = state.step(event, now);
+        act(&state, actions);
+        drop(state);
+        if !actions.run && actions != Actions::default() {
+            self.changed.notify_waiters();
         }
+        actions
     }
 
-    /// Records when the handler started. Only the first call counts.
-    pub(crate) fn start(&self, at: Instant) {
-        let _ = self.signal.started_at.set(at);
-    }
-
-    pub(crate) fn started_at(&self) -> Option<Instant> {
-        self.signal.started_at.get().copied()
-    }
-
-    /// Postpones the timeout.
-    pub(crate) fn excuse(&self, time: Duration) {
-        self.signal.excused.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
-    }
-
-    /// Returns how much of its timeout the handler has used.
-    pub(crate) fn time_used(&self) -> Duration {
-        let excused = Duration::from_micros(self.signal.excused.load(Ordering::Relaxed));
-        self.started_at().map_or(Duration::ZERO, |at| at.elapsed().saturating_sub(excused))
-    }
-
-    /// Records that the handler has outlived its timeout and grace period.
-    pub(crate) fn set_stuck(&self) {
-        self.give(CancelCause::TimedOut);
-        self.signal.is_stuck.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn is_stuck(&self) -> bool {
-        self.signal.is_stuck.load(Ordering::Acquire)
+    /// Applies an event that needs no action of the worker.
+    pub(crate) fn report(&self, event: Event) {
+        self.step(event, Instant::now(), |_, _| {});
     }
 
     /// Records that the handler has acknowledged the message itself.
     pub(crate) fn settle(&self) {
-        self.signal.is_settled.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn is_settled(&self) -> bool {
-        self.signal.is_settled.load(Ordering::Acquire)
+        self.report(Event::Acknowledged);
     }
 
     pub(crate) fn output(&self) -> MutexGuard<'_, Output> {
-        lock(&self.signal.output)
+        lock(&self.output)
     }
 
     pub(crate) fn cause(&self) -> Option<CancelCause> {
-        self.signal.cause.get().copied()
+        self.state().cause
+    }
+
+    /// Completes at the next event that has an action. Create the future before reading the state.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// Waits until `find` returns a value.
+    pub(crate) async fn until<T>(&self, find: impl Fn(&Attempt) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed();
+            match find(&self.state()) {
+                Some(found) => return found,
+                None => changed.await,
+            }
+        }
     }
 
     pub(crate) async fn wait(&self) -> CancelCause {
-        // Create the future before checking the cause, so that a signal in between is not missed.
-        let given = self.signal.given.notified();
-        if let Some(cause) = self.cause() {
-            return cause;
-        }
-        given.await;
-        self.cause().expect("the cause is set before the signal is given")
+        self.until(|state| state.cause).await
     }
 }

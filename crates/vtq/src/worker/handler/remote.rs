@@ -1,49 +1,48 @@
 //! The interface for handlers that run in another process. Only `vtq start` uses it.
 //!
-//! Dropping the future of such a handler would not stop it. So the worker never drops it, and the handler reports when its
-//! attempt has started and when it is stuck.
+//! Dropping the future of such a handler would not stop it. So the worker never drops it. The handler reports when its
+//! attempt has started and when it could not run, and ends its process when the attempt is stuck.
 
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
+use crate::worker::attempt::Event;
 use crate::worker::ending::Ending;
 use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
 
-/// Where the handlers of a worker pool run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Location {
-    /// In this process.
-    #[default]
-    Local,
-    /// In a process that the worker cannot replace.
-    Parent,
-    /// In processes that are replaced when a handler is stuck.
-    Supervised,
-}
-
 #[doc(hidden)]
 impl Context {
     /// Begins the attempt and its timeout.
     pub fn set_started(&self, at: Instant) {
-        self.cancel.start(at);
+        self.cancel.step(Event::Started, at, |_, _| {});
     }
 
-    /// Postpones the timeout, because another handler has kept this one from running.
+    /// Returns whether the handler's start has been reported.
+    pub fn has_started(&self) -> bool {
+        self.cancel.state().started_at.is_some()
+    }
+
+    /// Postpones the timeout, because something else has kept the handler from running.
     pub fn excuse(&self, time: Duration) {
-        self.cancel.excuse(time);
+        self.cancel.report(Event::Excused(time));
     }
 
-    /// Reports that the handler has outlived its timeout and grace period.
-    pub fn set_stuck(&self) {
-        self.cancel.set_stuck();
+    /// Returns when the handler becomes stuck, unless it ends or is excused.
+    pub fn stuck_at(&self) -> Option<Instant> {
+        self.cancel.state().stuck_at()
+    }
+
+    /// Returns when the handler has outlived its cancellation and the grace period.
+    pub fn stuck_since(&self) -> Option<Instant> {
+        self.cancel.state().stuck_since()
     }
 
     /// Reports the attempt's part in the end of its process.
-    pub fn set_blame(&self, blame: Blame) {
-        self.cancel.output().blame = Some(blame);
+    pub fn set_blame(&self, blame: Option<Blame>) {
+        self.cancel.output().blame = blame;
     }
 
     /// Returns a receiver for the recorded outcome. If none is recorded, it fails once all copies of the context are dropped.

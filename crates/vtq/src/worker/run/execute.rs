@@ -13,14 +13,13 @@ use crate::failure::Failure;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::trace::RunSpan;
+use crate::worker::attempt::{CancelCause, Event, Location};
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::{Cancel, CancelCause};
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::{Outcome, panic_text};
-use crate::worker::handler::remote::Location;
 use crate::worker::log;
 use crate::worker::mutex::lock;
-use crate::worker::shared::calls::Call;
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -30,21 +29,11 @@ const TRACE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs the handler for a message, and sends the outcome to the settler.
 pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
-    let Delivery { queue, message } = delivery;
-    let (lease, attempt, timeout) = (message.lease, message.attempt, message.timeout);
-    let is_local = shared.capsules[capsule].location == Location::Local;
-    let now = Instant::now();
-    let cancel = shared.deliveries().start(queue, lease, now);
-    let Some(cancel) = cancel else {
-        // The message waited too long, or its lease is lost; either way it never ran.
-        return shared.release(queue, lease, "not started in time");
-    };
-    if is_local {
-        cancel.start(now);
+    let Delivery { attempt: cancel, message } = delivery;
+    let (queue, lease, attempt, timeout) = (cancel.queue, message.lease, message.attempt, message.timeout);
+    if !shared.begin(&cancel) {
+        return;
     }
-    let _call = timeout.map(|timeout| {
-        shared.calls.register(Call { queue, lease, attempt, timeout, cancel: cancel.clone() })
-    });
     let name = &shared.queues[queue].name;
     shared.events.emit_with(|| WorkerEvent::RunStarted { queue: name.clone(), lease, attempt });
 
@@ -74,10 +63,7 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
     let returned = match std::panic::catch_unwind(AssertUnwindSafe(start)) {
-        Ok(future) => {
-            let grace = is_local.then_some(shared.settings.grace);
-            supervise(traced.follow(future.instrument(span)), &cancel, timeout, grace).await
-        }
+        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel).await,
         Err(panic) => Returned::Panic(panic),
     };
     let steps = cancel.output().steps.as_ref().map(|steps| steps.suspension.clone());
@@ -90,24 +76,19 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
         Returned::Outcome(_) if suspension.is_some() => Returned::Outcome(Outcome::defer(Duration::ZERO)),
         other => other,
     };
+    let state = cancel.state();
+    let may_be_innocent = state.rules.location != Location::Local && state.stuck_since().is_none();
     let outcome = match returned {
         // Another job has kept it from finishing, so its timeout does not count.
-        Returned::Outcome(released @ Outcome::Released { .. }) if !is_local && !cancel.is_stuck() => released,
-        returned => outcome_of(shared, returned, cancel.cause(), timeout),
+        Returned::Outcome(released @ Outcome::Released { .. }) if may_be_innocent => released,
+        returned => outcome_of(shared, returned, state.cause, timeout),
     };
     // The return value is ignored if the handler has acknowledged the message itself.
-    let (name, class) = if cancel.is_settled() { ("done", None) } else { outcome.name_and_class() };
+    let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
     let result = wants_result.then(|| cancel.output().result.take().unwrap_or_default());
-    let blame = if is_local { None } else { cancel.output().blame };
-    let ran = cancel.started_at().map_or(Duration::ZERO, |at| at.elapsed());
-    shared.report_run(Ended {
-        result,
-        blame,
-        has_steps,
-        suspension,
-        ..Ended::new(queue, lease, attempt, ran, outcome)
-    });
+    shared
+        .report_run(&cancel, Ended { result, has_steps, suspension, ..Ended::of(&cancel, &state, outcome) });
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {
@@ -127,32 +108,25 @@ enum Returned {
     Dropped,
 }
 
-/// Without a `grace` period, the future is never dropped.
-async fn supervise(
-    future: impl Future<Output = Outcome>,
-    cancel: &Cancel,
-    timeout: Option<Duration>,
-    grace: Option<Duration>,
-) -> Returned {
+/// Polls a handler, and reports the time to its attempt.
+async fn supervise(shared: &Shared, future: impl Future<Output = Outcome>, attempt: &Cancel) -> Returned {
     let mut running = pin!(AssertUnwindSafe(future).catch_unwind());
-    let returned = |result: Result<Outcome, _>| result.map_or_else(Returned::Panic, Returned::Outcome);
+    let must_drop = async {
+        loop {
+            let changed = attempt.changed();
+            match attempt.state().check_at(Instant::now()) {
+                Some(at) => drop(tokio::time::timeout_at(at.into(), changed).await),
+                None => changed.await,
+            }
+            if shared.apply(attempt, Event::Clock).drop {
+                return;
+            }
+        }
+    };
     tokio::select! {
         biased;
-        result = &mut running => return returned(result),
-        _ = cancel.wait() => {}
-        () = time_is_up(cancel, timeout) => cancel.give(CancelCause::TimedOut),
-    }
-    match grace {
-        Some(grace) => tokio::time::timeout(grace, running).await.map_or(Returned::Dropped, returned),
-        None => returned(running.await),
-    }
-}
-
-/// Completes when the handler has run for `timeout`. It may not have started yet.
-async fn time_is_up(cancel: &Cancel, timeout: Option<Duration>) {
-    let Some(limit) = timeout else { return std::future::pending().await };
-    while let Some(rest) = limit.checked_sub(cancel.time_used()).filter(|rest| !rest.is_zero()) {
-        tokio::time::sleep(rest).await;
+        result = &mut running => result.map_or_else(Returned::Panic, Returned::Outcome),
+        () = must_drop => Returned::Dropped,
     }
 }
 
@@ -181,8 +155,7 @@ fn outcome_of(
     match returned {
         // The handler stopped because of the shutdown, so its error is not a failure of the message.
         Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
-            shared.tally().interrupted += 1;
-            Outcome::released("interrupted by shutdown")
+            shared.cut_off()
         }
         Returned::Outcome(Outcome::Failed(failure)) => {
             Outcome::Failed(failure.with_worker(&shared.worker_id))

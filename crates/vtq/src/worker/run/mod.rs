@@ -68,25 +68,22 @@ async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use chrono::Utc;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::message::Lease;
     use crate::message::Message;
     use crate::worker::handler::outcome::Outcome;
-    use crate::worker::shared::held::{HeldDelivery, Phase};
+    use crate::worker::shared::held::HeldDelivery;
     use crate::worker::shared::report::{Ended, Report};
 
     /// An engine whose only slot has started on a thousand waiting messages.
     async fn busy() -> (Arc<Shared>, mpsc::UnboundedReceiver<Report>) {
         let (shared, outcomes) = Shared::example();
         for id in 1..=1000 {
-            shared.deliveries().begin(0, HeldDelivery::example(id, Phase::Waiting));
+            let attempt = shared.hold(HeldDelivery::example(id));
             let message = Message::example(id, Utc::now(), 0);
-            shared.capsules[0].accept([Delivery { queue: 0, message }]);
+            shared.capsules[0].accept([Delivery { attempt, message }]);
         }
 
         feed(&shared, 0);
@@ -114,15 +111,15 @@ mod tests {
     async fn finished_attempt_is_passed_on_for_recording() {
         let (shared, mut outcomes) = Shared::example();
         for id in 1..=200 {
-            let lease = Lease { id, read_ct: 1 };
-            shared.deliveries().begin(0, HeldDelivery::example(id, Phase::Running));
-            let ended = Ended::new(0, lease, 1, Duration::ZERO, Outcome::Done);
+            let attempt = shared.hold(HeldDelivery::example(id));
+            assert!(shared.begin(&attempt));
+            let ended = Ended::of(&attempt, &attempt.state(), Outcome::Done);
             std::thread::scope(|scope| {
-                scope.spawn(|| shared.report_run(ended));
-                while !shared.deliveries().running().is_empty() {}
+                scope.spawn(|| shared.report_run(&attempt, ended));
+                while attempt.state().is_awaited() {}
                 assert!(outcomes.try_recv().is_ok(), "the {id}th run has ended, and its outcome is nowhere");
             });
-            shared.deliveries().remove(0, lease);
+            shared.deliveries().remove(0, attempt.lease);
         }
     }
 }

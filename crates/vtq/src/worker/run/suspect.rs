@@ -15,11 +15,12 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::message::{Lease, Message};
+use crate::message::Message;
+use crate::worker::attempt::Event;
 use crate::worker::event::WorkerEvent;
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::run::execute::execute;
 use crate::worker::shared::gate::Pass;
-use crate::worker::shared::held::Phase;
 use crate::worker::shared::report::{Report, Starting};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -39,13 +40,14 @@ pub(crate) fn needs_isolation(message: &Message) -> bool {
 
 /// Runs a suspect in isolation.
 pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
-    let (queue, lease) = (delivery.queue, delivery.message.lease);
-    let is_strict = needs_isolation(&delivery.message);
-    let Some(pass) = isolate(shared, queue, lease, is_strict).await else {
+    let (attempt, is_strict) = (&delivery.attempt, needs_isolation(&delivery.message));
+    let Some(pass) = isolate(shared, attempt, is_strict).await else {
         // The suspect's queue may be locked. It is released, so that other messages can run.
-        return shared.release(queue, lease, "its start could not be recorded");
+        shared.apply(attempt, Event::Release("its start could not be recorded"));
+        return;
     };
-    shared.events.emit(WorkerEvent::RunsAlone { queue: shared.queues[queue].name.clone(), id: lease.id });
+    let (queue, id) = (shared.queues[attempt.queue].name.clone(), attempt.lease.id);
+    shared.events.emit(WorkerEvent::RunsAlone { queue, id });
     let mut running = pin!(execute(shared, capsule, delivery));
     if is_strict {
         running.await;
@@ -60,33 +62,29 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
 /// Releases a message that needs isolation from the suspects that are running, and pauses fetching until they finish.
 /// The message must not wait here, because a crash would expire its lease.
 pub(crate) async fn stand_aside(shared: &Shared, delivery: Delivery) {
-    let (queue, lease) = (delivery.queue, delivery.message.lease);
-    let Some(closed) = shared.gate.close(|| is_waiting(shared, queue, lease)).await else { return };
+    let Some(closed) = shared.gate.close(|| delivery.attempt.state().is_prefetched()).await else { return };
     release_others(shared, None).await;
     shared.stop.run_until_cancelled(closed.until_none_shares()).await;
 }
 
 /// Prepares the process for a suspect. Returns `None` if the suspect is not to run.
-async fn isolate(shared: &Shared, queue: usize, lease: Lease, is_strict: bool) -> Option<Pass<'_>> {
-    let closed = shared.gate.close(|| is_waiting(shared, queue, lease)).await?;
-    timeout(BRIEF_ISOLATION, release_others(shared, Some((queue, lease)))).await.ok()?;
-    let cancel = shared.deliveries().get(queue, lease)?.cancel.clone();
-    let pass = tokio::select! {
-        biased;
-        pass = closed.enter(|| !is_strict && !is_last_attempt_running(shared)) => pass,
-        _ = cancel.wait() => return None,
-        () = shared.close.cancelled() => return None,
-    };
-    // A shutdown releases the suspect while it waits.
-    if !is_waiting(shared, queue, lease) {
-        return None;
-    }
-    timeout(BRIEF_ISOLATION, record_start(shared, queue, lease)).await.ok()?;
+async fn isolate<'a>(shared: &'a Shared, attempt: &Cancel, is_strict: bool) -> Option<Pass<'a>> {
+    let closed = shared.gate.close(|| attempt.state().is_prefetched()).await?;
+    shared.apply(attempt, Event::Parked);
+    timeout(BRIEF_ISOLATION, release_others(shared, Some(attempt))).await.ok()?;
+    let entering = closed.enter(|| !is_strict && !is_last_attempt_running(shared));
+    let pass = while_prefetched(attempt, entering).await?;
+    timeout(BRIEF_ISOLATION, record_start(shared, attempt)).await.ok()??;
     Some(pass)
 }
 
-fn is_waiting(shared: &Shared, queue: usize, lease: Lease) -> bool {
-    shared.deliveries().get(queue, lease).is_some_and(|delivery| matches!(delivery.phase, Phase::Waiting))
+/// Returns `None` if the message is released or loses its lease first.
+async fn while_prefetched<T>(attempt: &Cancel, future: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = attempt.until(|state| (!state.is_prefetched()).then_some(())) => None,
+        output = future => Some(output),
+    }
 }
 
 fn is_last_attempt_running(shared: &Shared) -> bool {
@@ -95,39 +93,30 @@ fn is_last_attempt_running(shared: &Shared) -> bool {
 }
 
 /// Waits for any claim in progress, and releases the waiting messages of all shards except the suspect.
-async fn release_others(shared: &Shared, suspect: Option<(usize, Lease)>) {
+async fn release_others(shared: &Shared, suspect: Option<&Cancel>) {
     release_waiting(shared, suspect).await;
     let others = shared.of_other_shards();
     let _ = timeout(OTHER_SHARDS, join_all(others.iter().map(|other| release_others_on(other)))).await;
 }
 
-/// Returns when the start of the suspect and all earlier outcomes are recorded, when its lease is lost, or when the
-/// worker closes.
-async fn record_start(shared: &Shared, queue: usize, lease: Lease) {
+/// Returns when the start of the suspect and all earlier outcomes are recorded.
+async fn record_start(shared: &Shared, attempt: &Cancel) -> Option<()> {
     let (recorded, is_recorded) = oneshot::channel();
-    let Some(cancel) = shared.deliveries().get(queue, lease).map(|delivery| delivery.cancel.clone()) else {
-        return;
-    };
-    // The settler is still running, because it stops only after the last attempt, and this one has not started.
-    let _ = shared.reports.send(Report::Starting(Starting { queue, lease, recorded }));
-    tokio::select! {
-        Ok(()) = is_recorded => {}
-        _ = cancel.wait() => {}
-        () = shared.close.cancelled() => {}
-    }
+    shared.reports.send(Report::Starting(Starting { attempt: attempt.clone(), recorded })).ok()?;
+    while_prefetched(attempt, is_recorded).await?.ok()
 }
 
 /// Releases the waiting messages of another shard, and returns when its database has recorded that.
 async fn release_others_on(other: &Shared) {
-    for (queue, lease) in release_waiting(other, None).await {
-        while other.deliveries().get(queue, lease).is_some() {
+    for attempt in release_waiting(other, None).await {
+        while other.deliveries().get(attempt.queue, attempt.lease).is_some() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 }
 
 /// Releases all waiting messages except the suspect, and returns their leases.
-async fn release_waiting(shared: &Shared, suspect: Option<(usize, Lease)>) -> Vec<(usize, Lease)> {
+async fn release_waiting(shared: &Shared, suspect: Option<&Cancel>) -> Vec<Cancel> {
     // Wait for a claim in progress, so that its messages are released too. The next claim begins when the gate reopens.
     drop(shared.claiming.lock().await);
     shared.release_waiting(suspect, "made way for a suspect")
@@ -149,15 +138,15 @@ mod tests {
     #[tokio::test]
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {
         let (shared, mut reports) = Shared::example();
-        shared.deliveries().begin(0, HeldDelivery::example(1, Phase::Waiting));
+        let suspect = shared.hold(HeldDelivery::example(1));
         let claiming = shared.claiming.lock().await;
         let way = tokio::spawn({
             let shared = shared.clone();
-            async move { isolate(&shared, 0, Lease { id: 1, read_ct: 1 }, false).await.is_some() }
+            async move { isolate(&shared, &suspect, false).await.is_some() }
         });
         tokio::task::yield_now().await;
 
-        shared.deliveries().begin(0, HeldDelivery::example(2, Phase::Waiting));
+        shared.hold(HeldDelivery::example(2));
         drop(claiming);
 
         let released = reports.recv().await.unwrap();

@@ -62,8 +62,8 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
     if delivery.has_lane || ending == Ending::Retried {
         shared.wake_for(queue, News::Unblocked);
     }
-    if let Some(waited) = delivery.waited {
-        lock(&shared.stats).count(queue, delivery.kind.as_deref(), Attempt { ending, waited, ran });
+    if let Some(waited) = delivery.waited() {
+        lock(&shared.stats).count(queue, delivery.cancel.kind.as_deref(), Attempt { ending, waited, ran });
     }
     if let Some(listener) = delivery.cancel.output().on_recorded.take() {
         // This fails if the handler no longer waits.

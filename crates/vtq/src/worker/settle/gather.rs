@@ -100,24 +100,20 @@ fn can_wait(shared: &Shared, received: &[Report], others: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Lease;
     use crate::worker::mutex::lock;
-    use crate::worker::shared::held::{HeldDelivery, Phase};
+    use crate::worker::shared::held::HeldDelivery;
 
     fn ended(id: i64, outcome: Outcome) -> Report {
-        let lease = Lease { id, read_ct: 1 };
-        Report::Ended(Ended::new(0, lease, 1, Duration::ZERO, outcome))
+        let attempt = HeldDelivery::example(id).cancel;
+        Report::Ended(Ended::of(&attempt, &attempt.state(), outcome))
     }
 
     /// An engine with `count` messages in flight. With `has_lane` the first of them is in a lane.
     fn shared(count: i64, has_lane: bool) -> std::sync::Arc<Shared> {
         let (shared, _) = Shared::example();
         for id in 1..=count {
-            let delivery = HeldDelivery {
-                has_lane: has_lane && id == 1,
-                ..HeldDelivery::example(id, Phase::Unrecorded)
-            };
-            shared.deliveries().begin(0, delivery);
+            let delivery = HeldDelivery { has_lane: has_lane && id == 1, ..HeldDelivery::example(id) };
+            shared.hold(delivery);
         }
         shared
     }
@@ -172,7 +168,8 @@ mod tests {
         assert_eq!(gathered(&shared, done(2), None).await, 1);
 
         let message = crate::Message::example(3, chrono::Utc::now(), 0);
-        shared.capsules[0].accept([crate::worker::shared::slots::Delivery { queue: 0, message }]);
+        shared.capsules[0]
+            .accept([crate::worker::shared::slots::Delivery { attempt: Default::default(), message }]);
         assert_eq!(gathered(&shared, done(3), None).await, 2);
     }
 

@@ -1,68 +1,111 @@
-//! Finishes deliveries in this process, and sends their outcomes to the settler.
+//! Applies events to attempts, and performs the actions that follow.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 
 use crate::failure::Failure;
-use crate::message::{Lease, MessageId};
+use crate::message::MessageId;
+use crate::worker::attempt::{Actions, Attempt, CancelCause, Event, Record};
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::CancelCause;
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::outcome::Outcome;
-use crate::worker::shared::held::Phase;
-use crate::worker::shared::report::{Ended, Report};
+use crate::worker::shared::report::{Ended, Report, ran};
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::state::Shared;
 
 impl Shared {
-    /// Sends a finished attempt to the settler. It is reported as late if its lease was lost.
-    pub(crate) fn report_run(&self, ended: Ended) {
-        if let Err(ended) = self.hand_to_settler(ended) {
-            // If the delivery is still held, another part of the worker has already ended and reported it.
-            if self.deliveries().get(ended.queue, ended.lease).is_none() {
-                self.emit_failure(&ended, Ending::LeaseLost, None);
+    /// Applies an event other than [`Event::Returned`].
+    pub(crate) fn apply(&self, attempt: &Cancel, event: Event) -> Actions {
+        let actions = attempt.step(event, Instant::now(), |state, actions| {
+            let outcome = match actions.record {
+                Some(Record::Released(why)) => Outcome::released(why),
+                Some(Record::TimedOut) => Outcome::Failed(self.timed_out(state.rules.timeout)),
+                Some(Record::CutOff) => self.cut_off(),
+                Some(Record::Returned | Record::Late) | None => return,
+            };
+            self.send(Ended::of(attempt, state, outcome));
+        });
+        let (queue, lease) = (attempt.queue, attempt.lease);
+        let name = || self.queues[queue].name.clone();
+        if actions.lose {
+            let mut deliveries = self.deliveries();
+            if deliveries.get(queue, lease).is_some_and(|held| held.cancel.is(attempt)) {
+                deliveries.remove(queue, lease);
             }
+            drop(deliveries);
+            self.lease_lost(queue, lease.id);
+        }
+        if let Some(cause @ (CancelCause::Interrupted | CancelCause::Shutdown)) = actions.cancel {
+            self.events.emit(WorkerEvent::Cancelled { queue: name(), id: lease.id, cause });
+        }
+        if actions.report_stuck {
+            let (kind, ran) = (attempt.kind.as_deref().map(str::to_owned), ran(&attempt.state()));
+            self.events.emit(WorkerEvent::HandlerStuck {
+                queue: name(),
+                lease,
+                attempt: attempt.number,
+                kind,
+                ran,
+            });
+        }
+        actions
+    }
+
+    /// Applies an event to every attempt whose state meets a condition, and returns those attempts.
+    pub(crate) fn apply_to_all(&self, is_wanted: impl Fn(&Attempt) -> bool, event: Event) -> Vec<Cancel> {
+        let attempts = self.deliveries().attempts(is_wanted);
+        for attempt in &attempts {
+            self.apply(attempt, event);
+        }
+        attempts
+    }
+
+    /// Returns whether the handler may run. Otherwise the lease is lost or released.
+    pub(crate) fn begin(&self, attempt: &Cancel) -> bool {
+        let may_have_expired =
+            self.deliveries().get(attempt.queue, attempt.lease).is_none_or(|held| held.may_have_expired());
+        self.apply(attempt, Event::Begin { may_have_expired }).run
+    }
+
+    /// Records the outcome of a handler, unless the attempt already has one.
+    pub(crate) fn report_run(&self, attempt: &Cancel, ended: Ended) {
+        let mut ended = Some(ended);
+        let actions = attempt.step(Event::Returned, Instant::now(), |_, actions| {
+            ended
+                .take_if(|_| actions.record == Some(Record::Returned))
+                .into_iter()
+                .for_each(|ended| self.send(ended));
+        });
+        if let (Some(Record::Late), Some(ended)) = (actions.record, ended) {
+            self.emit_failure(&ended, Ending::LeaseLost, None);
             self.report_late(&ended);
         }
     }
 
-    /// Ends a delivery from outside its handler. Does nothing if the delivery has already ended.
-    pub(crate) fn end(&self, queue: usize, lease: Lease, ran: Duration, outcome: Outcome) {
-        let held = self.deliveries().get(queue, lease).map(|one| (one.attempt, one.cancel.output().blame));
-        let (attempt, blame) = held.unwrap_or_default();
-        let _ = self.hand_to_settler(Ended { blame, ..Ended::new(queue, lease, attempt, ran, outcome) });
-    }
-
-    /// Releases a message without using an attempt.
-    pub(crate) fn release(&self, queue: usize, lease: Lease, why: &str) {
-        self.end(queue, lease, Duration::ZERO, Outcome::released(why));
-    }
-
     /// Releases all deliveries that have not started, apart from `except`, and returns them.
-    pub(crate) fn release_waiting(&self, except: Option<(usize, Lease)>, why: &str) -> Vec<(usize, Lease)> {
+    pub(crate) fn release_waiting(&self, except: Option<&Cancel>, why: &'static str) -> Vec<Cancel> {
         self.capsules.iter().for_each(Slots::clear);
-        let mut waiting = self.deliveries().waiting();
-        waiting.retain(|one| Some(*one) != except);
-        for &(queue, lease) in &waiting {
-            self.release(queue, lease, why);
+        let mut waiting = self.deliveries().attempts(Attempt::is_prefetched);
+        waiting.retain(|attempt| except.is_none_or(|except| !attempt.is(except)));
+        for attempt in &waiting {
+            self.apply(attempt, Event::Release(why));
         }
         waiting
     }
 
-    /// Ends a delivery and sends it to the settler. Returns it as an error if its lease is lost or it has already
-    /// ended.
-    ///
-    /// Both steps happen under one lock. The settler stops when no attempt is running and no outcome is pending, so the
-    /// outcome must be sent before the attempt counts as finished.
-    fn hand_to_settler(&self, ended: Ended) -> Result<(), Ended> {
-        let mut deliveries = self.deliveries();
-        if !deliveries.end(ended.queue, ended.lease) {
-            return Err(ended);
-        }
-        // This fails only if the settler has stopped, after the last attempt. A later outcome is dropped.
+    /// Counts a handler that the shutdown has cut off, and returns its outcome.
+    pub(crate) fn cut_off(&self) -> Outcome {
+        self.tally().interrupted += 1;
+        Outcome::released("interrupted by shutdown")
+    }
+
+    /// Call this while the attempt is locked. The settler stops when no attempt is running and no outcome is pending, so
+    /// the outcome must be sent before the attempt counts as finished.
+    fn send(&self, ended: Ended) {
+        // This fails only if the settler has stopped, after the last attempt.
         let _ = self.reports.send(Report::Ended(ended));
-        Ok(())
     }
 
     /// Emits `Failed` for a failed attempt, or for a deferral that dead-lettered its message.
@@ -84,7 +127,7 @@ impl Shared {
     pub(crate) fn report_late(&self, ended: &Ended) {
         if !ended.is_late && matches!(ended.outcome, Outcome::Done | Outcome::Failed(_)) {
             self.tally().late += 1;
-            let _ = self.reports.send(Report::Ended(Ended { is_late: true, ..ended.clone() }));
+            self.send(Ended { is_late: true, ..ended.clone() });
         }
     }
 
@@ -94,19 +137,6 @@ impl Shared {
             timeout.map_or_else(String::new, |limit| format!(" of {}", crate::duration::brief(limit)));
         let failure = Failure::new(format!("the attempt exceeded its timeout{limit}")).class("timed_out");
         failure.outcome("timed_out").with_worker(&self.worker_id)
-    }
-
-    /// Cancels an attempt that an operator has interrupted, unless it has ended or is already cancelled.
-    pub(crate) fn interrupt(&self, queue: usize, lease: Lease) {
-        let deliveries = self.deliveries();
-        let running = deliveries.get(queue, lease).filter(|one| matches!(one.phase, Phase::Running));
-        let cancel = running.map(|one| one.cancel.clone()).filter(|cancel| cancel.cause().is_none());
-        drop(deliveries);
-        if let Some(cancel) = cancel {
-            let (queue, cause) = (self.queues[queue].name.clone(), CancelCause::Interrupted);
-            cancel.give(cause);
-            self.events.emit(WorkerEvent::Cancelled { queue, id: lease.id, cause });
-        }
     }
 
     /// Counts and reports a lease that was lost.

@@ -61,7 +61,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::worker::shared::held::{HeldDelivery, Phase};
+    use crate::worker::shared::held::HeldDelivery;
 
     const MINUTE: Duration = Duration::from_secs(60);
 
@@ -79,7 +79,7 @@ mod tests {
         assert!(!shared.awaits_poll(read_at + MINUTE));
         assert!(shared.awaits_poll(read_at + 61 * MINUTE));
 
-        shared.deliveries().begin(0, HeldDelivery::example(1, Phase::Waiting));
+        shared.hold(HeldDelivery::example(1));
         assert!(!shared.awaits_poll(read_at + 61 * MINUTE));
     }
 }

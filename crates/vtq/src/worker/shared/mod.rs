@@ -1,7 +1,6 @@
 //! State that the parts of the engine share. These modules run no tasks, and depend on none of the parts.
 
 pub(crate) mod breaker;
-pub(super) mod calls;
 pub(super) mod connectivity;
 mod end;
 pub(crate) mod gate;

@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 use crate::message::Lease;
 use crate::queue::result::HandlerResult;
 use crate::queue::step::Suspension;
-use crate::worker::handler::cancel::Blame;
+use crate::worker::attempt::Attempt;
+use crate::worker::handler::cancel::{Blame, Cancel};
 use crate::worker::handler::outcome::Outcome;
 
 /// Something for the settler to record.
@@ -20,8 +21,7 @@ pub(crate) enum Report {
 /// A suspect that waits until its start is recorded in the database.
 #[derive(Debug)]
 pub(crate) struct Starting {
-    pub(crate) queue: usize,
-    pub(crate) lease: Lease,
+    pub(crate) attempt: Cancel,
     /// Signalled when the start is recorded.
     pub(crate) recorded: oneshot::Sender<()>,
 }
@@ -46,18 +46,25 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    pub(crate) fn new(queue: usize, lease: Lease, attempt: i32, ran: Duration, outcome: Outcome) -> Self {
+    pub(crate) fn of(attempt: &Cancel, state: &Attempt, outcome: Outcome) -> Self {
+        let (queue, lease, ran, blame) = (attempt.queue, attempt.lease, ran(state), attempt.output().blame);
+        let (result, is_late, has_steps, suspension) = Default::default();
         Self {
             queue,
             lease,
-            attempt,
+            attempt: attempt.number,
             ran,
             outcome,
-            result: None,
-            is_late: false,
-            blame: None,
-            has_steps: false,
-            suspension: None,
+            result,
+            is_late,
+            blame,
+            has_steps,
+            suspension,
         }
     }
+}
+
+/// Returns how long a handler has run.
+pub(crate) fn ran(state: &Attempt) -> Duration {
+    state.started_at.map_or(Duration::ZERO, |at| at.elapsed())
 }

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::SemaphorePermit;
 
 use crate::message::Message;
+use crate::worker::attempt::Location;
 use crate::worker::handler::AnyHandler;
-use crate::worker::handler::remote::Location;
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::permits::Permits;
@@ -61,7 +62,7 @@ struct SlotState {
 /// A message on its way to a handler.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    pub(crate) queue: usize,
+    pub(crate) attempt: Cancel,
     pub(crate) message: Message,
 }
 
@@ -249,7 +250,7 @@ mod tests {
         let mut messages: Vec<_> = (0..20).map(|id| Message::example(id, chrono::Utc::now(), 0)).collect();
         messages.iter_mut().for_each(|message| message.max_attempts = 5);
         change(&mut messages[5]);
-        slots.accept(messages.into_iter().map(|message| Delivery { queue: 0, message }));
+        slots.accept(messages.into_iter().map(|message| Delivery { attempt: Cancel::default(), message }));
         std::iter::from_fn(|| slots.take_slot()).count()
     }
 

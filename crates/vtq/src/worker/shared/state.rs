@@ -16,7 +16,6 @@ use crate::worker::handler::step_requests::StepRequests;
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
-use crate::worker::shared::calls::Calls;
 use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::held::HeldDeliveries;
@@ -45,8 +44,6 @@ pub(crate) struct Shared {
     pub(crate) handlers: Handle,
     /// Held only briefly, and never across an await.
     pub(crate) deliveries: Mutex<HeldDeliveries>,
-    /// The handlers that have not returned, even if their leases are gone.
-    pub(crate) calls: Calls,
     /// Why stuck handlers have stopped the worker. All shards share it.
     pub(crate) stuck_reason: Arc<OnceLock<String>>,
     /// The channel to the settler.
@@ -131,7 +128,6 @@ impl Shared {
             events,
             settings,
             deliveries: Mutex::default(),
-            calls: Calls::default(),
             stuck_reason: Arc::default(),
             stats: Mutex::default(),
             queues: ServedQueues::default(),

@@ -2,16 +2,14 @@
 
 use crate::queue::result;
 use crate::worker::connection::Session;
+use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::state::Shared;
 
 pub(super) async fn flush(shared: &Shared, session: &mut Session) {
     for queue in shared.queues.indexes() {
-        let reports: Vec<_> = {
-            let deliveries = shared.deliveries();
-            let report_of =
-                |(lease, _)| Some((lease, *deliveries.get(queue, lease)?.cancel.output().progress.take()?));
-            deliveries.leases(queue).into_iter().filter_map(report_of).collect()
-        };
+        let report_of =
+            |held: &HeldDelivery| Some((held.cancel.lease, *held.cancel.output().progress.take()?));
+        let reports: Vec<_> = shared.deliveries().in_queue(queue).filter_map(report_of).collect();
         if reports.is_empty() {
             continue;
         }
