@@ -213,8 +213,8 @@ BEGIN
                     'source', $4::text,
                     'source_queue', $5::text,
                     -- A lease that expired before its handler started is not an attempt. If a worker records an outcome, the
-                    -- handler has started.
-                    'attempts', r.attempt - ($4 = 'sweep' AND r.is_unstarted)::integer,
+                    -- handler has started. With the reason worker_died, it may have.
+                    'attempts', r.attempt - ($4 = 'sweep' AND r.is_unstarted AND r.reason <> 'worker_died')::integer,
                     'max_attempts', coalesce(r.max_attempts, $6),
                     'read_ct', r.read_ct,
                     'first_enqueued_at', vtq._iso(r.enqueued_at),

@@ -90,7 +90,8 @@ BEGIN
             SELECT array_agg(l.msg_id ORDER BY l.msg_id) FILTER (WHERE l.state <> 'ready'),
                 array_agg(CASE
                     WHEN l.state = 'expired' THEN 'expired'
-                    WHEN l.has_expired_lease AND l.is_unstarted THEN 'never_started'
+                    -- A worker reports the start of a first delivery late, so that handler may have run.
+                    WHEN l.has_expired_lease AND l.is_unstarted AND l.unstarted_ct > 0 THEN 'never_started'
                     WHEN l.has_expired_lease THEN 'worker_died'
                     ELSE coalesce((
                         -- The holder's own reason, if moving the message failed earlier: see vtq._fail_without_dlq.

@@ -130,7 +130,8 @@ export class Reporter {
     const { logger, onError, onDeadLetter } = this.#hooks;
     const { queue, kind, msgId, attempt, maxAttempts } = ctx;
     const isDead = outcome === 'dead';
-    const text = `job ${kind} (${queue}/${msgId}) failed on attempt ${attempt} of ${maxAttempts}${isDead ? ', and was dead-lettered' : ''}`;
+    const what = outcome === 'released' ? 'was interrupted and released, which has not used' : 'failed on';
+    const text = `job ${kind} (${queue}/${msgId}) ${what} attempt ${attempt} of ${maxAttempts}${isDead ? ', and was dead-lettered' : ''}`;
     const fields = { err: error, outcome, queue, kind, msg_id: msgId, attempt, max_attempts: maxAttempts };
     void this.#call('Sentry', () => {
       captureFailure(this.#sentry, error, ctx, outcome);

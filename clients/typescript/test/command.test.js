@@ -29,6 +29,15 @@ app.job('spin_later', async () => {
   await sleep(100);
   for (;;);
 });
+app.job('compute', async () => {
+  await sleep(10);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 700);
+});
+app.job('exit_at_signal', () => {
+  process.on('SIGTERM', () => process.exit(0));
+  console.log(String(process.pid));
+  return sleep(600_000);
+});
 app.job('reject_later', () => new Promise(() => setTimeout(() => Promise.reject(new Error('unhandled')), 100)));
 app.job('forget_await', () => void sleep(300).then(() => Promise.reject(new Error('unhandled'))));
 if (process.argv[2] === 'run') await app.run();`;
@@ -153,4 +162,25 @@ test('Sentry gets one event per failure, with the scope of its job', async (t) =
     ['named', 'TypeError', 'ann'],
     ['stuck', 'TimeoutError', 'kim'],
   ]);
+});
+
+test('CPU-bound jobs do not use up the timeouts of each other', async (t) => {
+  await dead();
+  for (let count = 0; count < 6; count++) await send('compute', {}, { timeout: 2 });
+
+  await node(t, COMMAND, 'start', 'jobs.mjs', '--once').finish();
+
+  assert.deepEqual(await dead(), []);
+});
+
+test('a job is released if the application exits at a signal for all processes', async (t) => {
+  await send('exit_at_signal');
+  const { child, output, finish } = node(t, COMMAND, 'start', 'jobs.mjs');
+  await until(() => output.stdout.includes('\n'));
+
+  process.kill(Number(output.stdout), 'SIGTERM');
+  child.kill('SIGTERM');
+
+  await finish(1);
+  assert.deepEqual(await rows('DELETE FROM vtq."default" RETURNING read_ct - refunded_ct AS used, is_suspect'), [{ used: 0, is_suspect: false }]);
 });

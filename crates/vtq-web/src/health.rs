@@ -43,6 +43,7 @@ pub(crate) async fn ready(State(watch): State<Arc<Watch>>) -> Answer {
         Some(Condition::PasswordRejected) => PASSWORD_REJECTED,
         Some(Condition::Disconnected) => not_now("the database is unavailable\n"),
         Some(Condition::Starting) => not_now("the worker is waiting for the database\n"),
+        Some(Condition::NoHandlerProcess) => not_now("no handler process is ready\n"),
         Some(_) => not_now("the worker is stopping\n"),
     }
 }

@@ -5,7 +5,7 @@ pub(crate) mod precision;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use serde::de::DeserializeOwned;
@@ -67,6 +67,10 @@ pub struct Message {
     pub(crate) max_attempts: i32,
     /// How many deliveries expired before their start was recorded. Workers look it up for suspects only.
     pub(crate) unstarted_ct: i32,
+    /// How many of the last two deliveries in a row ended with their worker. Workers look it up for suspects only.
+    pub(crate) lapsed_ct: i32,
+    /// When the message expires, by this machine's clock. Workers look it up for suspects only.
+    pub(crate) expires_at: Option<Instant>,
     /// The kind, if the worker has parsed it from the headers as they are now.
     pub(crate) parsed_kind: Option<Arc<str>>,
     /// The headers, an object, as JSON text.
@@ -200,6 +204,8 @@ impl Message {
             is_suspect: false,
             max_attempts: 5,
             unstarted_ct: 0,
+            lapsed_ct: 0,
+            expires_at: None,
             parsed_kind: None,
             headers: None,
             body,
@@ -231,6 +237,8 @@ impl Message {
             is_suspect: row.try_get(11)?,
             max_attempts: 0,
             unstarted_ct: 0,
+            lapsed_ct: 0,
+            expires_at: None,
             parsed_kind: None,
         })
     }

@@ -429,9 +429,16 @@ pub(crate) mod per_queue {
         )
     }
 
-    /// Reads the table directly. Its only parameter is an array of message ids.
-    pub(crate) fn unstarted_counts(queue: &QueueName) -> String {
-        format!("SELECT msg_id, unstarted_ct::integer FROM vtq.\"{queue}\" WHERE msg_id = ANY ($1)")
+    /// Reads the tables directly. Its only parameter is an array of message ids.
+    pub(crate) fn suspects(queue: &QueueName) -> String {
+        format!(
+            "SELECT m.msg_id, m.unstarted_ct::integer, \
+                 ARRAY(SELECT m.read_ct - a.read_ct FROM vtq.\"{queue}_attempts\" AS a \
+                     WHERE a.msg_id = m.msg_id AND a.read_ct >= m.read_ct - 2 \
+                     AND a.outcome IN ('abandoned', 'never_started')), \
+                 CASE WHEN isfinite(m.expires_at) THEN extract(epoch FROM m.expires_at - clock_timestamp())::float8 END \
+             FROM vtq.\"{queue}\" AS m WHERE m.msg_id = ANY ($1)"
+        )
     }
 
     /// Returns the dead letters above the id `$1` that the same statement has moved for the same reason.

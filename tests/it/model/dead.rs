@@ -82,7 +82,9 @@ impl Model {
             dead_ct += doomed.len();
             let limit = self.limit;
             self.make_dead(who, &doomed, |m| match m.state(limit, now) {
-                State::Doomed(reason) => (reason, m.spent - i32::from(m.never_began(now))),
+                State::Doomed(reason) => {
+                    (reason, m.spent - i32::from(m.never_began(now) && reason != "worker_died"))
+                }
                 _ => unreachable!("only what is doomed is made dead"),
             });
         }

@@ -133,7 +133,7 @@ impl Message {
         } else if self.spent + self.unstarted >= self.limit(of_queue)
             || never_began && self.unstarted + 1 >= GUARD
         {
-            State::Doomed(match (self.has_lapsed(now), never_began) {
+            State::Doomed(match (self.has_lapsed(now), never_began && self.unstarted > 0) {
                 (true, true) => "never_started",
                 (true, false) => "worker_died",
                 (false, _) => "attempts_exhausted",

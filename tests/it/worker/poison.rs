@@ -88,6 +88,8 @@ async fn last_attempt_waits_unleased_for_a_suspect_whose_isolation_has_ended() {
 
     let released = "SELECT count(*) FROM vtq.q_attempts WHERE msg_id = 2 AND outcome = 'released'";
     until("the message to be released", async || fixture.number(released).await == 1).await;
+    let names_suspect = |event: &WorkerEvent| matches!(event, WorkerEvent::AwaitsIsolation { id: 2, running, .. } if running.iter().map(|one| one.1).eq([1]));
+    until("the reason to be logged", async || worker.events.count(names_suspect) == 1).await;
     assert_eq!(started(&worker), 1);
     gate.add_permits(2);
     until("both to succeed", async || fixture.archived().await == 2).await;
@@ -132,4 +134,21 @@ async fn crash_does_not_dead_letter_last_attempts_that_never_started() {
         .await
         .unwrap();
     assert_eq!(fixture.dead().await, 0);
+}
+
+#[tokio::test]
+async fn dead_letter_says_never_started_only_if_a_start_would_have_been_recorded() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture
+        .number("SELECT count(vtq.send('q', '1', max_attempts => n)) FROM generate_series(1, 2) AS n")
+        .await;
+
+    for _ in 0..3 {
+        let crash = "SELECT count(*) FROM vtq.read('q', '1 ms', 9, holder => 99); SELECT pg_sleep(0.002)";
+        fixture.client.batch_execute(crash).await.unwrap();
+    }
+
+    let dead = "SELECT string_agg(concat_ws(' ', b ->> 'reason', b ->> 'attempts'), ', ' ORDER BY msg_id)
+        FROM vtq.q_dlq, jsonb_extract_path(headers, 'vtq_dead_letter') AS b";
+    assert_eq!(fixture.text(dead).await, "worker_died 1, never_started 0");
 }

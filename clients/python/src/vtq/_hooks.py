@@ -107,9 +107,12 @@ def error_of(ctx: Context, recorded: dict[str, str] | None) -> BaseException | N
 def log(failure: Failure) -> None:
     ctx, is_dead = failure.context, failure.outcome == "dead"
     fields = {name: getattr(ctx, name) for name in ("queue", "kind", "msg_id", "attempt", "max_attempts")}
+    text = "job %s (%s/%d) failed on attempt %d of %d" + (", and was dead-lettered" if is_dead else "")
+    if failure.outcome == "released":
+        text = "job %s (%s/%d) was interrupted and released, which has not used attempt %d of %d"
     logger.log(
         logging.ERROR if is_dead else logging.WARNING,
-        "job %s (%s/%d) failed on attempt %d of %d" + (", and was dead-lettered" if is_dead else ""),
+        text,
         *(ctx.kind, ctx.queue, ctx.msg_id, ctx.attempt, ctx.max_attempts),
         exc_info=failure.error,
         extra={"event": "dead_lettered" if is_dead else "attempt_failed", "outcome": failure.outcome, **fields},

@@ -116,7 +116,7 @@ pub(crate) struct StartArgs {
     #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) processes: Option<u16>,
 
-    /// Replace a handler process after this many jobs
+    /// Replace a handler process after this many jobs. It gets further jobs until its replacement is ready
     #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_jobs: Option<u64>,
 

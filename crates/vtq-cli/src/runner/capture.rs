@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::buffer::Buffer;
+pub(super) use self::buffer::Buffer;
 use super::run_result::ErrorInfo;
 use crate::output::clean_lines;
 
@@ -61,11 +61,7 @@ impl Capture {
 
     /// Returns the error found in the output, with the head and tail of the output as its detail.
     pub(super) fn error_info(&self) -> ErrorInfo {
-        let mut buffer = lock(&self.buffer);
-        let (cause, text) = (buffer.cause(), buffer.text());
-        let (class, message) = cause.map_or((None, None), |cause| (cause.class, Some(cause.message)));
-        let detail = Some(text).filter(|text| !text.is_empty() && Some(text) != message.as_ref());
-        ErrorInfo { class, code: None, message, detail }
+        error_in(&mut lock(&self.buffer))
     }
 
     /// Returns the head and tail of the output.
@@ -82,6 +78,14 @@ impl Capture {
     pub(super) fn clear(&self) {
         *lock(&self.buffer) = Buffer::default();
     }
+}
+
+/// Returns the error found in a buffer, with its head and tail as the detail.
+pub(super) fn error_in(buffer: &mut Buffer) -> ErrorInfo {
+    let (cause, text) = (buffer.cause(), buffer.text());
+    let (class, message) = cause.map_or((None, None), |cause| (cause.class, Some(cause.message)));
+    let detail = Some(text).filter(|text| !text.is_empty() && Some(text) != message.as_ref());
+    ErrorInfo { class, code: None, message, detail }
 }
 
 fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {

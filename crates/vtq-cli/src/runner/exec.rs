@@ -126,7 +126,7 @@ impl Exec {
             _ => reply.outcome(),
         }
         .to_owned();
-        let known = known(status, err);
+        let known = known(status, id, out, err);
         let ended = |reply: Reply, known| reply.with_outcome(&outcome).ended(self.defer, known);
         ended(reply, known.clone())
             .or_else(|fault| ended(Reply::to_retry(), ErrorInfo { message: Some(fault), ..known }))
@@ -134,11 +134,15 @@ impl Exec {
     }
 }
 
-/// Describes a failure from the command's exit status and standard error.
-fn known(status: ExitStatus, err: &Capture) -> ErrorInfo {
+/// Describes a failure from the command's exit status and standard error. Standard output is the fallback, because
+/// PHP prints fatal errors there.
+fn known(status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> ErrorInfo {
     let (name, code) = run_result::name(status);
     let text = format!("the command ended with {name} and wrote nothing to stderr");
     let mut error_info = err.error_info();
+    if error_info.message.is_none() && Reply::in_last_line(&out.last_line(), id).is_none() {
+        error_info = out.error_info();
+    }
     if !run_result::ended_by_itself(status) {
         // The command was killed, so an error that it printed earlier is not the cause.
         error_info.class = None;

@@ -4,7 +4,7 @@
 //! the attempt.
 
 use std::collections::HashMap;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -24,6 +24,7 @@ pub(super) const MAX_PENDING_LINES: usize = 10_000;
 const MAX_NOTES: usize = 20_000;
 /// A write of this size to a pipe is atomic on Linux, so the output of handlers cannot split a line.
 const ATOMIC_WRITE_BYTES: usize = 4096;
+const FULL_PIPE_PAUSE: Duration = Duration::from_millis(10);
 /// How long the last lines may take to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -156,8 +157,13 @@ impl Log {
     /// Prints all further lines, and the forwarded ones that have not arrived.
     pub(super) fn stop_forwarding(&self, undelivered: Vec<Line>) {
         *self.forward.write().unwrap_or_else(PoisonError::into_inner) = None;
-        undelivered.into_iter().filter(|_| !self.is_printed).for_each(|line| self.print(line));
+        self.print_undelivered(undelivered);
         self.flush();
+    }
+
+    /// Prints forwarded lines, unless all lines are printed anyway.
+    pub(super) fn print_undelivered(&self, lines: Vec<Line>) {
+        lines.into_iter().filter(|_| !self.is_printed).for_each(|line| self.print(line));
     }
 
     pub(crate) fn emit(&self, line: Line) {
@@ -247,8 +253,18 @@ impl<W: Write> Output<W> {
     }
 
     fn flush(&mut self) {
-        // Write errors are ignored, because there is nowhere to report them.
-        let _ = self.stream.write_all(self.pending.as_bytes());
+        let mut rest = self.pending.as_bytes();
+        while !rest.is_empty() {
+            match self.stream.write(rest) {
+                Ok(length @ 1..) => rest = &rest[length..],
+                // Any Node.js process that shares the pipe makes it non-blocking.
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+                    thread::sleep(FULL_PIPE_PAUSE)
+                }
+                // There is nowhere to report another error.
+                _ => break,
+            }
+        }
         self.pending.clear();
     }
 }
@@ -269,6 +285,18 @@ mod tests {
         assert_eq!(json["text"], "gone:\nfar away");
         assert_eq!(json["part"], "fetch");
         assert_eq!(line.render(Format::Json).matches('\n').count(), 1);
+    }
+
+    #[test]
+    fn lines_wait_for_a_full_non_blocking_stream() {
+        let (stream, mut reader) = std::os::unix::net::UnixStream::pair().unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let text = "x".repeat(1 << 20);
+        let mut output = Output { pending: text.clone(), stream };
+
+        thread::spawn(move || output.flush());
+
+        assert!(std::io::read_to_string(&mut reader).unwrap() == text);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::process::{ChildStdin, ChildStdout};
 use tokio::time::timeout;
 use vtq::{Context, Failure};
 
-use super::capture::{Capture, Stream};
+use super::capture::{Buffer, Capture, Stream, error_in};
 use super::child::Child;
 use super::progress;
 use super::run_result::{self, ErrorInfo, RunResult};
@@ -39,6 +39,8 @@ pub(super) struct PipeChild {
     pub(super) replies: u64,
     /// Whether the child has printed lines that are not replies.
     pub(super) has_stray_output: bool,
+    /// Those lines for the current message. PHP prints fatal errors there.
+    stray_output: Box<Buffer>,
 }
 
 /// Why there was no reply.
@@ -66,7 +68,15 @@ impl PipeChild {
         let ((stdin, stdout), stderr) =
             pipes.ok_or_else(|| io::Error::other("the new process has no pipes"))?;
         let stderr = Capture::follow(stderr, Stream::Err, output);
-        Ok(Self { child, stdin, stdout: BufReader::new(stdout), stderr, replies: 0, has_stray_output: false })
+        Ok(Self {
+            child,
+            stdin,
+            stdout: BufReader::new(stdout),
+            stderr,
+            replies: 0,
+            has_stray_output: false,
+            stray_output: Box::default(),
+        })
     }
 
     /// Writes a line and reads the reply concurrently, because the reply may begin before the write completes.
@@ -74,6 +84,9 @@ impl PipeChild {
     /// Lines that are not JSON objects are skipped as stray output, if the reply follows in time. A progress line
     /// shows that the child is still working, so no time limit applies after it.
     pub(super) async fn ask(&mut self, line: &[u8], context: &Context) -> Result<Vec<u8>, ReplyError> {
+        if self.has_stray_output {
+            *self.stray_output = Buffer::default();
+        }
         let mut reply = self.exchange(line).await?;
         loop {
             if progress::report(&reply, context) {
@@ -83,6 +96,7 @@ impl PipeChild {
                 break;
             }
             self.has_stray_output = true;
+            self.stray_output.push(&reply);
             match timeout(REPLY_TIMEOUT, read_line(&mut self.stdout)).await {
                 Ok(next) => reply = next?,
                 Err(_) => break,
@@ -152,7 +166,7 @@ impl PipeChild {
     /// Stops a child that did not reply, and returns the failure. Returns `None` if it exited with 0 between messages,
     /// as a child with a message limit does. The caller then tries another child.
     pub(super) async fn fail(
-        self,
+        mut self,
         fault: ReplyError,
         shutdown: &Shutdown,
         context: &Context,
@@ -165,6 +179,7 @@ impl PipeChild {
                 Failure::new(text).class("bad reply").code("bad-reply"),
             ));
         }
+        let printed = error_in(&mut self.stray_output);
         let (status, stderr) = self.end().await;
         let is_success = status.as_ref().is_ok_and(|status| status.success());
         if has_replied && is_success && !shutdown.has_begun() {
@@ -178,7 +193,8 @@ impl PipeChild {
         let (name, code) = status.map_or_else(|_| ("lost".to_owned(), "lost".to_owned()), run_result::name);
         let text = format!("the --pipe process exited without replying: {name}");
         let known = ErrorInfo { class: Some(name), code: Some(code), message: Some(text), detail: None };
-        let error_info = stderr.error_info().or(known);
+        let error_info =
+            Some(stderr.error_info()).filter(|error| error.message.is_some()).unwrap_or(printed).or(known);
         Some(RunResult::failed(error_info.word("lost"), error_info.into_failure()))
     }
 }

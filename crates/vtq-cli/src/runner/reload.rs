@@ -15,7 +15,7 @@ use walkdir::{DirEntry, WalkDir};
 
 use super::child::{Child, Groups};
 use super::log::{Line, Log};
-use super::remote::children::HandlerCommand;
+use super::remote::command::HandlerCommand;
 use crate::args::start::StartArgs;
 use crate::exit::Exit;
 

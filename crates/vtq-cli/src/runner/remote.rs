@@ -8,13 +8,18 @@
 //! | `outcome.rs` | tells the application what was recorded |
 //! | `process.rs` | tracks the calls of one process |
 //! | `blocking.rs` | decides which calls could run, and whether the event loop is frozen |
-//! | `parent.rs`, `children.rs` | read from the processes, and handle their end |
+//! | `parent.rs`, `launcher.rs` | read from the processes, and handle their end |
+//! | `children.rs` | decides when a child is replaced |
+//! | `isolation.rs` | starts an extra child for a suspect |
 //! | `steps.rs` | answers the requests for steps |
 //! | `outbox.rs` | passes the log to the application |
 
 mod blocking;
 pub(crate) mod children;
+pub(super) mod command;
 mod frame;
+mod isolation;
+mod launcher;
 mod marker;
 mod memory;
 mod outbox;
@@ -26,21 +31,23 @@ mod reports;
 mod socket;
 mod steps;
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
-use vtq::worker::{Location, Stopped, WorkerHealth};
+use vtq::worker::{Location, Readiness, Stopped, WorkerHealth};
+use vtq::{MessageId, QueueName};
 
 use self::frame::{Inbound, Limit, Outbound};
 use self::outbox::Outbox;
 pub(super) use self::pool::Pool;
-use self::process::{Call, Process, Reply};
+use self::process::{Call, Kinds, Link, Process, Reply};
 use self::reports::Reports;
 use self::socket::Writer;
-use super::log::Log;
+use super::log::{Level, Line, Log};
 use super::progress::Progress;
 use super::shutdown::Shutdown;
 use crate::manifest::Manifest;
@@ -49,6 +56,11 @@ use crate::manifest::Manifest;
 const TICK: Duration = Duration::from_millis(100);
 /// How long the last log lines may take to reach the application.
 const LOG_LIMIT: Duration = Duration::from_secs(1);
+/// How long the log waits for a process before it is printed too.
+const PRINT_AFTER: Duration = Duration::from_secs(3);
+
+/// Receives the ID of a fresh process, which is kept while the link exists.
+type IsolationRequest = oneshot::Sender<(u64, Arc<Link>)>;
 
 /// The processes that run handlers. Clones share the state.
 #[derive(Debug, Clone)]
@@ -65,8 +77,11 @@ struct Inner {
     reports: Reports,
     outbox: Arc<Outbox>,
     state: Mutex<State>,
-    /// Notified when a process is added, or when no process will be added any more.
-    added: Notify,
+    /// Notified when a process is added or removed, or when no process will be added any more.
+    changed: Notify,
+    readiness: watch::Sender<Readiness>,
+    /// Set if the worker can start extra processes.
+    isolation: OnceLock<mpsc::UnboundedSender<IsolationRequest>>,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +94,20 @@ struct State {
     is_idle: bool,
     /// Whether the process that ended last had not been sent a job.
     has_unused_exit: bool,
+    /// Since when no process has accepted jobs.
+    missing_since: Option<Instant>,
+    /// The messages whose process has crashed before it started them.
+    unstarted_in_crash: HashSet<(QueueName, MessageId)>,
+}
+
+/// The process for a call.
+#[derive(Debug, Clone, Copy)]
+enum Target {
+    /// The least busy one that accepts jobs.
+    Any,
+    /// This one if it still responds.
+    Preferably(u64),
+    Only(u64),
 }
 
 /// A call that a process has been sent.
@@ -87,6 +116,12 @@ struct Sent {
     process: u64,
     id: u64,
     reply: oneshot::Receiver<Reply>,
+}
+
+impl Sent {
+    fn new(process: &mut Process, id: u64, call: Call) -> Self {
+        Self { process: process.id, id, reply: process.expect(id, call) }
+    }
 }
 
 impl Remote {
@@ -106,12 +141,18 @@ impl Remote {
             reports: Reports::default(),
             outbox,
             state: Mutex::default(),
-            added: Notify::new(),
+            changed: Notify::new(),
+            readiness: watch::Sender::new(Readiness::Ready),
+            isolation: OnceLock::new(),
         }))
     }
 
     pub(crate) fn location(&self) -> Location {
         self.0.location
+    }
+
+    pub(crate) fn readiness(&self) -> watch::Receiver<Readiness> {
+        self.0.readiness.subscribe()
     }
 
     /// Supplies the handle through which the worker is stopped when no process can run its jobs.
@@ -137,20 +178,88 @@ impl Remote {
         self.0.log.stop_forwarding(self.0.outbox.take_all());
     }
 
-    fn add(&self, writer: Writer, pid: u32) -> u64 {
+    /// Adds a process, which `prepare` sees before it can get a call.
+    fn add<T>(&self, writer: Writer, pid: u32, kinds: Kinds, prepare: impl FnOnce(&mut Process) -> T) -> T {
         let mut state = self.state();
         state.last_id += 1;
-        let id = state.last_id;
-        state.processes.push(Process::new(id, pid, writer, self.0.protocol));
-        self.0.added.notify_waiters();
+        let mut process = Process::new(state.last_id, pid, writer, self.0.protocol, kinds);
+        let prepared = prepare(&mut process);
+        state.processes.push(process);
+        self.0.changed.notify_waiters();
         self.0.outbox.changed.notify_one();
-        id
+        prepared
+    }
+
+    /// Starts the replacement of a process, which keeps getting jobs until it is retired.
+    fn replace(&self, process: &Process, cause: &'static str, why: &str) {
+        if !process.outgoing.is_cancelled() {
+            process.outgoing.cancel();
+            let level = if matches!(cause, "stuck" | "blocked") { Level::Warn } else { Level::Info };
+            let line = Line::new(
+                level,
+                "process_retired",
+                format!("replacing handler process {}: {why}", process.pid),
+            );
+            self.0.log.emit(line.with("process_id", process.pid).with("cause", cause));
+        }
+    }
+
+    /// Gives a process no more jobs.
+    fn retire(&self, process: &mut Process) {
+        process.retire();
+        self.0.outbox.changed.notify_one();
+    }
+
+    /// Retires all processes, and waits until they have ended.
+    async fn retire_all(&self) {
+        loop {
+            let changed = self.0.changed.notified();
+            if self.state().processes.iter_mut().map(|process| self.retire(process)).count() == 0 {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn isolation_requests(&self) -> mpsc::UnboundedReceiver<IsolationRequest> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let _ = self.0.isolation.set(sender);
+        receiver
+    }
+
+    /// Tells the worker whether it may read, and logs why it has stopped.
+    fn publish_readiness(&self, state: &mut State) {
+        let now = Instant::now();
+        let accepting = state.processes.iter().filter(|process| process.accepts_calls());
+        let readiness = match accepting.map(|process| process.pulse.is_silent(now)).min() {
+            Some(false) => Readiness::Ready,
+            Some(true) => Readiness::Blocked,
+            None => Readiness::Missing,
+        };
+        self.0.readiness.send_if_modified(|last| std::mem::replace(last, readiness) != readiness);
+        let is_missing = readiness == Readiness::Missing && !state.is_closed && !self.0.shutdown.has_begun();
+        match (is_missing, state.missing_since) {
+            (true, None) => {
+                self.0
+                    .log
+                    .emit(Line::warn("process_missing", "reading is paused: no handler process is ready"));
+                state.missing_since = Some(now);
+            }
+            (true, Some(since)) if now >= since + PRINT_AFTER => {
+                self.0.log.print_undelivered(self.0.outbox.unprinted())
+            }
+            (false, Some(_)) if readiness != Readiness::Missing => {
+                self.0.log.emit(Line::info("process_ready", "reading again: a handler process is ready"));
+                state.missing_since = None;
+            }
+            _ => {}
+        }
     }
 
     /// Makes the pools release messages instead of sending them.
     fn close(&self) {
         self.state().is_closed = true;
-        self.0.added.notify_waiters();
+        self.0.changed.notify_waiters();
     }
 
     fn give_up(&self, reason: String) {
@@ -160,47 +269,45 @@ impl Remote {
         }
     }
 
-    /// Sends a call to the least busy process, or to `preferred` if that can still run it. Waits until there is a
-    /// process, and returns `None` if there will be none. `write` gets the process, the ID of the call, and its
-    /// limit without the slots that other processes may be using.
-    async fn send(
+    /// Calls `act` with a process for the target, unless there is none. `act` also gets a new call ID, and the limit
+    /// without the slots that other processes are using.
+    fn dispatch<T>(
         &self,
-        call: Call,
-        preferred: Option<u64>,
-        write: impl FnOnce(&mut Process, u64, Option<Limit>),
-    ) -> Option<Sent> {
+        target: Target,
+        limit: Option<Limit>,
+        act: impl FnOnce(&mut Process, u64, Option<Limit>) -> T,
+    ) -> Option<T> {
+        let mut state = self.state();
+        let State { processes, last_id, is_closed, is_idle, .. } = &mut *state;
+        let is_named = |process: &Process| matches!(target, Target::Only(id) | Target::Preferably(id) if id == process.id);
+        let usable = |(_, process): &(usize, &Process)| match is_named(process) {
+            true => process.is_responsive(),
+            false => process.accepts_calls() && !*is_closed && !matches!(target, Target::Only(_)),
+        };
+        let candidates = processes.iter().enumerate().filter(usable);
+        let (chosen, process) = candidates.min_by_key(|(_, one)| (!is_named(one), one.load()))?;
+        let limit = limit.map(|Limit { pool, slots }| {
+            let others = processes.iter().filter(|other| other.id != process.id);
+            let in_use = others.map(|other| other.jobs_of(pool, false)).sum();
+            // A stuck job has given up its slot, but its process still counts it.
+            let stuck_ct = if process.outgoing.is_cancelled() { process.jobs_of(pool, true) } else { 0 };
+            Limit { pool, slots: if is_named(process) { 1 } else { slots.saturating_sub(in_use) + stuck_ct } }
+        });
+        if std::mem::take(is_idle) {
+            self.0.outbox.changed.notify_one();
+        }
+        *last_id += 1;
+        Some(act(&mut processes[chosen], *last_id, limit))
+    }
+
+    /// Like [`dispatch`](Self::dispatch), but waits for a process. Returns `None` if there will be none.
+    async fn dispatch_later<T>(&self, target: Target, act: impl Fn(&mut Process, u64) -> T) -> Option<T> {
         loop {
-            let added = {
-                let mut state = self.state();
-                let State { processes, last_id, is_closed, is_idle, .. } = &mut *state;
-                let is_preferred = |process: &Process| Some(process.id) == preferred;
-                let usable = |(_, process): &(usize, &Process)| match is_preferred(process) {
-                    true => process.is_responsive(),
-                    false => process.accepts_calls() && !*is_closed,
-                };
-                let candidates = processes.iter().enumerate().filter(usable);
-                if let Some((chosen, _)) = candidates.min_by_key(|(_, one)| (!is_preferred(one), one.load()))
-                {
-                    let limit = call.limit.map(|Limit { pool, slots }| {
-                        let others = processes.iter().enumerate().filter(|(other, _)| *other != chosen);
-                        let in_use = others.map(|(_, other)| other.jobs_of(pool)).sum();
-                        Limit { pool, slots: slots.saturating_sub(in_use) }
-                    });
-                    let process = &mut processes[chosen];
-                    *last_id += 1;
-                    let reply = process.expect(*last_id, call);
-                    write(process, *last_id, limit);
-                    if std::mem::take(is_idle) {
-                        self.0.outbox.changed.notify_one();
-                    }
-                    return Some(Sent { process: process.id, id: *last_id, reply });
-                }
-                if *is_closed {
-                    return None;
-                }
-                self.0.added.notified()
-            };
-            added.await;
+            let changed = self.0.changed.notified();
+            match self.dispatch(target, None, |process, id, _| act(process, id)) {
+                None if !self.state().is_closed => changed.await,
+                sent => return sent,
+            }
         }
     }
 
@@ -268,7 +375,8 @@ impl Remote {
                     check(&self, process, Instant::now());
                     process.recall_spares(Instant::now(), self.0.shutdown.has_begun());
                 }
-                state.is_idle = state.processes.iter().all(Process::is_idle);
+                self.publish_readiness(&mut state);
+                state.is_idle = state.missing_since.is_none() && state.processes.iter().all(Process::is_idle);
                 state.is_idle
             };
             tokio::select! {

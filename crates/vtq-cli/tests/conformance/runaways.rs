@@ -48,8 +48,10 @@ pub(crate) async fn interrupted_handler_that_hangs_is_stopped_and_runs_again(lan
         wait_until(LIMIT, "the second run", async || starts().len() == 2).await;
         assert!(!is_running(pid(&starts()[0])) && starts()[1]["attempt"] == 1, "{:?}", starts());
         assert!(worker.events("overlap", id).is_empty());
-        // This crash ends the message.
+        // A crash, and another one in isolation, end the message.
         kill(pid(&starts()[1]), Signal::SIGKILL).unwrap();
+        wait_until(LIMIT, "the run in isolation", async || starts().len() == 3).await;
+        kill(pid(&starts()[2]), Signal::SIGKILL).unwrap();
         stage.dead(id).await;
     }
     stop(&mut worker).await;

@@ -59,3 +59,17 @@ async fn the_fail_command_stores_json_text_as_given() {
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     assert_eq!(world.attempt(id).await["error_message"], ERROR);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standard_output_is_the_error_only_if_standard_error_is_empty() {
+    let (world, mut id) = world_with_message().await;
+
+    for flag in ["--exec", "--pipe"] {
+        for (to_stderr, expected) in [("", "card declined"), ("echo no such card >&2;", "no such card")] {
+            world.once(&[flag, &format!("read -r line; echo card declined; {to_stderr} exit 255")]).await;
+
+            assert_eq!(world.attempt(id).await["error_message"], expected, "{flag}");
+            id = world.send("1").await;
+        }
+    }
+}

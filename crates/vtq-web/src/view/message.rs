@@ -487,7 +487,7 @@ fn outcome(outcome: &str) -> &str {
     match outcome {
         "timed_out" => "timed out",
         "abandoned" => "was abandoned (worker crashed)",
-        "never_started" => "never started (worker crashed)",
+        "never_started" => "no start recorded (worker crashed)",
         "permanent" => "failed permanently",
         "undecodable" => "could not be decoded",
         "by_operator" => "was dead-lettered by an operator",

@@ -1,7 +1,7 @@
 //! Reading and peeking.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 
@@ -140,15 +140,24 @@ pub(crate) async fn claim<C: Caller>(
     Ok(claimed)
 }
 
-/// Returns the `unstarted_ct` of these messages.
-pub(crate) async fn unstarted_counts<C: Caller>(
+/// Adds what decides how strictly each of these suspects is isolated.
+pub(crate) async fn look_up_suspects<C: Caller>(
     client: &C,
     queue: &QueueName,
-    ids: &[MessageId],
-) -> Result<HashMap<MessageId, i32>> {
-    let what = format!("count unstarted deliveries in queue `{queue}`");
-    let rows = call::rows(client, &what, &sql::per_queue::unstarted_counts(queue), &[&ids]).await?;
-    rows.iter().map(|row| Ok((call::column(row, 0, &what)?, call::column(row, 1, &what)?))).collect()
+    mut suspects: HashMap<MessageId, &mut Message>,
+) -> Result<()> {
+    let what = format!("look up suspects in queue `{queue}`");
+    let ids: Vec<MessageId> = suspects.keys().copied().collect();
+    for row in call::rows(client, &what, &sql::per_queue::suspects(queue), &[&ids]).await? {
+        let Some(message) = suspects.get_mut(&call::column(&row, 0, &what)?) else { continue };
+        let lapses_ago: Vec<i32> = call::column(&row, 2, &what)?;
+        let expires_in =
+            call::column::<Option<f64>>(&row, 3, &what)?.and_then(|s| Duration::try_from_secs_f64(s).ok());
+        message.unstarted_ct = call::column(&row, 1, &what)?;
+        message.lapsed_ct = [1, 2].iter().take_while(|ago| lapses_ago.contains(ago)).count() as i32;
+        message.expires_at = expires_in.and_then(|time| Instant::now().checked_add(time));
+    }
+    Ok(())
 }
 
 /// Sorts the messages of each priority level into queue order, which a quick claim does not guarantee. The order of the

@@ -69,8 +69,8 @@ pub(crate) enum State {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// The message waits for something other than a slot, which may take long.
-    Parked,
+    /// The message waits for something other than a slot, which may take long. The deadline replaces the previous one.
+    Parked { deadline: Option<Instant> },
     /// The message returns to its queue, unless a handler has it.
     Release(&'static str),
     /// A slot passes the message to its handler.
@@ -91,6 +91,8 @@ pub(crate) enum Event {
     Cancel(CancelCause),
     /// The worker stops waiting for its handlers.
     Abandon,
+    /// The worker has ended or was dropped, so nothing renews the lease or records an outcome.
+    Orphaned,
     /// The handler has returned, was dropped, or has ended with its process.
     Returned,
 }
@@ -167,7 +169,9 @@ impl Attempt {
             }
             (State::Ended, _) => {}
 
-            (State::Prefetched { .. }, Event::Parked) => self.state = State::Prefetched { deadline: None },
+            (State::Prefetched { .. }, Event::Parked { deadline }) => {
+                self.state = State::Prefetched { deadline }
+            }
             (State::Prefetched { .. }, Event::Release(why)) => self.release(why, &mut actions),
             (State::Prefetched { .. }, Event::Clock) if is_due => {
                 self.release("no slot became free in time", &mut actions)
@@ -181,7 +185,9 @@ impl Attempt {
                     self.start(now);
                 }
             }
-            (State::Prefetched { .. }, _) | (_, Event::Parked | Event::Release(_) | Event::Begin { .. }) => {}
+            (State::Prefetched { .. }, Event::Orphaned) => self.state = State::Ended,
+            (State::Prefetched { .. }, _)
+            | (_, Event::Parked { .. } | Event::Release(_) | Event::Begin { .. }) => {}
 
             (_, Event::Started) => self.start(now),
             (State::Running { deadline }, Event::Excused(time)) => {
@@ -208,7 +214,13 @@ impl Attempt {
 
             (_, Event::Cancel(cause)) => self.cancel(cause, now, &mut actions),
             (_, Event::Abandon) if self.is_awaited() => self.decide(Record::CutOff, &mut actions),
-            (_, Event::Abandon) => {}
+            (_, Event::Orphaned) if is_local => {
+                self.cancel(CancelCause::LeaseLost, now, &mut actions);
+                if let State::Stopping { deadline } = self.state {
+                    self.state = State::Stopping { deadline: deadline.min(now) };
+                }
+            }
+            (_, Event::Abandon | Event::Orphaned) => {}
             (state, Event::Returned) => {
                 let was_killed = matches!(state, State::Stuck { .. }) && self.can_be_killed();
                 actions.record = (self.fate == Fate::Lost && !was_killed).then_some(Record::Late);
@@ -258,7 +270,7 @@ impl Attempt {
     fn set_stuck(&mut self, now: Instant, actions: &mut Actions) {
         (self.state, actions.report_stuck) = (State::Stuck { since: now }, true);
         // An outcome would pass the key on while the handler runs.
-        let keeps_lease = self.rules.has_key && self.fate == Fate::Leased && !self.is_acknowledged;
+        let keeps_lease = self.rules.has_key && self.has_key();
         match self.cause {
             // The process is about to be killed.
             Some(CancelCause::Shutdown) if self.can_be_killed() => {}
@@ -323,6 +335,11 @@ impl Attempt {
 
     pub(crate) fn needs_outcome(&self) -> bool {
         matches!(self.fate, Fate::Leased | Fate::Settled)
+    }
+
+    /// Returns whether another handler with the same key must wait. An outcome of the handler itself passes the key on.
+    pub(crate) fn has_key(&self) -> bool {
+        self.state != State::Ended && self.fate != Fate::Settled && !self.is_acknowledged
     }
 
     pub(crate) fn can_be_killed(&self) -> bool {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use crate::client::Vtq;
 use crate::duration::brief;
 use crate::error::{Error, Result};
@@ -15,6 +17,7 @@ use crate::worker::handler::dead_letter_hook::DeadLetterHook;
 use crate::worker::handler::kind::Kinds;
 use crate::worker::handler::middleware::{Middleware, Next};
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
 use crate::worker::pattern::QueuePattern;
@@ -137,6 +140,7 @@ pub(super) struct Settings {
     pub(super) renew_interval: Option<Duration>,
     pub(super) drain_timeout: Duration,
     pub(super) grace: Duration,
+    pub(crate) readiness: Option<watch::Receiver<Readiness>>,
     pub(super) slowest_poll: Option<Duration>,
     pub(super) wake_up: WakeUp,
     pub(super) is_once: bool,
@@ -151,6 +155,7 @@ impl Default for Settings {
             renew_interval: None,
             drain_timeout: Duration::from_secs(30),
             grace: Duration::from_secs(10),
+            readiness: None,
             slowest_poll: None,
             wake_up: WakeUp::default(),
             is_once: false,
@@ -242,6 +247,13 @@ impl WorkerBuilder {
     /// A handler that blocks its thread beyond its timeout and this period is [stuck](WorkerEvent::HandlerStuck).
     pub fn grace(mut self, limit: Duration) -> Self {
         self.settings.grace = limit.min(LONGEST);
+        self
+    }
+
+    /// Makes the worker read only while a handler process is ready. For `vtq start`.
+    #[doc(hidden)]
+    pub fn readiness(mut self, readiness: watch::Receiver<Readiness>) -> Self {
+        self.settings.readiness = Some(readiness);
         self
     }
 

@@ -29,7 +29,7 @@ use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::wake::WakeReason;
 use crate::worker::spare::{self, Spare};
 use crate::worker::upkeep::heartbeat;
-use crate::worker::{fetch, listen, maintain, schedule, settle};
+use crate::worker::{fetch, listen, maintain, schedule, settle, watch};
 
 /// The minimum time allowed for recording the last outcomes, even if the drain timeout has expired.
 const FINAL_SETTLE_LIMIT: Duration = Duration::from_secs(10);
@@ -43,6 +43,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Re
     let abandon = CancellationToken::new();
     let (done, ended) = oneshot::channel();
     let _abandon_when_dropped = abandon.clone().drop_guard();
+    let _owner = Owner(shared.clone());
     let subscriber = tracing::dispatcher::get_default(Dispatch::clone);
     thread::Builder::new()
         .name("vtq-engine".into())
@@ -67,6 +68,15 @@ pub(super) async fn run(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Re
     ended.await.unwrap_or_else(|_| Err(Error::unavailable("the engine's thread panicked")))
 }
 
+/// Ends the handlers when the engine has ended or is dropped.
+struct Owner(Arc<Shared>);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.orphan_all();
+    }
+}
+
 async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) -> Result<Stopped> {
     if !prepare(&shared).await? {
         return Ok(*shared.tally());
@@ -81,7 +91,8 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
     let maintainer = tokio::spawn(maintain::run(shared.clone(), spare.clone()));
     let scheduler = tokio::spawn(schedule::run(shared.clone(), spare.clone()));
     let closer = tokio::spawn(spare::run(shared.clone(), spare));
-    let watch = tokio::spawn(watch_for_suspensions(shared.clone()));
+    let suspensions = tokio::spawn(watch_for_suspensions(shared.clone()));
+    let attempts = tokio::spawn(watch::run(shared.clone()));
     let fetched = fetch::run(shared.clone()).await;
 
     let drained_by = Instant::now() + shared.settings.drain_timeout;
@@ -95,10 +106,10 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         let unrecorded = shared.deliveries().len();
         shared.tally().unrecorded = unrecorded as u64;
     }
-    for task in [&listener, &maintainer, &scheduler, &closer, &watch] {
+    for task in [&listener, &maintainer, &scheduler, &closer, &suspensions, &attempts] {
         task.abort();
     }
-    let _ = tokio::join!(listener, maintainer, scheduler, closer, watch);
+    let _ = tokio::join!(listener, maintainer, scheduler, closer, suspensions, attempts);
     // The statements that the aborted tasks left running still have to be cancelled on the server, which needs this
     // runtime.
     Vtq::all_cancelled().await;

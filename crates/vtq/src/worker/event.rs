@@ -39,6 +39,17 @@ pub enum WorkerEvent {
         /// The message.
         id: MessageId,
     },
+    /// A message must not overlap with the running handlers, because a crash could dead-letter one of the messages. The
+    /// worker reads nothing until those handlers finish.
+    #[non_exhaustive]
+    AwaitsIsolation {
+        /// The queue.
+        queue: QueueName,
+        /// The message.
+        id: MessageId,
+        /// The queues and IDs of up to ten running messages.
+        running: Vec<(QueueName, MessageId)>,
+    },
     /// A trace header of a message is invalid, and the handler runs without it. Emitted at most once per minute.
     #[non_exhaustive]
     InvalidTraceHeader {

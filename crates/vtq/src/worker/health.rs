@@ -5,6 +5,7 @@ use std::sync::Weak;
 
 use crate::admin::workers::SILENCE;
 use crate::worker::builder::WakeUp;
+use crate::worker::handler::remote::Readiness;
 use crate::worker::mutex::lock;
 use crate::worker::shared::state::{Engines, Shared};
 use crate::worker::shared::stopped::Stopped;
@@ -35,6 +36,8 @@ pub enum Condition {
     PasswordRejected,
     /// Stuck handlers keep the worker from processing messages, so it is stopping. The process must be restarted.
     Stuck,
+    /// No handler process is ready, so the worker does not read. This applies only to the Python and TypeScript commands.
+    NoHandlerProcess,
 }
 
 impl WorkerHealth {
@@ -42,11 +45,12 @@ impl WorkerHealth {
     /// none is stalled.
     pub fn condition(&self) -> Condition {
         use Condition::{
-            Disconnected, PasswordRejected, Stalled, Starting, Stopped, Stopping, Stuck, Working,
+            Disconnected, NoHandlerProcess, PasswordRejected, Stalled, Starting, Stopped, Stopping, Stuck,
+            Working,
         };
         let Some(engines) = self.0.get() else { return Starting };
         let all: Vec<_> = engines.iter().filter_map(Weak::upgrade).map(|shared| condition(&shared)).collect();
-        [Stuck, Stopping, PasswordRejected, Stalled, Working, Disconnected, Starting]
+        [Stuck, Stopping, PasswordRejected, NoHandlerProcess, Stalled, Working, Disconnected, Starting]
             .into_iter()
             .find(|one| all.contains(one))
             .unwrap_or(Stopped)
@@ -75,6 +79,7 @@ fn condition(shared: &Shared) -> Condition {
         _ if shared.stuck_reason.get().is_some() => Condition::Stuck,
         _ if shared.stop.is_cancelled() => Condition::Stopping,
         _ if is_password_rejected(shared) => Condition::PasswordRejected,
+        _ if shared.readiness() == Readiness::Missing => Condition::NoHandlerProcess,
         _ if shared.connectivity.is_down() => Condition::Disconnected,
         None => Condition::Starting,
         Some(at) if has_asked(at) || shared.deliveries().len() > 0 => Condition::Working,

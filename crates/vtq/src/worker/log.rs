@@ -100,7 +100,8 @@ impl Events {
         }
         write(&event);
         if let Some(hook) = &self.hook {
-            hook(&event, cause);
+            // The panic hook has reported a panic, which must not end the task that emits the event.
+            let _ = crate::worker::panic::catch(|| hook(&event, cause));
         }
     }
 
@@ -134,6 +135,11 @@ pub(super) fn write(event: &WorkerEvent) {
         }
         E::RunsAlone { queue, id } => {
             info!(target: TARGET, event = "runs_alone", %queue, msg_id = id, id, "running message in isolation: its last delivery may have crashed a worker");
+        }
+        E::AwaitsIsolation { queue, id, running } => {
+            let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
+            let running = running.join(", ");
+            warn!(target: TARGET, %queue, id, running, "reading is paused: a message must run in isolation, and waits for running handlers");
         }
         E::InvalidTraceHeader { queue, id, header } => {
             warn!(target: TARGET, event = "invalid_trace_header", %queue, msg_id = id, id, header, "invalid trace header is ignored");

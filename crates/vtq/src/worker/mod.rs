@@ -22,6 +22,7 @@ mod log;
 mod maintain;
 mod mutex;
 mod notice;
+mod panic;
 mod pattern;
 mod run;
 mod schedule;
@@ -30,6 +31,7 @@ mod shards;
 mod shared;
 mod spare;
 mod upkeep;
+mod watch;
 
 pub use attempt::CancelCause;
 pub(crate) use attempt::Event;
@@ -47,6 +49,8 @@ pub use handler::context::Context;
 pub use handler::kind::select_kind;
 pub use handler::middleware::Next;
 pub use handler::outcome::{IntoOutcome, Outcome};
+#[doc(hidden)]
+pub use handler::remote::{ISOLATED_PROCESSES, Readiness};
 #[doc(hidden)]
 pub use handler::steps::{CHILD_FAILED, StepRefusal, TIMED_OUT};
 pub use handler::transaction::Transaction;
@@ -119,9 +123,11 @@ impl Worker {
     /// not match this library. [`ErrorKind::Stuck`](crate::ErrorKind::Stuck) if handlers that block their threads keep
     /// the worker from processing messages. Dropping the runtime would wait for them, so call [`std::process::exit`].
     /// # Cancel safety
-    /// Dropping the future stops the worker immediately. Its messages are redelivered when their leases expire.
+    /// Dropping the future stops the worker immediately. Running handlers are cancelled and dropped without a grace
+    /// period, and no other handler starts. The messages are redelivered when their leases expire.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<Stopped> {
         let Self { mut builder, health } = self;
+        panic::record_locations();
         let hooks = dead_letters::Runner::start(&mut builder);
         let stopped = shards::run(builder, &health, shutdown).await;
         if let Some(hooks) = hooks {

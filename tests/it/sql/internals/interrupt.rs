@@ -147,3 +147,19 @@ async fn interrupted_head_keeps_its_group_when_an_earlier_message_is_restored() 
 
     assert_eq!((s.count("vtq.q").await, s.read(9).await), (2, vec![]));
 }
+
+#[tokio::test]
+async fn one_renewal_reports_the_state_of_each_lease_in_the_order_of_its_arguments() {
+    let s = Session::with_queue("{}").await;
+    s.run(&format!("{WORKER}; SELECT vtq.send('q', '1') FROM generate_series(1, 5)")).await;
+    s.run("SELECT vtq.read('q', '1 min', 5, holder => 1)").await;
+    s.run("SELECT vtq.interrupt('q', 2), vtq.ack_one('q', 3, 1, 1), vtq.cancel('q', 4)").await;
+
+    let renew = "vtq._renew('q', '{5,4,3,2,1}', '{2,1,1,1,1}', '1 h', '{t,t,t,t,t}', 1)";
+    let states: Vec<String> = s.values(&format!("SELECT state FROM {renew} ORDER BY place")).await;
+
+    assert_eq!(states, ["gone", "gone", "settled", "interrupted", "held"]);
+    let extended: Vec<i64> =
+        s.values("SELECT msg_id FROM vtq.q WHERE vt > now() + '30 min' ORDER BY 1").await;
+    assert_eq!(extended, [1, 2]);
+}

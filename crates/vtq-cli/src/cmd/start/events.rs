@@ -83,7 +83,7 @@ pub(super) fn line(
         WorkerEvent::HandlerStuck { queue, lease, attempt, kind, ran, .. } => {
             let job = kind.as_ref().map(|kind| format!(" of {kind}")).unwrap_or_default();
             let text = format!(
-                "{queue}/{} attempt {attempt}: the handler{job} is stuck: it ignores its timeout, and has run for {}",
+                "{queue}/{} attempt {attempt}: the handler{job} is stuck: it ignores its cancellation, and has run for {}",
                 lease.id,
                 brief(*ran)
             );
@@ -95,9 +95,17 @@ pub(super) fn line(
         }
         WorkerEvent::RunsAlone { queue, id } => {
             let text = format!(
-                "{queue}/{id}: running in isolation because its last delivery may have crashed a worker"
+                "{queue}/{id}: running in isolation because its last delivery may have caused a crash"
             );
             Line::info("runs_alone", text).queue(queue).with("msg_id", *id)
+        }
+        WorkerEvent::AwaitsIsolation { queue, id, running, .. } => {
+            let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
+            let text = format!(
+                "reading is paused: {queue}/{id} must run in isolation, and waits for {}",
+                running.join(", ")
+            );
+            Line::warn("awaits_isolation", text).queue(queue).with("msg_id", *id).with("running", running)
         }
         WorkerEvent::InvalidTraceHeader { queue, id, header, .. } => {
             let text = format!("{queue}/{id}: the {header} header is invalid and is ignored");

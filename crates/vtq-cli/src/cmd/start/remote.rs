@@ -67,7 +67,7 @@ async fn work_for_parent(
     };
     let service = Service::new(global, args, Some(&manifest))?;
     let Service { log, shutdown, .. } = &service;
-    let remote = parent.attach(&manifest, args.grace, log, shutdown);
+    let remote = parent.attach(&manifest, args.grace, log, shutdown)?;
     // A signal for the process group arrives here, and again as the parent's `stop`. Only the parent counts signals.
     let stop_at_signals = async {
         loop {

@@ -13,7 +13,7 @@ const HEADLINE: usize = 4 * 1024;
 
 /// The head and tail of a stream, and the error found in it.
 #[derive(Debug, Default)]
-pub(super) struct Buffer {
+pub(in crate::runner) struct Buffer {
     head: Vec<u8>,
     tail: Vec<u8>,
     /// The number of bytes omitted between the head and the tail.
@@ -25,7 +25,7 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    pub(super) fn push(&mut self, chunk: &[u8]) {
+    pub(in crate::runner) fn push(&mut self, chunk: &[u8]) {
         let (head, tail) = chunk.split_at(chunk.len().min(HEAD - self.head.len()));
         self.head.extend_from_slice(head);
         self.tail.extend_from_slice(tail);

@@ -1,7 +1,7 @@
 //! Decides which calls of a process could run, and whether its event loop is frozen. The caller supplies the time.
 //!
 //! The worker pings the event loop. While a ping is unanswered, only a call that is known to block the loop uses up its
-//! timeout. If that call is unknown, no call does, and all become suspects when one of them would be stuck.
+//! timeout. If that call is unknown, no call does, and all become suspects when one of them is or would be stuck.
 
 use std::time::{Duration, Instant};
 
@@ -158,7 +158,9 @@ impl Sample {
             || running.peek().is_none() && self.blocked_for >= idle_limit
         {
             Verdict::Frozen
-        } else if self.blocker.is_none() && running.any(is_overdue) {
+        } else if self.blocker.is_none()
+            && (has_stuck && self.blocked_for >= BLOCKED_AFTER || running.any(is_overdue))
+        {
             Verdict::FrozenByUnknown
         } else if has_stuck {
             Verdict::HasStuck
@@ -249,7 +251,7 @@ mod tests {
             ((Names(None), 20), &[thread], Verdict::Healthy),
             ((Names(Some(1)), 20), &[CallFacts { id: 1, ..good }, overdue], Verdict::Healthy),
             ((Names(Some(1)), 20), &[stuck, good], Verdict::Frozen),
-            ((Nothing, 20), &[stuck, good], Verdict::HasStuck),
+            ((Nothing, 20), &[stuck, good], Verdict::FrozenByUnknown),
             ((Nothing, 20), &[stuck, unstarted], Verdict::Frozen),
             ((Nothing, 1199), &[unstarted], Verdict::Healthy),
             ((Nothing, 1200), &[unstarted], Verdict::Frozen),

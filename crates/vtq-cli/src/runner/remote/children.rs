@@ -1,61 +1,44 @@
 //! `--spawn`: the handler processes are children of the worker, which replaces them.
 //!
-//! A process is first *retired*: it gets no more jobs, and its replacement starts. When it has nothing left that could finish,
-//! it is *dismissed*: its socket is closed, and it is killed if it does not exit.
+//! A process is first *outgoing*: its replacement starts. It is *retired* when that is ready, or sooner if it is unfit, and
+//! then gets no more jobs. When it has nothing left that could finish, it is *dismissed*: its socket is closed, and it is
+//! killed if it does not exit.
 
-use std::collections::BTreeMap;
-use std::env;
 use std::ffi::OsString;
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::signal::unix;
+use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use vtq::worker::Location;
 
-use super::Remote;
 use super::blocking::Verdict;
-use super::memory::Meter;
+use super::command::HandlerCommand;
+use super::launcher::{Launcher, Started};
 use super::process::{End, Process};
-use super::socket::{self, Descriptor, Reader, Writer};
+use super::{Remote, isolation};
 use crate::args::start::StartArgs;
 use crate::manifest::Manifest;
-use crate::runner::child::{self, Child, Groups};
-use crate::runner::log::{Level, Line, Log};
-use crate::runner::run_result;
+use crate::runner::child::Groups;
+use crate::runner::log::{Line, Log};
 use crate::runner::shutdown::Shutdown;
 
-/// A JSON object with the variables that differ for the handler processes. Null removes one. It is not an argument,
-/// because `ps` shows those.
-const ENVIRONMENT: &str = "VTQ_HANDLER_ENV";
-/// How long a replacement may take to send its manifest.
-const START_LIMIT: Duration = Duration::from_secs(300);
+/// How many processes may exist for each of `--processes`, including those that start or are retired.
+const PLACES_PER_SEAT: usize = 3;
 /// The worker stops when this many replacements in a row fail to start. The pause between them doubles.
 const MAX_FAILED_STARTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// A process that exits this soon without having had a job has failed to start.
 const STARTUP: Duration = Duration::from_secs(1);
-/// How long a process may take to exit if it has stuck handlers or has closed its socket.
-const EXIT_LIMIT: Duration = Duration::from_secs(1);
 /// How long after a signal for a handler process the worker may get its own. If it gets none, it replaces the process.
 const SIGNAL_DELAY: Duration = Duration::from_secs(1);
-
-/// A process that has sent its manifest.
-#[derive(Debug)]
-struct Started {
-    child: Child,
-    reader: Reader,
-    writer: Writer,
-}
 
 /// The first processes, before the worker exists.
 #[derive(Debug)]
@@ -69,49 +52,8 @@ pub(crate) struct Starting {
 pub(crate) struct Children {
     pub(crate) remote: Remote,
     launcher: Launcher,
-    /// One task per process that should be running, and per forwarded signal.
+    /// One task per process that should be running, one per forwarded signal, and one for the suspects.
     seats: JoinSet<()>,
-}
-
-/// The command of `--spawn`, with the environment that the application has started with.
-#[derive(Debug, Clone)]
-pub(crate) struct HandlerCommand {
-    program: OsString,
-    arguments: Vec<OsString>,
-    environment: BTreeMap<String, Option<String>>,
-}
-
-impl HandlerCommand {
-    pub(crate) fn new(command: &[OsString]) -> anyhow::Result<Self> {
-        let (program, arguments) = command.split_first().context("--spawn needs a program")?;
-        // The parser's error may quote a secret.
-        let environment = env::var(ENVIRONMENT)
-            .map_or(Some(BTreeMap::new()), |text| serde_json::from_str(&text).ok())
-            .with_context(|| format!("{ENVIRONMENT} must be a JSON object of strings and nulls"))?;
-        Ok(Self { program: program.clone(), arguments: arguments.to_vec(), environment })
-    }
-
-    pub(crate) fn build(&self) -> tokio::process::Command {
-        let mut command = child::command(&self.program);
-        for (name, value) in &self.environment {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        command.env_remove(ENVIRONMENT).args(&self.arguments);
-        command
-    }
-}
-
-#[derive(Debug, Clone)]
-struct Launcher {
-    command: HandlerCommand,
-    grace: Duration,
-    groups: Groups,
-    max_memory_mb: Option<u64>,
-    /// One task per process, including retired ones.
-    tasks: TaskTracker,
 }
 
 impl Starting {
@@ -122,6 +64,7 @@ impl Starting {
             grace: args.grace,
             groups: Groups::default(),
             max_memory_mb: args.max_memory_mb,
+            is_once: args.once,
             tasks: TaskTracker::new(),
         };
         let starts = (0..args.processes.unwrap_or(1)).map(|_| launcher.clone());
@@ -144,12 +87,20 @@ impl Starting {
     ) -> Children {
         let remote = Remote::new(Location::Supervised, manifest, grace, log, shutdown);
         let Self { launcher, processes } = self;
+        let places = Arc::new(Semaphore::new(PLACES_PER_SEAT * processes.len()));
+        let seat = Seat {
+            remote: remote.clone(),
+            launcher: launcher.clone(),
+            places: places.clone(),
+            turn: Arc::default(),
+        };
         let mut seats = JoinSet::new();
         for started in processes {
-            let retired = launcher.serve(&remote, started);
-            seats.spawn(launcher.clone().replace(remote.clone(), retired));
+            let first = seat.serve(started, places.clone().try_acquire_owned().ok());
+            seats.spawn(seat.clone().keep_filled(first));
         }
-        tokio::spawn(remote.clone().watch(check));
+        seats.spawn(isolation::serve(remote.clone(), launcher.clone(), seat.turn));
+        tokio::spawn(remote.clone().watch(move |remote, process, now| check(remote, process, &places, now)));
         Children { remote, launcher, seats }
     }
 }
@@ -171,7 +122,7 @@ impl Children {
     pub(crate) async fn stop(&mut self) {
         self.seats.shutdown().await;
         self.remote.close();
-        self.remote.state().processes.iter_mut().for_each(|process| dismiss(process, End::Replaced));
+        self.remote.state().processes.iter_mut().for_each(|process| process.dismiss(End::Replaced));
         self.launcher.tasks.close();
         self.launcher.tasks.wait().await;
     }
@@ -183,40 +134,34 @@ impl Drop for Children {
     }
 }
 
-impl Launcher {
-    async fn start(&self) -> anyhow::Result<(Started, Manifest)> {
-        let (ours, theirs) = UnixStream::pair().context("cannot create a socket")?;
-        let (program, mut command) = (&self.command.program, self.command.build());
-        command.env("VTQ_SOCKET_FD", theirs.as_raw_fd().to_string());
-        let mut child =
-            Child::start(command.stdin(Stdio::null()), Some(theirs.into()), &self.groups, self.grace)
-                .with_context(|| format!("cannot start the handler process {}", program.display()))?;
-        let (mut reader, writer, _) =
-            socket::open(Descriptor::Owned(ours)).context("cannot use the socket")?;
-        let manifest = tokio::select! {
-            Ok(Some(line)) = reader.line() => Manifest::parse(line),
-            status = child.wait() => Err(anyhow::anyhow!("the handler process {} at startup", describe(status?))),
-        };
-        let manifest = manifest.and_then(|manifest| {
-            anyhow::ensure!(
-                manifest.protocol >= 2,
-                "--spawn needs protocol 2, but the package uses protocol 1"
-            );
-            Ok(manifest)
-        });
-        let manifest = manifest.inspect_err(|_| writer.close())?;
-        Ok((Started { child, reader, writer }, manifest))
+/// Keeps one of `--processes` running.
+#[derive(Debug, Clone)]
+struct Seat {
+    remote: Remote,
+    launcher: Launcher,
+    places: Arc<Semaphore>,
+    /// Held for writing while a suspect's process cannot exist beside any other.
+    turn: Arc<RwLock<()>>,
+}
+
+impl Seat {
+    /// Returns the ID of the process, and the token that is cancelled when it needs a replacement.
+    fn serve(&self, started: Started, place: Option<OwnedSemaphorePermit>) -> (u64, CancellationToken) {
+        self.launcher.serve(&self.remote, started, place, |process| (process.id, process.outgoing.clone())).0
     }
 
-    /// Starts another process whenever the last one is retired. Stops the worker if none will start.
-    async fn replace(self, remote: Remote, mut retired: CancellationToken) {
+    /// Starts another process whenever the last one is outgoing. Stops the worker if none will start.
+    async fn keep_filled(self, (mut id, mut outgoing): (u64, CancellationToken)) {
+        let remote = &self.remote;
         let (mut failed_ct, mut started_at) = (0, Instant::now());
         loop {
-            retired.cancelled().await;
+            outgoing.cancelled().await;
             let has_failed = started_at.elapsed() < STARTUP && remote.state().has_unused_exit;
             failed_ct = if has_failed { failed_ct + 1 } else { 0 };
+            let place = self.take_place().await;
+            remote.with(id, |process| process.has_successor = true);
             let mut why = "it exits immediately".to_owned();
-            let started = loop {
+            let (started, _turn) = loop {
                 if failed_ct >= MAX_FAILED_STARTS {
                     return remote.give_up(format!(
                         "{failed_ct} handler processes in a row have failed to start: {why}"
@@ -224,12 +169,13 @@ impl Launcher {
                 } else if failed_ct > 0 {
                     sleep(FIRST_PAUSE * 2_u32.pow(failed_ct - 1)).await;
                 }
-                why = match timeout(START_LIMIT, self.start()).await {
-                    Ok(Ok((started, _))) => break started,
-                    Ok(Err(error)) => format!("{error:#}"),
-                    Err(_) => "it has sent no manifest for 5 min".to_owned(),
+                let turn = self.turn.read().await;
+                why = match self.launcher.start_another().await {
+                    Ok(started) => break (started, turn),
+                    Err(why) => why,
                 };
-                // The retired process may still have something that the new one needs, such as a port.
+                // The old process may still have something that the new one needs, such as a port.
+                remote.with(id, |process| remote.retire(process));
                 let has_predecessor = remote.state().processes.iter().any(|process| !process.accepts_calls());
                 failed_ct = (failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
                 remote.0.log.emit(Line::warn(
@@ -238,177 +184,51 @@ impl Launcher {
                 ));
             };
             remote.state().has_unused_exit = false;
-            (started_at, retired) = (Instant::now(), self.serve(&remote, started));
+            let old_id = id;
+            (started_at, (id, outgoing)) = (Instant::now(), self.serve(started, place));
+            remote.with(old_id, |process| remote.retire(process));
         }
     }
 
-    /// Lets a process receive jobs. Returns the token that is cancelled when it is retired.
-    fn serve(
-        &self,
-        remote: &Remote,
-        Started { mut child, mut reader, writer }: Started,
-    ) -> CancellationToken {
-        let pid = child.pid();
-        let id = remote.add(writer, pid);
-        let tokens = remote.with(id, |process| (process.retired.clone(), process.dismissed.clone()));
-        let (retired, dismissed) = tokens.unwrap_or_default();
-        let (remote, max_memory_mb) = (remote.clone(), self.max_memory_mb);
-        self.tasks.spawn(async move {
-            let mut connection = Connection { remote, id, meter: Meter::new(pid), max_memory_mb };
-            let end = connection.run(&mut child, &mut reader, &dismissed).await;
-            connection.remove(end);
-        });
-        retired
+    async fn take_place(&self) -> Option<OwnedSemaphorePermit> {
+        if self.places.available_permits() == 0 {
+            let text = "cannot replace a handler process until a retired one has finished its jobs";
+            self.remote.0.log.emit(Line::warn("process_limit", text));
+        }
+        self.places.clone().acquire_owned().await.ok()
     }
 }
 
-/// The worker's side of one process.
-struct Connection {
-    remote: Remote,
-    id: u64,
-    meter: Meter,
-    max_memory_mb: Option<u64>,
-}
-
-impl Connection {
-    /// Handles frames until the process has exited. Returns what has ended it, unless it was dismissed.
-    async fn run(&mut self, child: &mut Child, reader: &mut Reader, dismissed: &CancellationToken) -> End {
-        let (remote, id) = (self.remote.clone(), self.id);
-        let must_exit = async {
-            dismissed.cancelled().await;
-            let has_calls = remote.with(id, |process| process.has_calls()).unwrap_or_default();
-            sleep(if has_calls { EXIT_LIMIT } else { remote.0.grace.max(EXIT_LIMIT) }).await;
-        };
-        let mut violation = None;
-        tokio::select! {
-            _ = child.wait() => {}
-            () = must_exit => {}
-            read = self.read(reader) => match read {
-                Ok(()) => drop(timeout(remote.0.grace.max(EXIT_LIMIT), child.wait()).await),
-                Err(error) => violation = Some(error),
-            },
-        }
-        let is_dismissed_idle = remote.with(id, |process| process.end.is_some() && !process.has_calls());
-        if child.is_running() && is_dismissed_idle == Some(true) {
-            let text = format!("killing handler process {}: it has not exited within --grace", child.pid());
-            remote.0.log.emit(Line::warn("process_killed", text).with("process_id", child.pid()));
-        }
-        let status = child.kill().await;
-        if let Some(error) = violation {
-            return End::Crashed {
-                description: format!("was killed after a {error}"),
-                code: "bad-frame".to_owned(),
-            };
-        }
-        // Results that were written before the exit still count.
-        let _ = timeout(EXIT_LIMIT, self.read(reader)).await;
-        let (description, code) = status.map_or_else(
-            |_| ("was lost".to_owned(), "lost".to_owned()),
-            |status| (describe(status), run_result::name(status).1),
-        );
-        End::Crashed { description, code }
-    }
-
-    /// Handles frames until the socket is closed.
-    async fn read(&mut self, reader: &mut Reader) -> anyhow::Result<()> {
-        while let Ok(Some(lines)) = reader.lines().await {
-            // This precedes the results, so that the jobs after them go to the replacement.
-            self.check_memory().await;
-            if self.remote.receive(self.id, lines)? {
-                self.remote.with(self.id, |process| {
-                    process.signal();
-                    process.signalled_at.get_or_insert_with(Instant::now);
-                });
-                self.remote.0.outbox.changed.notify_one();
-            }
-        }
-        Ok(())
-    }
-
-    async fn check_memory(&mut self) {
-        let Some(limit) = self.max_memory_mb else { return };
-        let Some(used) = self.meter.measure().await.filter(|used| *used > limit) else { return };
-        // A process that has had no job is kept, because its replacement would be as large.
-        self.remote.with(self.id, |process| {
-            if process.job_ct > 0 {
-                self.remote.retire(process, "max_memory", &format!("it uses {used} MB"));
-            }
-        });
-    }
-
-    fn remove(self, end: End) {
-        let mut state = self.remote.state();
-        let Some(position) = state.processes.iter().position(|process| process.id == self.id) else { return };
-        let mut process = state.processes.remove(position);
-        state.has_unused_exit = process.job_ct == 0;
-        drop(state);
-        let end = process.end.take().unwrap_or(end);
-        if let End::Crashed { description, code } = &end {
-            let text = format!("handler process {} {description}", process.pid);
-            self.remote.0.log.emit(
-                Line::warn("process_crashed", text)
-                    .with("process_id", process.pid)
-                    .with("code", code.as_str()),
-            );
-        }
-        process.writer.close();
-        process.retired.cancel();
-        process.end_calls(&end);
-        self.remote.0.outbox.changed.notify_one();
-    }
-}
-
-impl Remote {
-    /// Gives a process no more jobs, and starts its replacement.
-    pub(super) fn retire(&self, process: &Process, cause: &'static str, why: &str) {
-        if process.accepts_calls() {
-            process.retired.cancel();
-            let level = if matches!(cause, "stuck" | "blocked") { Level::Warn } else { Level::Info };
-            let line = Line::new(
-                level,
-                "process_retired",
-                format!("replacing handler process {}: {why}", process.pid),
-            );
-            self.0.log.emit(line.with("process_id", process.pid).with("cause", cause));
-        }
-    }
-}
-
-fn check(remote: &Remote, process: &mut Process, now: Instant) {
+/// Replaces a process that is unfit, and dismisses a retired one that has nothing left to do.
+fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instant) {
     if process.end.is_some() {
         return;
     }
     let verdict = process.check(now);
-    match verdict {
-        Verdict::Healthy => {}
-        _ if process.is_cut_off() => process.retired.cancel(),
-        Verdict::HasStuck => remote.retire(process, "stuck", "a handler ignores its cancellation"),
-        _ => remote.retire(
-            process,
-            "blocked",
-            "its event loop is blocked, and a handler has exceeded its timeout",
-        ),
+    let is_signalled = process.signalled_at.take_if(|at| now >= *at + SIGNAL_DELAY).is_some();
+    let unfit = match verdict {
+        Verdict::Healthy if is_signalled && !remote.0.shutdown.has_begun() => {
+            Some(("signal", "it has received a signal"))
+        }
+        Verdict::Healthy => None,
+        Verdict::HasStuck => Some(("stuck", "a handler ignores its cancellation")),
+        _ => Some(("blocked", "its event loop is blocked, and a handler has exceeded its timeout")),
+    };
+    let mut must_make_room = false;
+    if let Some((cause, why)) = unfit.filter(|_| process.accepts_calls()) {
+        let has_place = process.has_successor || places.available_permits() > 0;
+        if process.is_cut_off() {
+            remote.retire(process);
+        } else {
+            remote.replace(process, cause, why);
+        }
+        // Without room for a replacement, a process that responds keeps working, and a frozen one ends immediately.
+        if has_place || verdict.end().is_some() {
+            remote.retire(process);
+            must_make_room = !has_place;
+        }
     }
-    if process.signalled_at.take_if(|at| now >= *at + SIGNAL_DELAY).is_some()
-        && !remote.0.shutdown.has_begun()
-    {
-        remote.retire(process, "signal", "it has received a signal");
-    }
-    if !process.accepts_calls() && !process.has_work(now) {
-        dismiss(process, verdict.end().unwrap_or(End::Replaced));
-    }
-}
-
-fn dismiss(process: &mut Process, end: End) {
-    process.end.get_or_insert(end);
-    process.retired.cancel();
-    process.dismissed.cancel();
-    process.writer.close();
-}
-
-fn describe(status: ExitStatus) -> String {
-    match status.signal() {
-        Some(_) => format!("was killed by {}", run_result::name(status).0),
-        None => format!("exited with code {}", status.code().unwrap_or_default()),
+    if must_make_room || !process.accepts_calls() && !process.has_work(now) {
+        process.dismiss(verdict.end().unwrap_or(End::Replaced));
     }
 }

@@ -26,6 +26,8 @@ struct Lines {
     /// The process that has been sent lines, and how many of them are unconfirmed.
     process: u64,
     sent_ct: usize,
+    /// The ID after the last line that was printed instead.
+    printed_until: u64,
 }
 
 impl Outbox {
@@ -74,10 +76,21 @@ impl Outbox {
         }
     }
 
+    /// Returns the unconfirmed lines that no earlier call has returned. They stay for the application's logger.
+    pub(super) fn unprinted(&self) -> Vec<Line> {
+        let mut state = self.lock();
+        let printed_ct = state.printed_until.saturating_sub(state.first_id) as usize;
+        state.printed_until = state.first_id + state.unconfirmed.len() as u64;
+        state.unconfirmed.iter().skip(printed_ct).cloned().collect()
+    }
+
+    /// Removes all lines, and returns those that are not printed yet.
     pub(super) fn take_all(&self) -> Vec<Line> {
+        let lines = self.unprinted();
         let mut state = self.lock();
         state.sent_ct = 0;
-        state.unconfirmed.drain(..).collect()
+        state.unconfirmed.clear();
+        lines
     }
 
     fn lock(&self) -> MutexGuard<'_, Lines> {

@@ -13,9 +13,9 @@ use vtq::admin::DeadLetterDetail;
 use vtq::worker::{Ending, Outcome};
 use vtq::{Context, Lease, Message, MessageId, QueueName};
 
-use super::Remote;
 use super::frame::{Error, Job, Outbound, Recorded};
 use super::process::{Call, Link, Reply, Work};
+use super::{Remote, Sent, Target};
 use crate::runner::log::Line;
 
 /// How long the hooks for one outcome may run.
@@ -32,7 +32,6 @@ pub(super) struct Attempt {
     max_attempts: i32,
     holder_and_shard: (i32, usize),
     wants_result: bool,
-    pub(super) is_suspect: bool,
     enqueued_at: DateTime<Utc>,
     headers: Option<Box<RawValue>>,
     pub(super) payload: Box<RawValue>,
@@ -50,8 +49,7 @@ pub(super) struct Origin {
 
 impl Attempt {
     pub(super) fn new(message: Message, kind: String, context: &Context) -> Self {
-        let Message { lease: Lease { id, read_ct }, attempt, is_suspect, enqueued_at, headers, body, .. } =
-            message;
+        let Message { lease: Lease { id, read_ct }, attempt, enqueued_at, headers, body, .. } = message;
         Self {
             queue: context.queue().clone(),
             kind,
@@ -61,7 +59,6 @@ impl Attempt {
             max_attempts: context.max_attempts(),
             holder_and_shard: context.holder_and_shard().unwrap_or_default(),
             wants_result: context.wants_result(),
-            is_suspect,
             enqueued_at,
             headers,
             payload: body,
@@ -141,7 +138,6 @@ impl Remote {
             max_attempts: block.max_attempts,
             holder_and_shard: (0, 0),
             wants_result: false,
-            is_suspect: false,
             enqueued_at: letter.enqueued_at,
             headers: Some(letter.headers),
             payload: letter.body,
@@ -159,26 +155,18 @@ impl Remote {
         error: Option<&Error>,
         origin: Option<Origin>,
     ) {
-        let preferred = origin.as_ref().map(|origin| origin.process);
+        let target = origin.as_ref().map_or(Target::Any, |origin| Target::Preferably(origin.process));
         for _ in 0..3 {
-            let sending = self.send(
-                Call {
-                    work: Work::Hooks { limit: HOOK_TIMEOUT + self.0.grace, started_at: None },
-                    is_isolated: false,
-                    limit: None,
-                },
-                preferred,
-                |process, id, _| {
-                    let job_id = origin
-                        .as_ref()
-                        .filter(|origin| origin.process == process.id)
-                        .map(|origin| origin.job_id);
-                    let frame =
-                        Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });
-                    process.writer.send_with(&frame, Some(attempt.payload.get()));
-                    job_id.into_iter().for_each(|job_id| process.set_reported(job_id));
-                },
-            );
+            let sending = self.dispatch_later(target, |process, id| {
+                let work = Work::Hooks { limit: HOOK_TIMEOUT + self.0.grace, started_at: None };
+                let sent = Sent::new(process, id, Call { work, is_isolated: false, limit: None });
+                let job_id =
+                    origin.as_ref().filter(|origin| origin.process == process.id).map(|origin| origin.job_id);
+                let frame = Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });
+                process.writer.send_with(&frame, Some(attempt.payload.get()));
+                job_id.into_iter().for_each(|job_id| process.set_reported(job_id));
+                sent
+            });
             let Some(sent) = sending.await else { break };
             match timeout(HOOK_TIMEOUT, sent.reply).await {
                 Ok(Ok(Reply::Result(..))) => return,

@@ -74,12 +74,15 @@ impl Parent {
         grace: Duration,
         log: &Log,
         shutdown: &Shutdown,
-    ) -> Remote {
+    ) -> anyhow::Result<Remote> {
         let remote = Remote::new(Location::Parent, manifest, grace, log, shutdown);
-        self.remote = Some((remote.clone(), remote.add(self.writer.clone(), self.pid)));
+        self.remote = Some((
+            remote.clone(),
+            remote.add(self.writer.clone(), self.pid, manifest.kinds()?.into(), |process| process.id),
+        ));
         self.owns_process = manifest.worker.owns_process;
         tokio::spawn(remote.clone().watch(check));
-        remote
+        Ok(remote)
     }
 
     /// Handles frames until the socket is closed.

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Deserialize;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_kind};
 use vtq::{Context, Failure, Message};
 
 use super::frame::{Limit, Outbound};
 use super::outcome::{Attempt, Origin};
-use super::process::{Call, End, Link, Reply, Work};
-use super::{Remote, Sent, steps};
+use super::process::{Call, End, Link, Process, Reply, Work};
+use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
 use crate::runner::reply;
@@ -20,16 +21,20 @@ use crate::runner::run_result::RunResult;
 
 /// A signal for a process group can end a handler's subprocess this much earlier than the worker learns of it.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
+/// How many messages are remembered whose process has crashed before it started them.
+const MAX_UNSTARTED: usize = 10_000;
 
 #[derive(Debug, Clone)]
 pub(in crate::runner) struct Pool {
     remote: Remote,
-    kinds: Vec<(QueuePattern, Vec<String>)>,
+    queues: Vec<QueuePattern>,
     /// Whether a process is also asked to run the kinds that its manifest lacks.
     finds_kinds: bool,
     defer: Duration,
     /// The number of jobs after which a process is replaced.
     max_jobs: Option<u64>,
+    /// With `--once`, that number is exact, because a pause delays no later work.
+    is_once: bool,
     /// Set if the process enforces the concurrency.
     limit: Option<Limit>,
 }
@@ -59,10 +64,11 @@ impl Pool {
         let finds_kinds = manifest.worker.finds_kinds;
         Ok(Self {
             remote: remote.clone(),
-            kinds,
+            queues: kinds.into_iter().map(|(queue, _)| queue).collect(),
             finds_kinds,
             defer: args.defer,
             max_jobs: args.max_jobs,
+            is_once: args.once,
             limit,
         })
     }
@@ -73,7 +79,7 @@ impl Pool {
 
     /// The queues and patterns for which the application defines jobs.
     pub(in crate::runner) fn queues(&self) -> Vec<QueuePattern> {
-        self.kinds.iter().map(|(queue, _)| queue.clone()).collect()
+        self.queues.clone()
     }
 
     pub(in crate::runner) fn location(&self) -> Location {
@@ -81,88 +87,131 @@ impl Pool {
     }
 
     pub(in crate::runner) async fn run(&self, message: Message, context: &Context) -> RunResult {
-        let of_queue = self.kinds.iter().filter(|(queue, _)| queue.matches(context.queue().as_str()));
+        let (target, _kept) = match self.prepare(&message, context).await {
+            Some(prepared) => prepared,
+            None => {
+                return context
+                    .cancelled()
+                    .map_or_else(|| released("no extra handler process has started"), cancelled);
+            }
+        };
+        let sent = self.remote.dispatch(target, self.limit, |process, id, limit| {
+            self.send(process, id, limit, message, context)
+        });
+        let Some(Dispatched { attempt, sent, unknown }) = sent else {
+            return released("no handler process is ready");
+        };
+        let (sent, unknown) = match (sent, unknown) {
+            (Some(sent), unknown) => (sent, unknown),
+            (None, unknown) => {
+                self.remote.report_outcome(attempt, context, None).await;
+                return unknown.unwrap_or_else(|| released("no handler process is ready"));
+            }
+        };
+        let ended = self.follow(Run { sent, is_reported: false }, attempt, context).await;
+        let is_unknown = matches!(&ended.outcome, Outcome::Failed(failure) if failure.error_class() == Some("UnknownKind"));
+        unknown.filter(|_| is_unknown).unwrap_or(ended)
+    }
+
+    /// Returns where a message runs, with the link that keeps a suspect's process. Returns `None` if it is not to run.
+    async fn prepare(&self, message: &Message, context: &Context) -> Option<(Target, Option<Arc<Link>>)> {
+        if !message.is_suspect {
+            return Some((Target::Any, None));
+        }
+        let isolated = async {
+            let Some(requests) = self.remote.0.isolation.get() else {
+                // A crash would otherwise lose the hooks in progress, and could be their fault.
+                self.remote.0.reports.none_in_progress().await;
+                return Some((Target::Any, None));
+            };
+            let (request, process) = oneshot::channel();
+            requests.send(request).ok()?;
+            process.await.ok().map(|(id, link)| (Target::Only(id), Some(link)))
+        };
+        tokio::select! {
+            prepared = isolated => prepared,
+            _ = context.until_cancelled() => None,
+            () = self.remote.0.shutdown.begun() => None,
+        }
+    }
+
+    /// Sends a job, unless the process lacks its kind. A replacement may have loaded other code than its predecessor.
+    fn send(
+        &self,
+        process: &mut Process,
+        id: u64,
+        limit: Option<Limit>,
+        message: Message,
+        context: &Context,
+    ) -> Dispatched {
+        let of_queue = process.kinds.iter().filter(|(queue, _)| queue.matches(context.queue().as_str()));
         let mut kinds: Vec<&String> = of_queue.flat_map(|(_, kinds)| kinds).collect();
         kinds.sort_unstable();
         kinds.dedup();
-        let outcome = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
-            Ok(position) => return self.run_as(kinds[position].clone(), message, context).await,
-            Err(outcome) => outcome,
+        let (kind, unknown) = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
+            Ok(position) => (Some(kinds[position].clone()), None),
+            Err(outcome) => (message.kind(), Some(unknown_kind(&message, outcome))),
         };
-        let unknown = unknown_kind(&message, outcome);
-        match message.kind() {
-            Some(kind) if self.finds_kinds => {
-                let ended = self.run_as(kind, message, context).await;
-                let Outcome::Failed(failure) = &ended.outcome else { return ended };
-                if failure.error_class() == Some("UnknownKind") { unknown } else { ended }
-            }
-            kind => {
-                let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
-                self.remote.report_outcome(attempt, context, None).await;
-                unknown
-            }
-        }
-    }
-
-    async fn run_as(&self, kind: String, message: Message, context: &Context) -> RunResult {
-        let attempt = Arc::new(Attempt::new(message, kind, context));
-        let mut has_seen_crash = false;
-        loop {
-            let call =
-                Call { work: Work::Job(context.clone()), is_isolated: attempt.is_suspect, limit: self.limit };
-            let Some(mut run) = self.send(call, &attempt, context).await else {
-                return context
-                    .cancelled()
-                    .map_or_else(|| released("no handler process is running"), cancelled);
-            };
-            let ended = match self.reply(&mut run, &attempt, context).await {
-                Reply::Result(line, link) => return self.conclude(&line, link, run, &attempt, context).await,
-                // A payload that crashes two processes while they read it must not be sent indefinitely.
-                Reply::NotStarted(end @ End::Crashed { .. }) if has_seen_crash => {
-                    lost(end, Some(if attempt.is_suspect { Blame::Culprit } else { Blame::Suspect }), context)
-                }
-                Reply::NotStarted(end) => match context.cancelled() {
-                    Some(cause) => cancelled(cause),
-                    None => {
-                        has_seen_crash |= matches!(end, End::Crashed { .. });
-                        continue;
-                    }
-                },
-                Reply::Returned => released("no slot became free in time"),
-                Reply::Stuck => cancelled(context.cancelled().unwrap_or(CancelCause::TimedOut)),
-                Reply::Lost(end, blame) => lost(end, blame, context),
-            };
-            if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {
-                self.remote.report_outcome(attempt, context, None).await;
-            }
-            return ended;
-        }
-    }
-
-    /// Returns `None` if the attempt is cancelled first, or if no process will run it.
-    async fn send(&self, call: Call, attempt: &Attempt, context: &Context) -> Option<Run> {
-        let is_inline = self.remote.0.protocol == 1;
-        let sending = self.remote.send(call, None, |process, id, limit| {
+        let may_know_kind = unknown.is_none() || self.finds_kinds && kind.is_some();
+        let call = Call { work: Work::Job(context.clone()), is_isolated: message.is_suspect, limit };
+        let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
+        let sent = may_know_kind.then(|| {
+            let (sent, is_inline) = (Sent::new(process, id, call), self.remote.0.protocol == 1);
             let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
             (job.limit, job.payload) = (limit, payload.filter(|_| is_inline));
             process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {
-                self.remote.retire(process, "max_jobs", &format!("it has been sent {} jobs", process.job_ct));
+                self.remote.replace(
+                    process,
+                    "max_jobs",
+                    &format!("it has been sent {} jobs", process.job_ct),
+                );
+                if self.is_once {
+                    self.remote.retire(process);
+                }
             }
+            sent
         });
-        let sending = async {
-            // A crash would otherwise lose the hooks in progress, and could be their fault.
-            if attempt.is_suspect {
-                self.remote.0.reports.none_in_progress().await;
+        Dispatched { attempt, sent, unknown }
+    }
+
+    /// Waits for the end of a job, and returns its result.
+    async fn follow(&self, mut run: Run, attempt: Arc<Attempt>, context: &Context) -> RunResult {
+        let shutdown = &self.remote.0.shutdown;
+        let ended = match self.reply(&mut run, &attempt, context).await {
+            Reply::Result(line, link) => return self.conclude(&line, link, run, &attempt, context).await,
+            // Some supervisors signal every process of a service.
+            Reply::Lost(End::Crashed { may_be_stopped: true, .. }, _)
+                if context.cancelled().is_none() && shutdown.begins_soon(context).await =>
+            {
+                shutdown.release()
             }
-            sending.await
+            Reply::Lost(end, Some(_)) if shutdown.has_begun() => lost(end, Some(Blame::Suspect), context),
+            Reply::Lost(end, blame) => lost(end, blame, context),
+            // A payload that crashes a process while it is read must not be sent indefinitely.
+            Reply::NotStarted(end @ End::Crashed { .. }) if self.has_seen_crash(&attempt, context) => {
+                lost(end, Some(Blame::Suspect), context)
+            }
+            Reply::NotStarted(_) => {
+                context.cancelled().map_or_else(|| released("its handler process has ended"), cancelled)
+            }
+            Reply::Returned => released("no slot became free in time"),
+            Reply::Stuck => cancelled(context.cancelled().unwrap_or(CancelCause::TimedOut)),
         };
-        tokio::select! {
-            biased;
-            sent = sending => sent.map(|sent| Run { sent, is_reported: false }),
-            _ = context.until_cancelled() => None,
+        if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {
+            self.remote.report_outcome(attempt, context, None).await;
         }
+        ended
+    }
+
+    /// Records a crash before the start of a job. Returns whether it is the second one.
+    fn has_seen_crash(&self, attempt: &Attempt, context: &Context) -> bool {
+        let messages = &mut self.remote.state().unstarted_in_crash;
+        if messages.len() >= MAX_UNSTARTED {
+            messages.clear();
+        }
+        !messages.insert((context.queue().clone(), attempt.msg_id))
     }
 
     /// Waits for the end of a call, and passes on its cancellation.
@@ -177,7 +226,15 @@ impl Pool {
                 run.is_reported = true;
                 let origin = Origin { process: *process, job_id: *id, link: None };
                 self.remote.report_outcome(attempt.clone(), context, Some(origin)).await;
-                reply.await
+                tokio::select! {
+                    biased;
+                    reply = &mut *reply => reply,
+                    () = context.until_stuck() => {
+                        // The next job must not go to this process.
+                        self.remote.0.outbox.changed.notify_one();
+                        reply.await
+                    }
+                }
             }
         };
         // The sender is only dropped when the worker exits.
@@ -243,6 +300,14 @@ fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
     RunResult { warning, ..RunResult::other("unknown kind", outcome) }
 }
 
+/// What has become of a message for which there was a process.
+struct Dispatched {
+    attempt: Arc<Attempt>,
+    sent: Option<Sent>,
+    /// The result if the process does not know the kind.
+    unknown: Option<RunResult>,
+}
+
 /// A job that a process has been sent.
 struct Run {
     sent: Sent,
@@ -267,15 +332,13 @@ fn lost(end: End, blame: Option<Blame>, context: &Context) -> RunResult {
     }
     context.set_blame(blame);
     match (end, blame) {
-        (End::Crashed { description, code }, Some(Blame::Culprit)) => {
+        (End::Crashed { description, code, .. }, Some(Blame::Culprit)) => {
             let failure =
                 Failure::new(format!("the handler process {description}")).class("crashed").code(code);
             RunResult::failed("crashed", failure)
         }
-        (End::Crashed { description, .. }, _) => {
-            released(&format!("the handler process {description} while it ran several jobs"))
-        }
-        (End::Blocked, _) => released("one of several jobs blocked the handler process"),
+        (End::Crashed { description, .. }, _) => released(&format!("the handler process {description}")),
+        (End::Blocked, _) => released("an unknown job blocked the handler process"),
         (End::Replaced, _) => released("another job blocked the handler process"),
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use vtq::Context;
-use vtq::worker::{Blame, CancelCause};
+use vtq::worker::{Blame, CancelCause, QueuePattern};
 
 use super::blocking::{CallFacts, Progress, Pulse, Verdict};
 use super::frame::{Limit, Outbound, RunsOn};
@@ -20,6 +20,9 @@ use super::socket::Writer;
 const OUTCOME_WAIT: Duration = Duration::from_secs(2);
 /// How long a spare may wait for a slot before it returns to its queue.
 const SPARE_LIMIT: Duration = Duration::from_secs(1);
+
+/// The kinds that a process has declared, for each queue or pattern.
+pub(super) type Kinds = Arc<[(QueuePattern, Vec<String>)]>;
 
 #[derive(Debug)]
 pub(super) enum Work {
@@ -71,8 +74,8 @@ pub(super) enum Reply {
 /// Why a process has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    /// It has exited or was killed by another process.
-    Crashed { description: String, code: String },
+    /// It has exited or was killed by another process. `may_be_stopped`: a stop signal can explain that.
+    Crashed { description: String, code: String, may_be_stopped: bool },
     /// The worker has ended it for a known reason, such as a stuck handler.
     Replaced,
     /// The worker has ended it, because an unknown handler blocked its event loop.
@@ -109,8 +112,13 @@ pub(super) struct Process {
     pub(super) id: u64,
     pub(super) pid: u32,
     pub(super) writer: Writer,
-    /// Cancelled when the process gets no more jobs.
-    pub(super) retired: CancellationToken,
+    pub(super) kinds: Kinds,
+    /// Cancelled when the process needs a replacement.
+    pub(super) outgoing: CancellationToken,
+    /// Whether that replacement is starting.
+    pub(super) has_successor: bool,
+    /// Whether the process gets no more jobs.
+    is_retired: bool,
     /// Cancelled when the process must exit. `end` is then set.
     pub(super) dismissed: CancellationToken,
     pub(super) end: Option<End>,
@@ -133,7 +141,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(id: u64, pid: u32, writer: Writer, protocol: u32) -> Self {
+    pub(super) fn new(id: u64, pid: u32, writer: Writer, protocol: u32, kinds: Kinds) -> Self {
         let now = Instant::now();
         let marker = Marker::new().filter(|_| protocol >= 2);
         if let Some(path) = marker.as_ref().and_then(Marker::path) {
@@ -143,7 +151,10 @@ impl Process {
             id,
             pid,
             writer,
-            retired: CancellationToken::new(),
+            kinds,
+            outgoing: CancellationToken::new(),
+            has_successor: false,
+            is_retired: false,
             dismissed: CancellationToken::new(),
             end: None,
             job_ct: 0,
@@ -162,7 +173,26 @@ impl Process {
     }
 
     pub(super) fn accepts_calls(&self) -> bool {
-        !self.retired.is_cancelled()
+        !self.is_retired
+    }
+
+    pub(super) fn retire(&mut self) {
+        self.is_retired = true;
+        self.outgoing.cancel();
+    }
+
+    /// Keeps the process for one job. It is dismissed when it has no call and the link is dropped.
+    pub(super) fn reserve(&mut self) -> (u64, Arc<Link>) {
+        self.retire();
+        (self.id, self.link.clone())
+    }
+
+    /// Tells the process to exit.
+    pub(super) fn dismiss(&mut self, end: End) {
+        self.end.get_or_insert(end);
+        self.retire();
+        self.dismissed.cancel();
+        self.writer.close();
     }
 
     pub(super) fn is_responsive(&self) -> bool {
@@ -221,9 +251,11 @@ impl Process {
         self.marker_read_at = now;
     }
 
-    /// Returns the number of a pool's jobs in flight.
-    pub(super) fn jobs_of(&self, pool: usize) -> usize {
-        self.calls.values().filter(|call| call.call.limit.is_some_and(|limit| limit.pool == pool)).count()
+    /// Returns the number of a pool's jobs in flight that are stuck, or that are not.
+    pub(super) fn jobs_of(&self, pool: usize, are_stuck: bool) -> usize {
+        let of_pool =
+            self.calls.values().filter(|call| call.call.limit.is_some_and(|limit| limit.pool == pool));
+        of_pool.filter_map(InFlight::job).filter(|job| job.stuck_since().is_some() == are_stuck).count()
     }
 
     /// Asks for the spares that have waited too long, or for all of them if the worker is stopping.
@@ -271,6 +303,10 @@ impl Process {
     /// Records that a stop signal has reached the process, and with it the subprocesses of its handlers.
     pub(super) fn signal(&self) {
         self.link.last_signalled.store(self.last_call, Ordering::Relaxed);
+    }
+
+    pub(super) fn was_signalled(&self) -> bool {
+        self.link.was_signalled(1)
     }
 
     /// Pings the event loop, and excuses the jobs that could not run since the last check.
@@ -338,12 +374,7 @@ impl Process {
     pub(super) fn end_calls(&mut self, end: &End) {
         let now = Instant::now();
         self.read_marker(now);
-        // A job that has finished can also crash its process, with a timer or a thread that it has left behind.
-        let is_alone = self.calls.values().filter(|call| call.has_started()).count() == 1;
-        for (_, call) in self.calls.drain() {
-            let is_culprit = is_alone && (call.call.is_isolated || self.job_ct == 1);
-            call.end(end, is_culprit, now);
-        }
+        self.calls.drain().for_each(|(_, call)| call.end(end, now));
     }
 
     /// Ends the calls that wait for a frozen process that cannot be replaced. Stuck ones keep their keys.
@@ -351,7 +382,7 @@ impl Process {
         let is_waiting = |call: &InFlight| !call.is_stuck(now) && !self.can_finish(call, now);
         let ids: Vec<u64> =
             self.calls.iter().filter(|(_, call)| is_waiting(call)).map(|(id, _)| *id).collect();
-        ids.iter().filter_map(|id| self.calls.remove(id)).for_each(|call| call.end(end, false, now));
+        ids.iter().filter_map(|id| self.calls.remove(id)).for_each(|call| call.end(end, now));
     }
 }
 
@@ -385,12 +416,13 @@ impl InFlight {
         job.and_then(Context::stuck_since).is_some_and(|since| now < since + OUTCOME_WAIT)
     }
 
-    fn end(self, end: &End, is_culprit: bool, now: Instant) {
+    fn end(self, end: &End, now: Instant) {
         let reply = match end {
-            _ if !self.has_started() => Reply::NotStarted(end.clone()),
             _ if self.is_stuck(now) => Reply::Stuck,
+            // In any other process, a finished job may have left a timer or a thread behind.
+            End::Crashed { .. } if self.call.is_isolated => Reply::Lost(end.clone(), Some(Blame::Culprit)),
+            _ if !self.has_started() => Reply::NotStarted(end.clone()),
             End::Replaced => Reply::Lost(End::Replaced, None),
-            End::Crashed { .. } if is_culprit => Reply::Lost(end.clone(), Some(Blame::Culprit)),
             _ => Reply::Lost(end.clone(), Some(Blame::Suspect)),
         };
         let _ = self.reply.send(reply);

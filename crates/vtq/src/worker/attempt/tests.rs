@@ -14,7 +14,7 @@ fn renewed(lease: LeaseState, may_have_expired: bool) -> Event {
 fn events(location: Location) -> Vec<(Duration, Event)> {
     let is_local = location == Location::Local;
     let immediate = [
-        Event::Parked,
+        Event::Parked { deadline: None },
         Event::Release("test"),
         Event::Begin { may_have_expired: false },
         Event::Begin { may_have_expired: true },
@@ -26,6 +26,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
         renewed(LeaseState::Gone, false),
         Event::Cancel(CancelCause::Shutdown),
         Event::Abandon,
+        Event::Orphaned,
         Event::Returned,
         if is_local { Event::Acknowledged } else { Event::Started },
     ];
@@ -89,6 +90,7 @@ impl Observed {
         self.has_returned |= is_active && event == Event::Returned;
         self.is_acknowledged |= event == Event::Acknowledged;
         self.is_settled |= matches!(event, Event::Renewed { lease: LeaseState::Settled, .. });
+        self.is_orphaned |= event == Event::Orphaned;
         self.is_lost |= actions.lose;
         self.is_stuck |= actions.report_stuck;
         self.outcome = self.outcome.or(actions.record.filter(|record| *record != Record::Late));
@@ -164,6 +166,10 @@ impl Observed {
                 let ending = { self.attempt }.step(Event::Blocking, deadline.max(self.now) + DROP_MARGIN);
                 check(ending.report_stuck, "a cancelled handler that blocks is reported")?;
             }
+        }
+        if self.is_orphaned && location == Location::Local && self.has_begun && !self.has_returned {
+            let has_deadline = { self.attempt }.step(Event::Clock, self.now).drop;
+            check(has_deadline || event != Event::Orphaned, "no handler outlives its worker")?;
         }
         Ok(())
     }

@@ -11,7 +11,9 @@ use crate::worker::shared::moment::Moment;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 
-/// How long a prefetched message on its last attempt may wait for a slot. A crash would dead-letter it.
+/// How long a prefetched message may wait for a slot before it returns to its queue.
+const PREFETCH_WAIT: Duration = Duration::from_secs(2);
+/// The same limit for a message on its last attempt, which a crash would dead-letter.
 const LAST_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
 
 /// Registers the messages of a read as held deliveries, and queues them for a slot.
@@ -24,7 +26,10 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
         let (lease, is_last_attempt) = (message.lease, message.is_last_attempt());
         let (location, grace) = (pool.location, shared.settings.grace);
         let rules = Rules { location, timeout: message.timeout, grace, has_key: key.is_some() };
-        let state = Attempt::new(rules, is_last_attempt.then(|| read_at + LAST_ATTEMPT_WAIT));
+        let state = Attempt::new(
+            rules,
+            Some(read_at + if is_last_attempt { LAST_ATTEMPT_WAIT } else { PREFETCH_WAIT }),
+        );
         let attempt = Cancel::new(queue, lease, message.attempt, message.parsed_kind.clone(), state);
         let due_for = message.last_read_at.unwrap_or(message.ready_at) - message.ready_at;
         let held = HeldDelivery {
@@ -51,7 +56,10 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
                 continue;
             }
         }
-        accepted.push(Delivery { attempt, message });
+        accepted.push(Delivery { key, ..Delivery::new(attempt, message) });
     }
-    pool.accept(accepted);
+    if !accepted.is_empty() {
+        pool.accept(accepted);
+        shared.has_attempts.notify_one();
+    }
 }

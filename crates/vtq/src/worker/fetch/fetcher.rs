@@ -23,7 +23,7 @@ use crate::worker::shared::wake::WakeReason::{self, HasNews, Missed, Recorded, S
 const MAX_READ_SIZE: usize = 1000;
 /// The worker counts as idle after this long without a message.
 const LINGER: Duration = Duration::from_secs(1);
-/// How often the fetcher reports that it is alive while a suspect runs in isolation.
+/// How often the fetcher reports that it is alive while it may not read.
 const ISOLATION_CHECK: Duration = Duration::from_secs(10);
 
 /// The fetcher's state between rounds.
@@ -125,10 +125,10 @@ impl<'a> Fetcher<'a> {
 
     /// Reads for every worker pool that has free capacity.
     pub(super) async fn round(&mut self) -> Round {
-        if self.shared.gate.has_suspect() {
-            // A suspect is running in isolation. It wakes the fetcher when it finishes.
+        if !self.shared.may_read() {
+            // The end of the isolation, or a ready handler process, wakes the fetcher.
             if self.shared.deliveries().len() == 0 {
-                // The suspect belongs to another shard and may run for hours. This fetcher is not stalled meanwhile.
+                // A suspect of another shard may run for hours. This fetcher is not stalled meanwhile.
                 *lock(&self.shared.last_claim) = Some(Instant::now());
             }
             return Round { due: Some(Instant::now() + ISOLATION_CHECK), ..Round::default() };

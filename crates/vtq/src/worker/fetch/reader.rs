@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
         let Some(request) = self.request(session, client, room).await? else { return Ok(None) };
         let _claiming = self.shared.claiming.lock().await;
         // A suspect may have closed the gate since the round began, and it would not wait for a claim that starts now.
-        if self.shared.gate.has_suspect() {
+        if !self.shared.may_read() {
             return Ok(None);
         }
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
         }
         self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
         if self.has_suspects {
-            self.count_unstarted(session, client, &mut claimed).await;
+            self.look_up_suspects(session, client, &mut claimed).await;
         }
         self.backoff.end(self.shared, self.queue);
         let found = claimed.len();
@@ -140,15 +140,15 @@ impl<'a> Reader<'a> {
         is_activated
     }
 
-    /// Looks up the deliveries of suspects that expired before they started, which decide how strictly each is isolated.
-    async fn count_unstarted(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
-        let ids: Vec<_> = claimed.iter().map(|one| one.message.id()).collect();
-        let counts = read::unstarted_counts(client, &self.served.name, &ids);
-        // The messages are leased and must be registered, so after an error each counts as a last attempt.
-        let counts = session.bounded("count unstarted deliveries", counts).await.unwrap_or_default();
-        for message in claimed.iter_mut().map(|one| &mut one.message).filter(|message| message.is_suspect) {
-            message.unstarted_ct = counts.get(&message.id()).copied().unwrap_or(message.max_attempts);
-        }
+    async fn look_up_suspects(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
+        let suspects = claimed.iter_mut().map(|one| &mut one.message).filter(|message| message.is_suspect);
+        let suspects = suspects.map(|message| {
+            // The messages are leased and must be registered, so after an error each counts as a last attempt.
+            message.unstarted_ct = message.max_attempts;
+            (message.id(), message)
+        });
+        let look_up = read::look_up_suspects(client, &self.served.name, suspects.collect());
+        let _ = session.bounded("look up suspects", look_up).await;
     }
 
     /// After an outage, extends the leases that expired during it, so that their workers have time to reconnect. See

@@ -1,17 +1,21 @@
 //! Handlers that process messages in batches, with a separate outcome for each message.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
 use crate::message::Message;
 use crate::worker::handler::Handler;
 use crate::worker::handler::context::Context;
-use crate::worker::handler::outcome::{Outcome, panic_text};
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::mutex::lock;
+use crate::worker::panic::{self, Panic};
 
 /// Creates a handler from a closure that takes up to `size` messages and returns one outcome per message, in the same
 /// order.
@@ -63,7 +67,7 @@ struct Open {
 struct Member {
     message: Message,
     context: Context,
-    answer: oneshot::Sender<Result<Outcome, String>>,
+    answer: oneshot::Sender<Result<Outcome, Panic>>,
 }
 
 impl Open {
@@ -125,12 +129,21 @@ where
     if members.is_empty() {
         return;
     }
-    let (answers, batch): (Vec<_>, Vec<_>) =
+    let (mut answers, batch): (Vec<_>, Vec<_>) =
         members.into_iter().map(|member| (member.answer, (member.message, member.context))).unzip();
     let expected = batch.len();
-    // A separate task catches panics, including one in the call itself.
-    let ran = tokio::spawn(async move { run(batch).await }).await;
-    let outcomes: Vec<Result<Outcome, String>> = match ran {
+    let mut running = pin!(async move { run(batch).await });
+    let caught = poll_fn(|cx| match panic::catch(|| running.as_mut().poll(cx)) {
+        Ok(poll) => poll.map(Ok),
+        Err(panic) => Poll::Ready(Err(panic)),
+    });
+    let ran = tokio::select! {
+        biased;
+        ran = caught => ran,
+        // The worker has dropped the handlers of all members.
+        _ = join_all(answers.iter_mut().map(oneshot::Sender::closed)) => return,
+    };
+    let outcomes: Vec<Result<Outcome, Panic>> = match ran {
         Ok(outcomes) if outcomes.len() == expected => outcomes.into_iter().map(Ok).collect(),
         Ok(outcomes) => {
             let message =
@@ -138,13 +151,7 @@ where
             let failure = || Ok(Outcome::Failed(Failure::new(message.clone()).class("batch")));
             (0..expected).map(|_| failure()).collect()
         }
-        Err(error) => {
-            let text = match error.try_into_panic() {
-                Ok(panic) => panic_text(&*panic),
-                Err(_) => "the batch was cancelled".into(),
-            };
-            (0..expected).map(|_| Err(text.clone())).collect()
-        }
+        Err(panic) => (0..expected).map(|_| Err(panic.clone())).collect(),
     };
     for (answer, outcome) in answers.into_iter().zip(outcomes) {
         // This fails if the attempt was cancelled in the meantime, which drops the receiver.

@@ -1,6 +1,7 @@
 //! The record of one attempt, which its handler shares with the worker.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
@@ -9,6 +10,7 @@ use tokio::sync::{Notify, OnceCell, oneshot};
 
 use crate::message::Lease;
 use crate::queue::result::{HandlerResult, ProgressReport};
+use crate::queue::settle::LeaseState;
 use crate::queue::step::{Stored, Suspension};
 pub(crate) use crate::worker::attempt::CancelCause;
 use crate::worker::attempt::{Actions, Attempt, Event, Rules};
@@ -36,6 +38,8 @@ pub(crate) struct Record {
     pub(crate) lease: Lease,
     pub(crate) number: i32,
     pub(crate) kind: Option<Arc<str>>,
+    /// Whether a thread is executing the handler's future.
+    pub(crate) is_polled: AtomicBool,
     state: Mutex<Attempt>,
     changed: Notify,
     output: Mutex<Output>,
@@ -88,8 +92,17 @@ impl Cancel {
         kind: Option<Arc<str>>,
         state: Attempt,
     ) -> Self {
-        let (changed, output) = Default::default();
-        Self(Arc::new(Record { queue, lease, number, kind, state: Mutex::new(state), changed, output }))
+        let (is_polled, changed, output) = Default::default();
+        Self(Arc::new(Record {
+            queue,
+            lease,
+            number,
+            kind,
+            is_polled,
+            state: Mutex::new(state),
+            changed,
+            output,
+        }))
     }
 
     pub(crate) fn is(&self, other: &Self) -> bool {
@@ -107,7 +120,12 @@ impl Cancel {
         let actions = state.step(event, now);
         act(&state, actions);
         drop(state);
-        if !actions.run && actions != Actions::default() {
+        let is_news = match event {
+            Event::Orphaned | Event::Acknowledged | Event::Returned => true,
+            Event::Renewed { lease, .. } => lease != LeaseState::Held,
+            _ => !actions.run && actions != Actions::default(),
+        };
+        if is_news {
             self.changed.notify_waiters();
         }
         actions
@@ -131,7 +149,7 @@ impl Cancel {
         self.state().cause
     }
 
-    /// Completes at the next event that has an action. Create the future before reading the state.
+    /// Completes when the attempt is next cancelled, stuck, settled or ended. Create the future before reading the state.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }

@@ -13,6 +13,20 @@ use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
 
+/// Whether a handler process could start a job now. The worker reads only while one could.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    /// A process accepts jobs.
+    Ready,
+    /// Every process is busy with a handler that lets nothing else run.
+    Blocked,
+    /// No process accepts jobs.
+    Missing,
+}
+
+/// How many suspects a worker with handler processes runs at once, each in an extra process.
+pub const ISOLATED_PROCESSES: usize = 2;
+
 #[doc(hidden)]
 impl Context {
     /// Begins the attempt and its timeout.
@@ -38,6 +52,11 @@ impl Context {
     /// Returns when the handler has outlived its cancellation and the grace period.
     pub fn stuck_since(&self) -> Option<Instant> {
         self.cancel.state().stuck_since()
+    }
+
+    /// Waits until the handler is stuck.
+    pub async fn until_stuck(&self) {
+        self.cancel.until(|state| state.stuck_since()).await;
     }
 
     /// Reports the attempt's part in the end of its process.

@@ -1,15 +1,15 @@
 //! Runs one attempt, and handles its timeout, cancellation and panics.
 
-use std::any::Any;
-use std::panic::AssertUnwindSafe;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
 use tracing::Instrument;
 
-use crate::failure::Failure;
+use crate::failure::clean;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::trace::RunSpan;
@@ -17,9 +17,10 @@ use crate::worker::attempt::{CancelCause, Event, Location};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::{Context, Run};
-use crate::worker::handler::outcome::{Outcome, panic_text};
+use crate::worker::handler::outcome::Outcome;
 use crate::worker::log;
 use crate::worker::mutex::lock;
+use crate::worker::panic::{self, Panic};
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -27,9 +28,15 @@ use crate::worker::shared::state::Shared;
 /// A sender with a bug may put an invalid trace header on every message, which must not flood the log.
 const TRACE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Runs the handler for a message, and sends the outcome to the settler.
-pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
-    let Delivery { attempt: cancel, message } = delivery;
+/// Runs the handler for a message, and sends the outcome to the settler. Calls `on_stuck` if its process has to be
+/// replaced.
+pub(crate) async fn execute(
+    shared: &Arc<Shared>,
+    capsule: usize,
+    delivery: Delivery,
+    on_stuck: impl FnMut(),
+) {
+    let Delivery { attempt: cancel, message, seat: _seat, .. } = delivery;
     let (queue, lease, attempt, timeout) = (cancel.queue, message.lease, message.attempt, message.timeout);
     if !shared.begin(&cancel) {
         return;
@@ -62,8 +69,8 @@ pub(crate) async fn execute(shared: &Arc<Shared>, capsule: usize, delivery: Deli
     let span = traced.around(|| log::run(name, lease, attempt));
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
-    let returned = match std::panic::catch_unwind(AssertUnwindSafe(start)) {
-        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel).await,
+    let returned = match panic::catch(start) {
+        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, on_stuck).await,
         Err(panic) => Returned::Panic(panic),
     };
     let steps = cancel.output().steps.as_ref().map(|steps| steps.suspension.clone());
@@ -103,14 +110,25 @@ fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, heade
 /// How a handler's future finished.
 enum Returned {
     Outcome(Outcome),
-    Panic(Box<dyn Any + Send>),
+    Panic(Panic),
     /// The future was cancelled, and did not finish within the grace period.
     Dropped,
 }
 
 /// Polls a handler, and reports the time to its attempt.
-async fn supervise(shared: &Shared, future: impl Future<Output = Outcome>, attempt: &Cancel) -> Returned {
-    let mut running = pin!(AssertUnwindSafe(future).catch_unwind());
+async fn supervise(
+    shared: &Shared,
+    future: impl Future<Output = Outcome>,
+    attempt: &Cancel,
+    mut on_stuck: impl FnMut(),
+) -> Returned {
+    let mut future = pin!(Some(future));
+    let running =
+        poll_fn(|cx| match enter(attempt, || future.as_mut().as_pin_mut().map(|future| future.poll(cx))) {
+            Ok(Some(poll)) => poll.map(Returned::Outcome),
+            Ok(None) => Poll::Ready(Returned::Dropped),
+            Err(panic) => Poll::Ready(Returned::Panic(panic)),
+        });
     let must_drop = async {
         loop {
             let changed = attempt.changed();
@@ -118,16 +136,31 @@ async fn supervise(shared: &Shared, future: impl Future<Output = Outcome>, attem
                 Some(at) => drop(tokio::time::timeout_at(at.into(), changed).await),
                 None => changed.await,
             }
-            if shared.apply(attempt, Event::Clock).drop {
+            let actions = shared.apply(attempt, Event::Clock);
+            if actions.drop {
                 return;
+            } else if actions.report_stuck && attempt.state().can_be_killed() {
+                on_stuck();
             }
         }
     };
-    tokio::select! {
+    let returned = tokio::select! {
         biased;
-        result = &mut running => result.map_or_else(Returned::Panic, Returned::Outcome),
+        returned = running => returned,
         () = must_drop => Returned::Dropped,
+    };
+    match enter(attempt, || future.set(None)) {
+        Err(panic) if !matches!(returned, Returned::Panic(_)) => Returned::Panic(panic),
+        _ => returned,
     }
+}
+
+/// Runs code of the handler, which may block or panic.
+fn enter<T>(attempt: &Cancel, call: impl FnOnce() -> T) -> Result<T, Panic> {
+    attempt.is_polled.store(true, Ordering::Relaxed);
+    let result = panic::catch(call);
+    attempt.is_polled.store(false, Ordering::Relaxed);
+    result
 }
 
 /// Returns the outcome to record for an attempt.
@@ -143,9 +176,11 @@ fn outcome_of(
     if cause == Some(CancelCause::TimedOut) {
         let mut failure = shared.timed_out(timeout);
         // The handler's error may show where it hung, so keep it as the detail.
-        if let Returned::Outcome(Outcome::Failed(last)) = returned {
-            failure.0.error.detail = last.0.error.message.filter(|text| !text.is_empty());
-        }
+        failure.0.error.detail = match returned {
+            Returned::Outcome(Outcome::Failed(last)) => last.0.error.message.filter(|text| !text.is_empty()),
+            Returned::Panic(panic) => Some(clean(&panic.describe())),
+            _ => None,
+        };
         return Outcome::Failed(failure);
     }
     let returned = match returned {
@@ -161,10 +196,7 @@ fn outcome_of(
             Outcome::Failed(failure.with_worker(&shared.worker_id))
         }
         Returned::Outcome(outcome) => outcome,
-        Returned::Panic(panic) => {
-            let failure = Failure::new(panic_text(&*panic)).class("panic").outcome("panicked");
-            Outcome::Failed(failure.with_worker(&shared.worker_id))
-        }
+        Returned::Panic(panic) => Outcome::Failed(panic.into_failure().with_worker(&shared.worker_id)),
         // The lease is lost, so whatever is recorded will be stale. Any `CancelCause` added in future ends up here too.
         Returned::Dropped => Outcome::released("cancelled"),
     }

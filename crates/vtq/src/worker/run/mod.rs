@@ -4,66 +4,163 @@ pub(crate) mod execute;
 mod suspect;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use futures_util::future::select_all;
+use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
+
+use crate::worker::attempt::{Event, Location};
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::run::execute::execute;
+use crate::worker::run::suspect::Isolation;
+use crate::worker::shared::gate::Pass;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
+/// After a longer wait for its key, a message is read again, so that its deadline and its queue's limits apply.
+const KEY_WAIT: Duration = Duration::from_secs(2);
+
 /// Starts handlers for a worker pool's waiting messages, while it has free slots.
 pub(crate) fn feed(shared: &Arc<Shared>, capsule: usize) {
     while let Some(delivery) = shared.capsules[capsule].take_slot() {
-        shared.handlers.spawn(slot(shared.clone(), capsule, delivery));
+        spawn_slot(shared, capsule, delivery);
     }
 }
 
-/// The task of one slot: runs waiting messages one after the other, without involving the engine, until none is left.
-///
+fn spawn_slot(shared: &Arc<Shared>, capsule: usize, mut delivery: Delivery) {
+    let owned = shared.clone();
+    // One task runs waiting messages one after the other, without involving the engine, until none is left.
+    shared.handlers.spawn(async move {
+        let mut slot = Slot { shared: &owned, capsule, permit: None, pass: None, is_vacated: false };
+        loop {
+            slot.run(delivery).await;
+            let Some(next) = slot.pass_on() else { return };
+            delivery = next;
+        }
+    });
+}
+
 /// Each attempt takes a permit if the slots are shared with other shards, and then a pass from the suspect gate.
-async fn slot(shared: Arc<Shared>, capsule: usize, mut delivery: Delivery) {
-    let mut pass = None;
-    loop {
+struct Slot<'a> {
+    shared: &'a Arc<Shared>,
+    capsule: usize,
+    permit: Option<SemaphorePermit<'a>>,
+    pass: Option<Pass<'a>>,
+    /// Whether another task has taken the slot over, because this one waits for the end of a stuck handler's process.
+    is_vacated: bool,
+}
+
+impl Slot<'_> {
+    async fn run(&mut self, mut delivery: Delivery) {
+        let (shared, capsule) = (self.shared, self.capsule);
+        let pool = &shared.capsules[capsule];
         // Otherwise handlers that never wait would keep the caller's other tasks off this thread.
         tokio::task::consume_budget().await;
-        let (permit, has_room) = shared.capsules[capsule].permit().await;
+        let (permit, has_room) = pool.permit().await;
+        self.permit = permit;
         if has_room {
             shared.wake.up(WakeReason::SlotFree);
         }
-        let is_suspect = delivery.message.is_suspect;
-        let must_stand_aside =
-            suspect::needs_isolation(&delivery.message) && shared.gate.has_sharing_suspect();
+        let _key = match delivery.key.as_ref().map(|key| shared.keys.take(key, &delivery.attempt)) {
+            Some(Err(holders)) => return wait_for_key(shared, capsule, delivery, holders),
+            key => key,
+        };
+        let isolation = suspect::isolation(&delivery.message, pool.location);
+        if isolation == Isolation::Process && delivery.seat.is_none() {
+            match shared.gate.seats.clone().try_acquire_owned() {
+                Ok(seat) => delivery.seat = Some(seat),
+                Err(_) => return wait_for_seat(shared, capsule, delivery),
+            }
+        }
+        let (is_suspect, is_strict) =
+            (delivery.message.is_suspect, suspect::needs_isolation(&delivery.message));
+        if pool.location == Location::Supervised {
+            // The handler starts an extra process for a suspect.
+            delivery.message.is_suspect = isolation == Isolation::Process;
+        }
+        let must_stand_aside = is_strict && shared.gate.has_sharing_suspect();
         // While a suspect runs, nothing else starts in this process. Otherwise the pass lasts for the next message too.
-        if is_suspect || must_stand_aside || shared.gate.has_suspect() {
-            drop(pass.take());
+        if isolation == Isolation::Worker || must_stand_aside || shared.gate.has_suspect() {
+            self.pass = None;
         }
         if must_stand_aside {
-            suspect::stand_aside(&shared, delivery).await;
-            suspect::wake_other_shards(&shared);
-        } else if is_suspect {
-            // The gate is open again when this returns, and only then is the fetcher woken below: it reads nothing
-            // while the gate is closed.
-            suspect::run_alone(&shared, capsule, delivery).await;
-            suspect::wake_other_shards(&shared);
-        } else {
-            if pass.is_none() {
-                pass = Some(shared.gate.enter().await);
+            suspect::stand_aside(shared, delivery).await;
+            suspect::wake_other_shards(shared);
+        } else if isolation == Isolation::Worker {
+            // The gate is open again when this returns, and only then is the fetcher woken: it reads nothing while the
+            // gate is closed.
+            suspect::run_alone(shared, capsule, delivery, is_strict).await;
+            suspect::wake_other_shards(shared);
+        } else if !is_suspect || suspect::start_beside(shared, &delivery.attempt, isolation).await {
+            if self.pass.is_none() {
+                self.pass = Some(shared.gate.enter().await);
             }
-            execute(&shared, capsule, delivery).await;
-        }
-        if let Some(permit) = permit {
-            // A slot that waits for a permit must not keep a suspect waiting.
-            drop(pass.take());
-            drop(permit);
-        }
-        let (next, has_room) = shared.capsules[capsule].pass_slot_on();
-        if has_room {
-            shared.wake.up(WakeReason::SlotFree);
-        }
-        match next {
-            Some(next) => delivery = next,
-            None => return,
+            execute(shared, capsule, delivery, || self.vacate()).await;
         }
     }
+
+    /// Returns the next message, or frees the slot.
+    fn pass_on(&mut self) -> Option<Delivery> {
+        if self.is_vacated {
+            return None;
+        }
+        // A slot that waits for a permit must not keep a suspect waiting.
+        if self.permit.take().is_some() {
+            self.pass = None;
+        }
+        let (next, has_room) = self.shared.capsules[self.capsule].pass_slot_on();
+        if has_room {
+            self.shared.wake.up(WakeReason::SlotFree);
+        }
+        next
+    }
+
+    fn vacate(&mut self) {
+        if let Some(next) = self.pass_on() {
+            spawn_slot(self.shared, self.capsule, next);
+        }
+        (self.pass, self.is_vacated) = (None, true);
+    }
+}
+
+/// Keeps a message, without a slot, until a handler of this worker has given up its key.
+fn wait_for_key(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, holders: Vec<Cancel>) {
+    let (engine, attempt, since) = (shared.clone(), delivery.attempt.clone(), Instant::now());
+    park(shared, capsule, delivery, async move {
+        select_all(
+            holders.iter().map(|holder| Box::pin(holder.until(|state| (!state.has_key()).then_some(())))),
+        )
+        .await;
+        if since.elapsed() >= KEY_WAIT {
+            engine.apply(&attempt, Event::Release("a cancelled handler had its key"));
+        }
+        None
+    });
+}
+
+/// Keeps a suspect, without a slot, until it may have an extra process.
+fn wait_for_seat(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
+    let seats = shared.gate.seats.clone();
+    park(shared, capsule, delivery, async move { seats.acquire_owned().await.ok() });
+}
+
+/// Returns a message to the front of its pool when `ready` completes, with the seat that it yields.
+fn park(
+    shared: &Arc<Shared>,
+    capsule: usize,
+    mut delivery: Delivery,
+    ready: impl Future<Output = Option<OwnedSemaphorePermit>> + Send + 'static,
+) {
+    shared.apply(&delivery.attempt, Event::Parked { deadline: delivery.message.expires_at });
+    let owned = shared.clone();
+    shared.handlers.spawn(async move {
+        if let Some(seat) = suspect::while_prefetched(&delivery.attempt, ready).await {
+            delivery.seat = seat;
+            owned.capsules[capsule].accept_first(delivery);
+            feed(&owned, capsule);
+        }
+    });
 }
 
 #[cfg(test)]
@@ -83,7 +180,7 @@ mod tests {
         for id in 1..=1000 {
             let attempt = shared.hold(HeldDelivery::example(id));
             let message = Message::example(id, Utc::now(), 0);
-            shared.capsules[0].accept([Delivery { attempt, message }]);
+            shared.capsules[0].accept([Delivery::new(attempt, message)]);
         }
 
         feed(&shared, 0);

@@ -1,4 +1,7 @@
-//! Isolates suspects, which are messages whose previous delivery left no outcome and may have crashed the worker.
+//! Isolates suspects, which are messages that may have crashed a handler process or a worker.
+//!
+//! The suspect of a handler process runs alone in an extra process, while the worker continues. The suspect of a worker
+//! needs the whole worker for itself, as follows.
 //!
 //! Most crashes have another cause, such as a lost machine, and strict isolation would then run long jobs one at a
 //! time. So a suspect is first isolated only briefly, and for its entire attempt when the evidence or the risk grows.
@@ -16,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::message::Message;
-use crate::worker::attempt::Event;
+use crate::worker::attempt::{Attempt, Event, Location};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::run::execute::execute;
@@ -32,15 +35,49 @@ const OTHER_SHARDS: Duration = Duration::from_secs(1);
 /// The duration of the brief isolation, which catches the messages that crash a worker immediately.
 const BRIEF_ISOLATION: Duration = Duration::from_secs(5);
 
+/// What a message has for itself while it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Isolation {
+    None,
+    Process,
+    Worker,
+}
+
+pub(crate) fn isolation(message: &Message, location: Location) -> Isolation {
+    match message.lapsed_ct {
+        _ if !message.is_suspect => Isolation::None,
+        _ if location != Location::Supervised => Isolation::Worker,
+        0 => Isolation::Process,
+        // The whole worker has ended, as when a machine is lost. A crash of a shared handler process uses no attempt.
+        1 if !message.is_last_attempt() => Isolation::None,
+        // An extra process would not protect the others, as when a container is killed for lack of memory.
+        _ => Isolation::Worker,
+    }
+}
+
 /// Returns whether a message must not overlap with a suspect or, if it is a suspect, with any other message.
 pub(crate) fn needs_isolation(message: &Message) -> bool {
     // A suspect is charged for at least two deliveries: the one that crashed and this one.
     message.is_last_attempt() || message.is_suspect && message.charged_deliveries() > 2
 }
 
-/// Runs a suspect in isolation.
-pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
-    let (attempt, is_strict) = (&delivery.attempt, needs_isolation(&delivery.message));
+/// Records the start of a suspect that leaves the gate open. Returns `false` if the suspect is not to run.
+pub(crate) async fn start_beside(shared: &Shared, attempt: &Cancel, isolation: Isolation) -> bool {
+    shared.apply(attempt, Event::Parked { deadline: None });
+    if !matches!(timeout(BRIEF_ISOLATION, record_start(shared, attempt)).await, Ok(Some(()))) {
+        shared.apply(attempt, Event::Release("its start could not be recorded"));
+        return false;
+    }
+    if isolation == Isolation::Process {
+        let (queue, id) = (shared.queues[attempt.queue].name.clone(), attempt.lease.id);
+        shared.events.emit(WorkerEvent::RunsAlone { queue, id });
+    }
+    true
+}
+
+/// Runs a suspect while nothing else starts in the worker.
+pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, is_strict: bool) {
+    let attempt = &delivery.attempt;
     let Some(pass) = isolate(shared, attempt, is_strict).await else {
         // The suspect's queue may be locked. It is released, so that other messages can run.
         shared.apply(attempt, Event::Release("its start could not be recorded"));
@@ -48,7 +85,7 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
     };
     let (queue, id) = (shared.queues[attempt.queue].name.clone(), attempt.lease.id);
     shared.events.emit(WorkerEvent::RunsAlone { queue, id });
-    let mut running = pin!(execute(shared, capsule, delivery));
+    let mut running = pin!(execute(shared, capsule, delivery, || {}));
     if is_strict {
         running.await;
     } else if timeout(BRIEF_ISOLATION, &mut running).await.is_err() {
@@ -64,22 +101,38 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
 pub(crate) async fn stand_aside(shared: &Shared, delivery: Delivery) {
     let Some(closed) = shared.gate.close(|| delivery.attempt.state().is_prefetched()).await else { return };
     release_others(shared, None).await;
+    report_wait(shared, &delivery.attempt);
     shared.stop.run_until_cancelled(closed.until_none_shares()).await;
 }
 
 /// Prepares the process for a suspect. Returns `None` if the suspect is not to run.
 async fn isolate<'a>(shared: &'a Shared, attempt: &Cancel, is_strict: bool) -> Option<Pass<'a>> {
     let closed = shared.gate.close(|| attempt.state().is_prefetched()).await?;
-    shared.apply(attempt, Event::Parked);
+    shared.apply(attempt, Event::Parked { deadline: None });
     timeout(BRIEF_ISOLATION, release_others(shared, Some(attempt))).await.ok()?;
+    report_wait(shared, attempt);
     let entering = closed.enter(|| !is_strict && !is_last_attempt_running(shared));
     let pass = while_prefetched(attempt, entering).await?;
     timeout(BRIEF_ISOLATION, record_start(shared, attempt)).await.ok()??;
     Some(pass)
 }
 
+/// Names the running handlers for which a message waits, if there are any.
+fn report_wait(shared: &Shared, waiting: &Cancel) {
+    let mut running = Vec::new();
+    for engine in shared.of_other_shards().iter().map(|other| &**other).chain([shared]) {
+        let attempts = engine.deliveries().attempts(Attempt::has_handler);
+        running.extend(attempts.iter().map(|one| (engine.queues[one.queue].name.clone(), one.lease.id)));
+    }
+    running.truncate(10);
+    if !running.is_empty() {
+        let (queue, id) = (shared.queues[waiting.queue].name.clone(), waiting.lease.id);
+        shared.events.emit(WorkerEvent::AwaitsIsolation { queue, id, running });
+    }
+}
+
 /// Returns `None` if the message is released or loses its lease first.
-async fn while_prefetched<T>(attempt: &Cancel, future: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn while_prefetched<T>(attempt: &Cancel, future: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
         () = attempt.until(|state| (!state.is_prefetched()).then_some(())) => None,
@@ -134,6 +187,23 @@ mod tests {
     use super::*;
     use crate::worker::handler::outcome::Outcome;
     use crate::worker::shared::held::HeldDelivery;
+
+    #[test]
+    fn worker_with_handler_processes_stops_only_if_another_loss_of_it_would_do_harm() {
+        for (location, lapsed_ct, max_attempts, expected) in [
+            (Location::Supervised, 0, 1, Isolation::Process),
+            (Location::Supervised, 1, 5, Isolation::None),
+            (Location::Supervised, 1, 1, Isolation::Worker),
+            (Location::Supervised, 2, 5, Isolation::Worker),
+            (Location::Parent, 0, 5, Isolation::Worker),
+            (Location::Local, 1, 5, Isolation::Worker),
+        ] {
+            let ordinary = Message { lapsed_ct, max_attempts, ..Message::example(1, chrono::Utc::now(), 0) };
+
+            assert_eq!(isolation(&ordinary, location), Isolation::None);
+            assert_eq!(isolation(&Message { is_suspect: true, ..ordinary }, location), expected);
+        }
+    }
 
     #[tokio::test]
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {

@@ -168,8 +168,7 @@ mod tests {
         assert_eq!(gathered(&shared, done(2), None).await, 1);
 
         let message = crate::Message::example(3, chrono::Utc::now(), 0);
-        shared.capsules[0]
-            .accept([crate::worker::shared::slots::Delivery { attempt: Default::default(), message }]);
+        shared.capsules[0].accept([crate::worker::shared::slots::Delivery::new(Default::default(), message)]);
         assert_eq!(gathered(&shared, done(3), None).await, 2);
     }
 

@@ -1,5 +1,6 @@
 //! Applies events to attempts, and performs the actions that follow.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -66,7 +67,8 @@ impl Shared {
     pub(crate) fn begin(&self, attempt: &Cancel) -> bool {
         let may_have_expired =
             self.deliveries().get(attempt.queue, attempt.lease).is_none_or(|held| held.may_have_expired());
-        self.apply(attempt, Event::Begin { may_have_expired }).run
+        let is_orphaned = self.is_orphaned.load(Ordering::SeqCst);
+        self.apply(attempt, if is_orphaned { Event::Orphaned } else { Event::Begin { may_have_expired } }).run
     }
 
     /// Records the outcome of a handler, unless the attempt already has one.
@@ -93,6 +95,13 @@ impl Shared {
             self.apply(attempt, Event::Release(why));
         }
         waiting
+    }
+
+    /// Drops the running handlers, and lets no other start.
+    pub(crate) fn orphan_all(&self) {
+        self.is_orphaned.store(true, Ordering::SeqCst);
+        self.capsules.iter().for_each(Slots::clear);
+        self.apply_to_all(|_| true, Event::Orphaned);
     }
 
     /// Counts a handler that the shutdown has cut off, and returns its outcome.

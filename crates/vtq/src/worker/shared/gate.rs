@@ -3,18 +3,23 @@
 //! Otherwise each crash would also interrupt the messages that run alongside it, and a few crashes would dead-letter
 //! them too.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, watch};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore, watch};
 use tokio::time::timeout;
+
+use crate::worker::handler::remote::ISOLATED_PROCESSES;
 
 /// How long a suspect waits for running handlers before it starts alongside them, if it may.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
 
 /// Every attempt passes this gate. A suspect closes it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SuspectGate {
+    /// One permit for each suspect that may run in an extra handler process. Such a suspect leaves the gate open.
+    pub(crate) seats: Arc<Semaphore>,
     /// Held by a suspect during its attempt, and briefly by other attempts when they start.
     start: RwLock<()>,
     /// Held by every attempt until it finishes.
@@ -23,6 +28,13 @@ pub(crate) struct SuspectGate {
     suspects: AtomicUsize,
     /// Has one receiver for each suspect that still runs after it has reopened the gate.
     sharing: watch::Sender<()>,
+}
+
+impl Default for SuspectGate {
+    fn default() -> Self {
+        let (start, running, suspects, sharing) = Default::default();
+        Self { seats: Arc::new(Semaphore::new(ISOLATED_PROCESSES)), start, running, suspects, sharing }
+    }
 }
 
 /// A slot's permission to run, until it is dropped. A slot may reuse it as long as no suspect is waiting.

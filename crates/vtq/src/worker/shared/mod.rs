@@ -6,6 +6,7 @@ mod end;
 pub(crate) mod gate;
 pub(crate) mod held;
 pub(super) mod idle;
+pub(crate) mod keys;
 pub(crate) mod moment;
 pub(crate) mod permits;
 pub(crate) mod queues;

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 
 use crate::message::Message;
+use crate::queue::read::Key;
 use crate::worker::attempt::Location;
 use crate::worker::handler::AnyHandler;
 use crate::worker::handler::cancel::Cancel;
@@ -64,6 +65,15 @@ struct SlotState {
 pub(crate) struct Delivery {
     pub(crate) attempt: Cancel,
     pub(crate) message: Message,
+    pub(crate) key: Option<Key>,
+    /// Set for a suspect that may run in an extra handler process.
+    pub(crate) seat: Option<OwnedSemaphorePermit>,
+}
+
+impl Delivery {
+    pub(crate) fn new(attempt: Cancel, message: Message) -> Self {
+        Self { attempt, message, key: None, seat: None }
+    }
 }
 
 impl Slots {
@@ -125,6 +135,18 @@ impl Slots {
         if state.waiting.len() > before {
             state.has_last_attempts = state.waiting.range(before..).any(|new| new.message.is_last_attempt());
         }
+    }
+
+    /// Queues a message that has given up its slot, ahead of the others.
+    pub(crate) fn accept_first(&self, delivery: Delivery) {
+        lock(&self.state).waiting.push_front(delivery);
+    }
+
+    /// Discards the messages that were released while they waited. The handlers have become slow, so prefetching ends.
+    pub(crate) fn discard_released(&self) {
+        let mut state = lock(&self.state);
+        state.waiting.retain(|delivery| delivery.attempt.state().is_prefetched());
+        (state.rate, state.measured_ended) = (0.0, state.ended);
     }
 
     /// Takes a slot for the first message that waits; `None` when there is no slot or no message.
@@ -250,7 +272,7 @@ mod tests {
         let mut messages: Vec<_> = (0..20).map(|id| Message::example(id, chrono::Utc::now(), 0)).collect();
         messages.iter_mut().for_each(|message| message.max_attempts = 5);
         change(&mut messages[5]);
-        slots.accept(messages.into_iter().map(|message| Delivery { attempt: Cancel::default(), message }));
+        slots.accept(messages.into_iter().map(|message| Delivery::new(Cancel::default(), message)));
         std::iter::from_fn(|| slots.take_slot()).count()
     }
 

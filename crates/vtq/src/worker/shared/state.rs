@@ -1,6 +1,6 @@
 //! The state that the parts of the engine share.
 
-use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use crate::client::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
+use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::step_requests::StepRequests;
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
@@ -19,6 +20,7 @@ use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::held::HeldDeliveries;
+use crate::worker::shared::keys::Keys;
 use crate::worker::shared::queues::ServedQueues;
 use crate::worker::shared::report::Report;
 use crate::worker::shared::served::{QueueSetting, ServedQueue, Source};
@@ -44,6 +46,11 @@ pub(crate) struct Shared {
     pub(crate) handlers: Handle,
     /// Held only briefly, and never across an await.
     pub(crate) deliveries: Mutex<HeldDeliveries>,
+    /// Notified when a read has added deliveries.
+    pub(crate) has_attempts: Notify,
+    pub(crate) keys: Keys,
+    /// Set when the engine has ended or was dropped. No handler may start then.
+    pub(crate) is_orphaned: AtomicBool,
     /// Why stuck handlers have stopped the worker. All shards share it.
     pub(crate) stuck_reason: Arc<OnceLock<String>>,
     /// The channel to the settler.
@@ -128,6 +135,9 @@ impl Shared {
             events,
             settings,
             deliveries: Mutex::default(),
+            has_attempts: Notify::new(),
+            keys: Keys::default(),
+            is_orphaned: AtomicBool::new(false),
             stuck_reason: Arc::default(),
             stats: Mutex::default(),
             queues: ServedQueues::default(),
@@ -193,6 +203,15 @@ impl Shared {
     pub(crate) fn of_other_shards(&self) -> Vec<Arc<Self>> {
         let engines = self.shard.iter().filter_map(|shard| shard.engines.get()).flatten();
         engines.filter_map(Weak::upgrade).filter(|shared| !std::ptr::eq(&**shared, self)).collect()
+    }
+
+    pub(crate) fn readiness(&self) -> Readiness {
+        self.settings.readiness.as_ref().map_or(Readiness::Ready, |readiness| *readiness.borrow())
+    }
+
+    /// Returns whether a message that is read now could start.
+    pub(crate) fn may_read(&self) -> bool {
+        !self.gate.has_suspect() && self.readiness() == Readiness::Ready
     }
 
     /// Stops the worker with an error, because stuck handlers keep it from processing messages.

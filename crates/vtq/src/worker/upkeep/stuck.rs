@@ -1,7 +1,5 @@
 //! Reports the stuck handlers to the database, and stops the worker with an error when they keep it from making progress.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -10,7 +8,6 @@ use crate::message::Lease;
 use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::Json;
-use crate::worker::attempt::{Attempt, Event, Location};
 use crate::worker::connection::Session;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::shared::report::ran;
@@ -18,7 +15,7 @@ use crate::worker::shared::state::Shared;
 
 /// How long the worker waits for a handler to return when it can run nothing else.
 const FULL_LIMIT: Duration = Duration::from_secs(5);
-/// How long a stuck handler may block the runtime, or keep a suspect from running in isolation.
+/// How long a stuck handler may keep a suspect from running in isolation.
 const BLOCKED_LIMIT: Duration = Duration::from_secs(30);
 /// How often an unchanged list is stored again, in case the worker's row was recreated.
 const RECORD_INTERVAL: Duration = Duration::from_secs(15);
@@ -30,22 +27,17 @@ pub(super) struct StuckHandlers {
     recorded: Option<(Vec<Lease>, Instant)>,
     /// Why the worker makes no progress, and since when.
     obstacle: Option<(Obstacle, Instant)>,
-    /// Whether a task has been spawned on the handlers' runtime, and has not run yet.
-    is_probe_pending: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
     AllSlots,
     NothingElse,
-    Runtime,
     Isolation,
 }
 
 impl StuckHandlers {
     pub(super) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
-        shared.apply_to_all(Attempt::is_prefetched, Event::Clock);
-        shared.apply_to_all(|state| state.rules.location == Location::Local, Event::Blocking);
         let stuck = stuck_attempts(shared);
         self.check_progress(shared, &stuck);
         self.record(shared, session, &stuck).await;
@@ -60,8 +52,6 @@ impl StuckHandlers {
             Obstacle::AllSlots
         } else if shared.settings.is_once && has_only_stuck_deliveries(shared) {
             Obstacle::NothingElse
-        } else if self.is_runtime_blocked(shared) {
-            Obstacle::Runtime
         } else if shared.gate.has_suspect() {
             Obstacle::Isolation
         } else {
@@ -73,7 +63,6 @@ impl StuckHandlers {
         let (limit, why) = match obstacle {
             Obstacle::AllSlots => (FULL_LIMIT, "every slot of a worker pool has a stuck handler"),
             Obstacle::NothingElse => (FULL_LIMIT, "only stuck handlers are left"),
-            Obstacle::Runtime => (BLOCKED_LIMIT, "stuck handlers block the async runtime"),
             Obstacle::Isolation => (BLOCKED_LIMIT, "a message must run in isolation, but a handler is stuck"),
         };
         if since.elapsed() >= limit {
@@ -82,16 +71,6 @@ impl StuckHandlers {
                 shared.queues[first.queue].name, first.lease.id
             ));
         }
-    }
-
-    /// Returns whether the task of the previous call has not run, and otherwise spawns another.
-    fn is_runtime_blocked(&self, shared: &Shared) -> bool {
-        let is_blocked = self.is_probe_pending.swap(true, Ordering::Relaxed);
-        if !is_blocked {
-            let is_pending = self.is_probe_pending.clone();
-            shared.handlers.spawn(async move { is_pending.store(false, Ordering::Relaxed) });
-        }
-        is_blocked
     }
 
     /// Stores the list for `vtq.stuck_handlers`, if it has changed.
@@ -140,6 +119,8 @@ fn is_pool_stuck(shared: &Shared, capsule: usize) -> bool {
 
 fn has_only_stuck_deliveries(shared: &Shared) -> bool {
     let deliveries = shared.deliveries();
-    let stuck = deliveries.attempts(|state| state.stuck_since().is_some() && state.needs_outcome());
+    // A message that has not started may wait for the key of a stuck handler.
+    let stuck = deliveries
+        .attempts(|state| state.needs_outcome() && (state.stuck_since().is_some() || state.is_prefetched()));
     deliveries.len() > 0 && deliveries.len() == stuck.len()
 }

@@ -1,0 +1,57 @@
+//! Catches the panics of handlers, with their locations.
+
+use std::cell::Cell;
+use std::panic::AssertUnwindSafe;
+use std::sync::Once;
+
+use crate::failure::Failure;
+use crate::worker::handler::outcome::panic_text;
+
+thread_local! {
+    /// The file and line of this thread's last panic. The payload of a panic has no location.
+    static LOCATION: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Panic {
+    text: String,
+    location: Option<String>,
+}
+
+/// Installs a panic hook that records the location, and then calls the previous hook.
+pub(super) fn record_locations() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let previous = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            let location = info.location().map(|at| format!("{}:{}", at.file(), at.line()));
+            // This fails while the thread exits.
+            let _ = LOCATION.try_with(|last| last.set(location));
+            previous(info);
+        }));
+    });
+}
+
+pub(crate) fn catch<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
+    LOCATION.set(None);
+    std::panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| match payload.downcast::<Panic>() {
+        Ok(resumed) => *resumed,
+        Err(payload) => Panic { text: panic_text(&*payload), location: LOCATION.take() },
+    })
+}
+
+impl Panic {
+    pub(crate) fn describe(&self) -> String {
+        let at = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
+        format!("panicked{at}: {}", self.text)
+    }
+
+    /// The location is the error code, so that different panics with the same text form different causes.
+    pub(crate) fn into_failure(self) -> Failure {
+        let failure = Failure::new(&self.text).class("panic").outcome("panicked");
+        match &self.location {
+            Some(location) => failure.code(location).detail(self.describe()),
+            None => failure,
+        }
+    }
+}
