@@ -113,6 +113,17 @@ def test_suspects_run_in_two_fresh_processes_while_other_jobs_continue(start, db
     assert (len(set(runs("long", 6)[3:] + shared)), dead(db)) == (4, [])
 
 
+def test_the_process_of_a_suspect_that_hangs_ends(start, db, runs, tmp_path):
+    job = send(db, "hang", timeout=2, max_attempts=1, exclusive_key="k")
+    worker = start()
+
+    os.kill(runs("hang", 1)[0], signal.SIGKILL)
+
+    wait_until(lambda: dead(db) == [(job, "timed_out")])
+    assert not any(map(is_alive, runs("hang", 1)))
+    stop(worker, db, tmp_path)
+
+
 def test_a_suspect_runs_after_the_other_processes_if_the_module_binds_a_port(start, db, runs, tmp_path):
     (tmp_path / "port").write_text(str(free_port()))
     bad = send(db, "crash", max_attempts=1)

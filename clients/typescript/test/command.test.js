@@ -181,6 +181,6 @@ test('a job is released if the application exits at a signal for all processes',
   process.kill(Number(output.stdout), 'SIGTERM');
   child.kill('SIGTERM');
 
-  await finish(1);
+  await finish(3);
   assert.deepEqual(await rows('DELETE FROM vtq."default" RETURNING read_ct - refunded_ct AS used, is_suspect'), [{ used: 0, is_suspect: false }]);
 });

@@ -87,7 +87,7 @@ impl Pool {
     }
 
     pub(in crate::runner) async fn run(&self, message: Message, context: &Context) -> RunResult {
-        let (target, _kept) = match self.prepare(&message, context).await {
+        let (target, kept) = match self.prepare(&message, context).await {
             Some(prepared) => prepared,
             None => {
                 return context
@@ -98,6 +98,8 @@ impl Pool {
         let sent = self.remote.dispatch(target, self.limit, |process, id, limit| {
             self.send(process, id, limit, message, context)
         });
+        // The call keeps the process from here on, but only until it is stuck.
+        drop(kept);
         let Some(Dispatched { attempt, sent, unknown }) = sent else {
             return released("no handler process is ready");
         };
