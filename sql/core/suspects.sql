@@ -1,8 +1,8 @@
 -- Charging a crash of a handler process to the right message.
 --
 -- A worker that survives the crash may not know which of the running messages has caused it. It releases them as
--- suspects, and counts the delivery in unstarted_ct. An ordinary outcome resets that count, so a bystander uses no attempt.
--- A message that ends a process in which it runs alone is the culprit. Its counted deliveries then become attempts.
+-- suspects, and counts the delivery in unstarted_ct. An ordinary outcome resets that count, so a suspect uses no attempt.
+-- A message that ends a process in which it runs alone is the culprit. Only that delivery counts as an attempt.
 
 -- vtq._release_suspects: releases messages whose handler process has crashed, so that they run again in isolation.
 --   arguments, returns, writes, raises   as in vtq.release
@@ -53,7 +53,6 @@ BEGIN
         marked AS (
             UPDATE vtq.%1$I AS m
             SET is_suspect = true,
-                refunded_ct = m.refunded_ct - CASE WHEN $3 THEN least(m.unstarted_ct, m.refunded_ct, l.remaining_ct) ELSE 0 END,
                 unstarted_ct = CASE WHEN $3 THEN 0 ELSE least(m.unstarted_ct + 1, l.remaining_ct) END
             FROM locked AS l
             WHERE m.msg_id = l.msg_id

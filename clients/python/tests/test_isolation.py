@@ -10,13 +10,15 @@ import pytest
 from conftest import finish, rows, send, wait_until
 
 JOBS = """
-import logging, os, socket, time
+import asyncio, logging, os, socket, sys, time
 from pathlib import Path
 import vtq
 
 logging.basicConfig(level="INFO")
 while Path("slow").exists():
     time.sleep(0.02)
+if Path("broken").exists():
+    raise ImportError("half deployed")
 if Path("port").exists():
     listener = socket.create_server(("127.0.0.1", int(Path("port").read_text())))
 app = vtq.App()
@@ -43,6 +45,18 @@ def hang():
 @app.job
 def crash():
     os._exit(3)
+
+@app.job
+async def long_on_loop():
+    note("long_on_loop")
+    while not Path("finish").exists():
+        await asyncio.sleep(0.02)
+
+@app.job
+async def end_loop(how: str):
+    loop = asyncio.get_running_loop()
+    loop.call_soon({"stop": loop.stop, "exit": sys.exit, "cancel": lambda: [t.cancel() for t in asyncio.all_tasks()]}[how])
+    await asyncio.sleep(600)
 
 if not Path("rolled_back").exists():
     @app.job
@@ -111,6 +125,34 @@ def test_suspects_run_in_two_fresh_processes_while_other_jobs_continue(start, db
     assert len(runs("long", 5)) == 5
     stop(worker, db, tmp_path)
     assert (len(set(runs("long", 6)[3:] + shared)), dead(db)) == (4, [])
+
+
+def test_a_job_that_ends_the_event_loop_fails_alone(start, db, runs, tmp_path):
+    send(db, "long_on_loop", max_attempts=1)
+    worker = start()
+    runs("long_on_loop", 1)
+
+    bad = [send(db, "end_loop", {"how": how}, max_attempts=1) for how in ("stop", "exit", "cancel")]
+
+    wait_until(lambda: len(dead(db)) == 3)
+    stop(worker, db, tmp_path)
+    assert sorted(dead(db)) == [(job, "crashed") for job in bad]
+
+
+def test_a_process_keeps_working_if_no_other_starts(start, db, runs, tmp_path):
+    send(db, "short")
+    worker = start("--processes", "2", "--max-jobs", "2")
+    runs("short", 1)
+    (tmp_path / "broken").touch()
+    for _ in range(4):
+        send(db, "short")
+
+    read_until(worker, "cannot replace a handler process")
+
+    for _ in range(4):
+        send(db, "short")
+    assert len(set(runs("short", 9))) <= 2
+    stop(worker, db, tmp_path)
 
 
 def test_the_process_of_a_suspect_that_hangs_ends(start, db, runs, tmp_path):

@@ -90,6 +90,6 @@ test('a crash neither charges a spare nor repeats the job before it', async (t) 
   });
 
   const runs = (await readFile(join(cwd, 'runs'), 'utf8')).trim().split('\n');
-  // The culprit is charged for both crashes: beside the first job, and in isolation.
-  assert.deepEqual(runs.sort(), numbers(400).map((number) => `${number} ${number === 299 ? 3 : 1}`).sort());
+  // The culprit is charged only for its crash in isolation.
+  assert.deepEqual(runs.sort(), numbers(400).map((number) => `${number} ${number === 299 ? 2 : 1}`).sort());
 });

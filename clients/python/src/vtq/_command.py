@@ -61,7 +61,7 @@ async def _serve(app: App, channel: Channel, manifest: str) -> None:
     # The engine sends no job before the manifest, and counts an exit before it as a failed start.
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(app._hooks.lifespan())
-        dispatcher = Dispatcher(app, channel)
+        dispatcher = Dispatcher(app, channel, asyncio.current_task())
         # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
         with _signals.watch(lambda _: channel.send('{"type":"stop"}')):
             channel.send(manifest)

@@ -24,9 +24,10 @@ CLEANUP_SECONDS = 1
 
 
 class Dispatcher:
-    """Create it on the event loop, and call `read` in another thread."""
+    """Create it on the event loop, and call `read` in another thread. `main` is the task whose end ends the process."""
 
-    def __init__(self, app: Registry, channel: Channel) -> None:
+    def __init__(self, app: Registry, channel: Channel, main: asyncio.Task[Any] | None = None) -> None:
+        self._main = main
         self._find = app._find
         self._discover = app._discover
         self._middleware = app._middleware
@@ -225,7 +226,9 @@ class Dispatcher:
         if calls and ctx.cancelled:
             await _executor.wait(calls)
         self.tasks.pop(ctx._frame["id"], None)
-        self._finish(ctx, frame)
+        # A job that ends the event loop cancels all tasks. Without results, the engine finds that job as after a crash.
+        if not (self._main and self._main.cancelling() and isinstance(ctx._error, asyncio.CancelledError)):
+            self._finish(ctx, frame)
 
     async def _await_thread(self, function: Callable[[], Any]) -> Any:
         # The exception travels as a value, because a future cannot carry every type of exception.

@@ -94,6 +94,8 @@ struct State {
     is_idle: bool,
     /// Whether the process that ended last had not been sent a job.
     has_unused_exit: bool,
+    /// Whether two processes have run side by side. Until then, one may have something that another needs, such as a port.
+    can_coexist: bool,
     /// Since when no process has accepted jobs.
     missing_since: Option<Instant>,
     /// The messages whose process has crashed before it started them.
@@ -184,6 +186,7 @@ impl Remote {
         state.last_id += 1;
         let mut process = Process::new(state.last_id, pid, writer, self.0.protocol, kinds);
         let prepared = prepare(&mut process);
+        state.can_coexist |= state.processes.iter().any(|other| other.end.is_none() && other.is_connected);
         state.processes.push(process);
         self.0.changed.notify_waiters();
         self.0.outbox.changed.notify_one();

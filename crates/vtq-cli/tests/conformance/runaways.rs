@@ -88,7 +88,13 @@ async fn run_among_good_jobs(language: Language, kind: &str) {
     assert_eq!(charged.collect::<Vec<_>>(), [] as [&Value; 0]);
     for id in bad {
         let starts: usize = workers.iter().map(|worker| worker.events("started", id).len()).sum();
-        assert_eq!(starts, MAX_ATTEMPTS, "message {id}: {}", stage.dead(id).await);
+        // A failure in a shared handler process uses no attempt if it could be another job's fault.
+        let uncharged = usize::from(language != Language::Rust && kind != "sleep_forever");
+        assert!(
+            (MAX_ATTEMPTS..=MAX_ATTEMPTS + uncharged).contains(&starts),
+            "message {id}: {}",
+            stage.dead(id).await
+        );
     }
     let pids: BTreeSet<i64> = of("started").map(|line| line["pid"].as_i64().unwrap()).collect();
     assert!(pids.len() > 1);

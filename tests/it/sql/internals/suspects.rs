@@ -22,14 +22,14 @@ async fn after_a_shared_crash(max_attempts: i32) -> Session {
 }
 
 #[tokio::test]
-async fn shared_crash_counts_for_the_culprit_and_not_for_a_bystander() {
-    let s = after_a_shared_crash(3).await;
+async fn shared_crash_uses_no_attempt_and_only_the_culprit_stays_a_suspect() {
+    let s = after_a_shared_crash(2).await;
     assert_eq!(read(&s).await, json!([[1, 1, true], [2, 1, true]]));
 
     assert_eq!(fail_culprit(&s, 2).await, "retry");
     s.run("SELECT vtq.fail('q', 2, 2, 'declined', '0 s')").await;
 
-    assert_eq!(read(&s).await, json!([[1, 3, true], [2, 2, false]]));
+    assert_eq!(read(&s).await, json!([[1, 2, true], [2, 2, false]]));
     assert_eq!(fail_culprit(&s, 3).await, "dead");
 }
 

@@ -11,8 +11,6 @@ use super::frame::RunsOn;
 const BLOCKED_AFTER: Duration = Duration::from_secs(1);
 /// A process whose threads run answers a repeated ping within this time, even if its event loop is blocked.
 const THREAD_LATENCY: Duration = Duration::from_millis(300);
-/// How long the event loop may be blocked while no handler has started. A debugger can also cause that.
-const IDLE_BLOCKED_LIMIT: Duration = Duration::from_secs(120);
 
 /// What the frames of a process have shown about its event loop.
 #[derive(Debug)]
@@ -146,14 +144,15 @@ impl Sample {
         self.blocker == Some(id) && self.blocked_for >= BLOCKED_AFTER
     }
 
-    pub(super) fn verdict(&self, calls: &[CallFacts]) -> Verdict {
+    /// `idle_limit`: how long the event loop may be blocked while no handler has started.
+    pub(super) fn verdict(&self, calls: &[CallFacts], idle_limit: Duration) -> Verdict {
         let has_stuck = calls.iter().any(|call| call.is_stuck);
         let mut running = calls.iter().filter(|call| call.has_started && !call.is_stuck).peekable();
         let is_overdue = |call: &CallFacts| {
             let waited = if call.runs_on == RunsOn::Thread { self.silent_for } else { self.blocked_for };
             waited >= BLOCKED_AFTER && call.time_left.is_some_and(|left| call.doubt >= left)
         };
-        let idle_limit = if has_stuck { BLOCKED_AFTER } else { IDLE_BLOCKED_LIMIT };
+        let idle_limit = if has_stuck { BLOCKED_AFTER } else { idle_limit };
         if calls.iter().any(|call| call.is_stuck && self.is_blocked_by(call.id))
             || running.peek().is_none() && self.blocked_for >= idle_limit
         {
@@ -253,11 +252,15 @@ mod tests {
             ((Names(Some(1)), 20), &[stuck, good], Verdict::Frozen),
             ((Nothing, 20), &[stuck, good], Verdict::FrozenByUnknown),
             ((Nothing, 20), &[stuck, unstarted], Verdict::Frozen),
-            ((Nothing, 1199), &[unstarted], Verdict::Healthy),
-            ((Nothing, 1200), &[unstarted], Verdict::Frozen),
+            ((Nothing, 99), &[unstarted], Verdict::Healthy),
+            ((Nothing, 100), &[unstarted], Verdict::Frozen),
         ];
         for (answers, calls, expected) in table {
-            assert_eq!(sample(None, &[answers]).verdict(calls), expected, "{answers:?} {calls:?}");
+            assert_eq!(
+                sample(None, &[answers]).verdict(calls, ms(10_000)),
+                expected,
+                "{answers:?} {calls:?}"
+            );
         }
     }
 }

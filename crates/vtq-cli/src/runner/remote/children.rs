@@ -37,6 +37,8 @@ const MAX_FAILED_STARTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// A process that exits this soon without having had a job has failed to start.
 const STARTUP: Duration = Duration::from_secs(1);
+/// How long code outside any handler may block the event loop while jobs wait.
+const IDLE_BLOCKED_LIMIT: Duration = Duration::from_secs(10);
 /// How long after a signal for a handler process the worker may get its own. If it gets none, it replaces the process.
 const SIGNAL_DELAY: Duration = Duration::from_secs(1);
 
@@ -175,8 +177,16 @@ impl Seat {
                     Err(why) => why,
                 };
                 // The old process may still have something that the new one needs, such as a port.
-                remote.with(id, |process| remote.retire(process));
-                let has_predecessor = remote.state().processes.iter().any(|process| !process.accepts_calls());
+                let can_coexist = remote.state().can_coexist;
+                let has_predecessor = remote
+                    .with(id, |process| {
+                        if !can_coexist {
+                            remote.retire(process)
+                        }
+                    })
+                    .is_some()
+                    || !can_coexist
+                        && remote.state().processes.iter().any(|process| !process.accepts_calls());
                 failed_ct = (failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
                 remote.0.log.emit(Line::warn(
                     "process_not_started",
@@ -201,10 +211,10 @@ impl Seat {
 
 /// Replaces a process that is unfit, and dismisses a retired one that has nothing left to do.
 fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instant) {
-    if process.end.is_some() {
+    if process.end.is_some() || !process.is_connected {
         return;
     }
-    let verdict = process.check(now);
+    let verdict = process.check(now, IDLE_BLOCKED_LIMIT);
     let is_signalled = process.signalled_at.take_if(|at| now >= *at + SIGNAL_DELAY).is_some();
     let unfit = match verdict {
         Verdict::Healthy if is_signalled && !remote.0.shutdown.has_begun() => {
@@ -212,7 +222,7 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
         }
         Verdict::Healthy => None,
         Verdict::HasStuck => Some(("stuck", "a handler ignores its cancellation")),
-        _ => Some(("blocked", "its event loop is blocked, and a handler has exceeded its timeout")),
+        _ => Some(("blocked", "its event loop has been blocked for too long")),
     };
     let mut must_make_room = false;
     if let Some((cause, why)) = unfit.filter(|_| process.accepts_calls()) {

@@ -1,14 +1,19 @@
 //! Starts a fresh process for each suspect. Only what happens there proves that a job is at fault.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{RwLock, Semaphore};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use vtq::worker::ISOLATED_PROCESSES;
 
 use super::launcher::Launcher;
 use super::{IsolationRequest, Remote};
 use crate::runner::log::Line;
+
+/// How long a suspect whose process has failed to start is kept. It is then released, and may be read again at once.
+const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
 
 /// Answers the requests of the pools. No other process may start while `turn` is held for writing.
 pub(super) fn serve(remote: Remote, launcher: Launcher, turn: Arc<RwLock<()>>) -> impl Future<Output = ()> {
@@ -37,6 +42,12 @@ async fn isolate(
             Err(why) => why,
         };
         drop(beside);
+        if remote.state().can_coexist {
+            let text = format!("cannot start an extra handler process for a suspect: {why}");
+            remote.0.log.emit(Line::warn("process_not_started", text));
+            sleep(FAILED_START_PAUSE).await;
+            return None;
+        }
         // Another process may have something that this one needs, such as a port.
         let text = format!(
             "cannot start an extra handler process for a suspect, so the others must end first: {why}"

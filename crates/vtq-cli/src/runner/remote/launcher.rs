@@ -128,7 +128,11 @@ impl Connection {
             _ = child.wait() => {}
             () = must_exit => {}
             read = self.read(reader) => match read {
-                Ok(()) => drop(timeout(remote.0.grace.max(EXIT_LIMIT), child.wait()).await),
+                Ok(()) => {
+                    remote.with(id, |process| process.is_connected = false);
+                    remote.0.outbox.changed.notify_one();
+                    let _ = timeout(remote.0.grace.max(EXIT_LIMIT), child.wait()).await;
+                }
                 Err(error) => violation = Some(error),
             },
         }

@@ -25,6 +25,8 @@ use crate::runner::shutdown::Shutdown;
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the event loop may be blocked, once a handler's time is up.
 const BLOCKED_LIMIT: Duration = Duration::from_secs(30);
+/// The same while no handler has started. The application or a debugger can also cause that.
+const IDLE_BLOCKED_LIMIT: Duration = Duration::from_secs(120);
 /// How long the last frame may take. A parent that is blocked does not read it.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 /// How long a blocked parent has to respond to the last frame.
@@ -138,7 +140,7 @@ impl Remote {
 }
 
 fn check(remote: &Remote, process: &mut Process, now: Instant) {
-    let Some(end) = process.check(now).end() else { return };
+    let Some(end) = process.check(now, IDLE_BLOCKED_LIMIT).end() else { return };
     let blocked_for = process.pulse.blocked_for(now);
     if blocked_for >= BLOCKED_LIMIT {
         let (remote, id) = (remote.clone(), process.id);

@@ -117,6 +117,8 @@ pub(super) struct Process {
     pub(super) outgoing: CancellationToken,
     /// Whether that replacement is starting.
     pub(super) has_successor: bool,
+    /// False once the process has closed its socket.
+    pub(super) is_connected: bool,
     /// Whether the process gets no more jobs.
     is_retired: bool,
     /// Cancelled when the process must exit. `end` is then set.
@@ -154,6 +156,7 @@ impl Process {
             kinds,
             outgoing: CancellationToken::new(),
             has_successor: false,
+            is_connected: true,
             is_retired: false,
             dismissed: CancellationToken::new(),
             end: None,
@@ -173,7 +176,7 @@ impl Process {
     }
 
     pub(super) fn accepts_calls(&self) -> bool {
-        !self.is_retired
+        !self.is_retired && self.is_connected
     }
 
     pub(super) fn retire(&mut self) {
@@ -196,7 +199,7 @@ impl Process {
     }
 
     pub(super) fn is_responsive(&self) -> bool {
-        self.end.is_none() && !self.is_frozen
+        self.end.is_none() && self.is_connected && !self.is_frozen
     }
 
     /// Orders the processes by how soon they would start another call.
@@ -310,7 +313,7 @@ impl Process {
     }
 
     /// Pings the event loop, and excuses the jobs that could not run since the last check.
-    pub(super) fn check(&mut self, now: Instant) -> Verdict {
+    pub(super) fn check(&mut self, now: Instant, idle_limit: Duration) -> Verdict {
         self.read_marker(now);
         let named = [self.on_stack, self.pulse.blocker(now), self.isolated_call()];
         let sample =
@@ -334,7 +337,7 @@ impl Process {
             let (has_started, is_stuck) = (call.has_started(), call.is_stuck(now));
             CallFacts { id: *id, runs_on: call.runs_on, has_started, is_stuck, time_left, doubt: call.doubt }
         });
-        let verdict = sample.verdict(&facts.collect::<Vec<_>>());
+        let verdict = sample.verdict(&facts.collect::<Vec<_>>(), idle_limit);
         self.is_frozen = verdict.end().is_some();
         verdict
     }

@@ -111,8 +111,6 @@ impl Check<'_> {
             Outcome::Fail(delay) | Outcome::FailCulprit(delay) | Outcome::Defer(delay) => {
                 let (due, is_failure) = (self.now.plus(delay), !matches!(outcome, Outcome::Defer(_)));
                 let retry_until = message.retry_until.filter(|_| is_failure || attempts > 1);
-                let is_culprit = matches!(outcome, Outcome::FailCulprit(_));
-                let attempts = attempts + if is_culprit { message.observed.unstarted_ct } else { 0 };
                 let is_dead = is_failure && attempts >= self.before.options(id.0).max_attempts
                     || message.expires_at.into_iter().chain(retry_until).any(|deadline| deadline <= due.to);
                 let expected = if is_dead {
