@@ -238,6 +238,13 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
             must_make_room = !has_place;
         }
     }
+    if must_make_room {
+        let text = format!(
+            "killing handler process {}: it is blocked, and there is no room for another",
+            process.pid
+        );
+        remote.0.log.emit(Line::warn("process_killed", text).with("process_id", process.pid));
+    }
     if must_make_room || !process.accepts_calls() && !process.has_work(now) {
         process.dismiss(verdict.end().unwrap_or(End::Replaced));
     }

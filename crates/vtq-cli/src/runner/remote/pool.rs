@@ -223,7 +223,7 @@ impl Pool {
             biased;
             reply = &mut *reply => reply,
             cause = context.until_cancelled() => {
-                self.remote.with(*process, |one| one.writer.send(&Outbound::Cancel { id: *id, cause: name(cause) }));
+                self.remote.with(*process, |one| one.cancel(*id, cause));
                 // The outcome of a stuck handler is recorded while it still runs.
                 run.is_reported = true;
                 let origin = Origin { process: *process, job_id: *id, link: None };
@@ -351,12 +351,4 @@ fn cancelled(cause: CancelCause) -> RunResult {
 
 fn released(reason: &str) -> RunResult {
     RunResult::other(reason, Outcome::Released { reason: Some(reason.to_owned()) })
-}
-
-fn name(cause: CancelCause) -> &'static str {
-    match cause {
-        CancelCause::TimedOut => "timeout",
-        CancelCause::Shutdown => "shutdown",
-        _ => "lease_lost",
-    }
 }

@@ -270,6 +270,20 @@ impl Process {
         }
     }
 
+    /// Asks the process to stop a job.
+    pub(super) fn cancel(&mut self, id: u64, cause: CancelCause) {
+        let name = match cause {
+            CancelCause::TimedOut => "timeout",
+            CancelCause::Shutdown => "shutdown",
+            _ => "lease_lost",
+        };
+        self.writer.send(&Outbound::Cancel { id, cause: name });
+        // Earlier pauses were taken from the timeout, and must not shorten the grace period of another cause.
+        if let Some(call) = self.calls.get_mut(&id).filter(|_| cause != CancelCause::TimedOut) {
+            call.doubt = Duration::ZERO;
+        }
+    }
+
     /// Ends the call of a spare that the process will not start.
     pub(super) fn take_back(&mut self, id: u64) {
         if let Some(call) = self.calls.remove(&id) {
