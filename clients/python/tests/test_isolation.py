@@ -3,6 +3,7 @@
 import os
 import signal
 import socket
+import time
 import urllib.error
 import urllib.request
 
@@ -153,6 +154,20 @@ def test_a_process_keeps_working_if_no_other_starts(start, db, runs, tmp_path):
         send(db, "short")
     assert len(set(runs("short", 9))) <= 2
     stop(worker, db, tmp_path)
+
+
+def test_a_frozen_worker_uses_no_timeout(start, db, runs, tmp_path):
+    send(db, "long", timeout=3, max_attempts=1)
+    worker = start()
+    pids = [*runs("long", 1), worker.pid]
+
+    for number, seconds in ((signal.SIGSTOP, 4), (signal.SIGCONT, 0.5)):
+        for pid in pids:
+            os.kill(pid, number)
+        time.sleep(seconds)
+
+    stop(worker, db, tmp_path)
+    assert dead(db) == []
 
 
 def test_the_process_of_a_suspect_that_hangs_ends(start, db, runs, tmp_path):

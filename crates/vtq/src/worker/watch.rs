@@ -13,7 +13,9 @@ use crate::worker::handler::remote::Readiness;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
-const TICK: Duration = Duration::from_millis(100);
+pub(super) const TICK: Duration = Duration::from_millis(100);
+/// A tick that takes this long shows that the whole process was frozen, as by `docker pause`.
+const FROZEN_AFTER: Duration = Duration::from_secs(1);
 /// How long the runtime may stay blocked after a handler has exceeded its timeout and grace period.
 const BLOCKED_LIMIT: Duration = Duration::from_secs(30);
 
@@ -27,10 +29,13 @@ async fn watch_attempts(shared: &Shared) {
         let slept_at = Instant::now();
         tokio::time::sleep(TICK).await;
         let now = Instant::now();
+        if now - slept_at >= FROZEN_AFTER {
+            shared.apply_to_all(Attempt::has_handler, Event::Excused(now - slept_at));
+        }
         release_delayed(shared, now);
         let is_local = |state: &Attempt| state.has_handler() && state.rules.location == Location::Local;
         let local = shared.deliveries().attempts(is_local);
-        runtime.check(shared, &local, now - slept_at, now);
+        runtime.check(shared, &local, (now - slept_at).min(FROZEN_AFTER), now);
         if local.is_empty() && shared.deliveries().len() == 0 {
             shared.has_attempts.notified().await;
         }

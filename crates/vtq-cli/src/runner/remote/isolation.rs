@@ -42,7 +42,9 @@ async fn isolate(
             Err(why) => why,
         };
         drop(beside);
-        if remote.state().can_coexist {
+        if remote.0.shutdown.has_begun() {
+            return None;
+        } else if remote.state().can_coexist {
             let text = format!("cannot start an extra handler process for a suspect: {why}");
             remote.0.log.emit(Line::warn("process_not_started", text));
             sleep(FAILED_START_PAUSE).await;

@@ -25,6 +25,7 @@ const SPARE_LIMIT: Duration = Duration::from_secs(1);
 pub(super) type Kinds = Arc<[(QueuePattern, Vec<String>)]>;
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every call is a job")]
 pub(super) enum Work {
     Job(Context),
     /// The hooks for an outcome. They are stuck after `limit`.

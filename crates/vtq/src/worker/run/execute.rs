@@ -24,6 +24,7 @@ use crate::worker::panic::{self, Panic};
 use crate::worker::shared::report::Ended;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
+use crate::worker::watch::TICK;
 
 /// A sender with a bug may put an invalid trace header on every message, which must not flood the log.
 const TRACE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -132,8 +133,16 @@ async fn supervise(
     let must_drop = async {
         loop {
             let changed = attempt.changed();
-            match attempt.state().check_at(Instant::now()) {
-                Some(at) => drop(tokio::time::timeout_at(at.into(), changed).await),
+            let asked_at = Instant::now();
+            match attempt.state().check_at(asked_at) {
+                Some(at) => {
+                    // A timer that fires late could not run, and neither could the handler. The next tick excuses that.
+                    if tokio::time::timeout_at(at.into(), changed).await.is_err()
+                        && at.max(asked_at).elapsed() > TICK
+                    {
+                        tokio::time::sleep(2 * TICK).await;
+                    }
+                }
                 None => changed.await,
             }
             let actions = shared.apply(attempt, Event::Clock);
