@@ -50,7 +50,7 @@ def test_a_return_value_is_encoded_only_on_request(app, db, caplog):
     with pytest.raises(vtq.ResultError, match="keep_result") as raised:
         job.result(db, ignored, timeout=LIMIT)
     assert raised.value.state == "unknown"
-    with pytest.raises(vtq.ResultError) as raised:
+    with pytest.raises(vtq.ResultError, match="invalid result for job") as raised:
         job.result(db, wanted, timeout=LIMIT)
     assert raised.value.state == "invalid_result"
     assert caplog.text.count("is done, but its result is not stored: invalid result for job") == 1

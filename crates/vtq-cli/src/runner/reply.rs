@@ -56,6 +56,8 @@ pub(super) struct Reply {
     error: Option<Value>,
     #[serde(default, deserialize_with = "any_json")]
     result: Option<Box<RawValue>>,
+    /// Why the handler's return value cannot be written as JSON. It replaces `result`.
+    result_error: Option<String>,
 }
 
 /// Keeps a JSON null, which `Option` would treat as a missing key.
@@ -111,10 +113,13 @@ pub(super) fn outcome(line: &[u8], id: MessageId, defer: Duration) -> Result<Run
 
 /// Passes on the result in a reply, if the sender wants one.
 pub(super) fn set_result(line: &[u8], context: &Context) {
-    if context.wants_result()
-        && let Ok(Reply { result: Some(result), .. }) = parse(line)
-    {
-        context.set_result(&result);
+    if !context.wants_result() {
+        return;
+    }
+    match parse(line) {
+        Ok(Reply { result_error: Some(reason), .. }) => context.reject_result(reason),
+        Ok(Reply { result: Some(result), .. }) => context.set_result(&result),
+        _ => {}
     }
 }
 
