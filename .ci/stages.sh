@@ -154,6 +154,7 @@ stage_chaos() {
     step 'install Node.js 22' 4m bash .ci/fetch-node "$cache" 22
     build_program
     cargo_test 'the TypeScript package on Node.js 22' 15m PATH="$cache/node-22/bin:$PATH" cargo test --test languages typescript::
+    cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
 }
 
 stage_package() {

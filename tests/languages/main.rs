@@ -10,6 +10,7 @@ mod pipe;
 mod plpgsql_check;
 mod plproxy;
 mod python;
+mod supervised;
 mod typescript;
 
 use std::path::Path;
