@@ -416,3 +416,51 @@ def test_a_step_can_be_repeated_after_its_transaction_has_rolled_back(app, db, u
     app.run(once=True)
 
     assert rows(db, "SELECT result FROM vtq.results('default', ARRAY[%s::bigint])", int(msg_id)) == [("False",)]
+
+
+def test_no_step_function_runs_after_the_lease_is_lost(app, db):
+    calls = []
+
+    @app.job
+    def fulfil(ctx: vtq.Context):
+        try:
+            ctx.step("ship", lambda: fulfil.cancel(db, ctx.msg_id))
+        except vtq.LeaseLost:
+            calls.append("lost")
+            ctx.step("refund", lambda: calls.append("refund"))
+
+    fulfil.enqueue(db)
+    testing.drain(app)
+    assert "refund" not in calls and calls
+
+
+def test_a_past_sleep_an_endless_wait_and_a_group_in_an_except_block_suspend_the_job(app, db):
+    @app.job(max_attempts=1)
+    async def review(ctx: vtq.Context):
+        await ctx.asleep("past", -1)
+        try:
+            await ctx.await_for("approved", -1)
+        except vtq.StepTimeout:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(ctx.await_for("manager", float("inf")))
+
+    msg_id = review.enqueue(db)
+    drain_until(app, lambda: errors(db, review) or "manager" in steps(db, msg_id))
+    assert steps(db, msg_id) == {"past": "done", "approved": "timed_out", "manager": "open"}
+
+
+def test_a_call_gets_its_results_after_the_children_have_left_nothing_to_do(app, db):
+    pending, seen = [1, 2], []
+
+    @app.job
+    def resize(photo: int) -> int:
+        pending.remove(photo)
+        return photo
+
+    @app.job
+    def publish(ctx: vtq.Context):
+        seen.append(ctx.call("resize", list(map(resize.prepare, pending))))
+
+    publish.enqueue(db)
+    drain_until(app, lambda: seen or errors(db, publish))
+    assert seen == [[1, 2]]

@@ -19,6 +19,8 @@ import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from '
 import { describe } from './send.js';
 import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
 
+const LONGEST_WAIT = 36500 * 86400;
+
 /** Calls `vtq.step_save`. */
 type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string }>;
 
@@ -60,6 +62,7 @@ export class Steps {
   /** The errors that steps have thrown. */
   readonly #errors = new Set<unknown>();
   #hasFailed = false;
+  #isLeaseLost = false;
   #loading: Promise<void> | undefined;
 
   constructor(store: Store) {
@@ -126,13 +129,14 @@ export class Steps {
       throw new InvalidStep(cause?.message ?? message, { cause: error });
     });
     if (outcome === 'duplicate' && this.#inTransaction.has(name)) throw usedTwice(name);
+    this.#isLeaseLost ||= outcome !== 'saved';
     if (outcome !== 'saved') throw new LeaseLost(`step ${JSON.stringify(name)} was not saved: this attempt no longer has its lease`);
     this.#inTransaction.add(name);
     return stored;
   }
 
   async #sleep(name: string, duration: Duration): Promise<void> {
-    await this.#waitFor(name, 'sleep', () => seconds('duration', duration));
+    await this.#waitFor(name, 'sleep', () => lengthOf('duration', duration));
   }
 
   async #wait(name: string, options: StepWaitOptions & Typed): Promise<unknown> {
@@ -188,7 +192,6 @@ export class Steps {
       this.#errors.add(error);
       throw error;
     }
-    // A duration until a fixed time is negative once the step has ended, so it is checked only here.
     const length = timeout();
     await this.#finished();
     if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', step: name, kind: kind(), timeout: length, among };
@@ -203,6 +206,7 @@ export class Steps {
     checkName(name);
     this.throwIfSuspended();
     this.#store.throwIfCancelled();
+    if (this.#isLeaseLost) throw new LeaseLost('this attempt no longer has its lease');
     if (names.has(name)) throw usedTwice(name);
     names.add(name);
   }
@@ -228,6 +232,7 @@ export class Steps {
 
   async #ask(request: StepRequest): Promise<void> {
     const { steps = {}, error } = await this.#store.ask(request);
+    this.#isLeaseLost ||= error?.class === 'lease_lost';
     if (error?.class === 'rejected') throw new InvalidStep(error.message);
     if (error?.class === 'lease_lost') throw new LeaseLost(error.message);
     if (error) throw Object.assign(new Error(error.message), { name: 'StepError' });
@@ -257,7 +262,12 @@ function codecOf(name: string, schema?: StandardSchemaV1): Codec {
 
 function timeoutOf(method: string, options: StepWaitOptions, ...others: string[]): () => number | undefined {
   const { timeout } = checkOptions(method, options, ['timeout', ...others]);
-  return () => (timeout === undefined ? undefined : seconds('timeout', timeout));
+  return () => (timeout === undefined ? undefined : lengthOf('timeout', timeout));
+}
+
+/** A time in the past is now, and an endless wait gets the longest timeout. */
+export function lengthOf(label: string, duration: Duration): number {
+  return seconds(label, typeof duration === 'number' ? Math.min(Math.max(duration, 0), LONGEST_WAIT) : duration);
 }
 
 function checkName(name: unknown): string {

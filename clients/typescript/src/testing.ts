@@ -6,14 +6,13 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import type { App } from './app.js';
 import { type Connection, query } from './connection.js';
 import type { Context } from './context.js';
-import { seconds } from './duration.js';
 import { Definition, type Job } from './job.js';
 import { parse, stringify } from './json.js';
 import { decodeResult, encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
 import type { StepMethods } from './step-methods.js';
-import { Steps } from './steps.js';
+import { lengthOf, Steps } from './steps.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
 export { runJobs, type RunJobsOptions } from './inline.js';
@@ -66,7 +65,7 @@ function stepsWithoutDatabase(): StepMethods {
     saverIn: () => Promise.resolve((_name, stored) => Promise.resolve({ outcome: 'saved', stored })),
     throwIfCancelled: () => undefined,
   }).methods;
-  const sleep: StepMethods['sleep'] = (_name, duration) => Promise.resolve().then(() => void seconds('duration', duration));
+  const sleep: StepMethods['sleep'] = (_name, duration) => Promise.resolve().then(() => void lengthOf('duration', duration));
   const reject = (name: string): Promise<never> =>
     Promise.reject(new Error(`step ${JSON.stringify(name)} needs a database: use runJobs, or pass a replacement for its method to run`));
   return { step, sleep, wait: reject, waitAny: reject, start: reject, call: reject };

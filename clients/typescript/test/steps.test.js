@@ -365,3 +365,19 @@ test('a step that hangs does not keep a failed job beyond its timeout', async ()
 
   assert.deepEqual(errors.map(({ cause }) => cause?.message), ['gave up']);
 });
+
+test('a sleep until a past time ends, and no step function runs after the lease is lost', async () => {
+  const calls = [];
+  const { finish } = await setUp('loses', async (ctx) => {
+    await ctx.sleep('past', -1);
+    try {
+      await ctx.step('ship', () => rows(`SELECT vtq.cancel('loses', ${ctx.msgId})`));
+    } catch (error) {
+      calls.push(error.name);
+      await ctx.step('refund', () => calls.push('refund'));
+    }
+  });
+  await finish();
+
+  assert.deepEqual(calls, ['LeaseLost']);
+});

@@ -92,11 +92,17 @@ def causes(error: BaseException) -> list[BaseException]:
     found, seen = [error], {id(error)}
     for current in found:
         members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()
-        for cause in () if isinstance(current, Suspended) else (*members, current.__cause__ or current.__context__):
+        for cause in () if _is_suspension(current) else (*members, current.__cause__ or current.__context__):
             if cause is not None and id(cause) not in seen:
                 found.append(cause)
                 seen.add(id(cause))
     return found
+
+
+def _is_suspension(error: BaseException) -> bool:
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(_is_suspension, error.exceptions))
+    return isinstance(error, Suspended)
 
 
 class AttemptError(_Picklable):

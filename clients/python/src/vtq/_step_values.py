@@ -4,7 +4,7 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Coroutine
 from types import FunctionType
-from typing import Any, get_args, get_origin
+from typing import Any, cast, get_args, get_origin
 
 from . import _annotations, _json, _plain
 from ._codec import Codec
@@ -76,6 +76,8 @@ def decode(name: str, codec: Codec | None, text: str) -> Any:
 def decode_results(name: str, codecs: list[Codec], text: str) -> list[Any]:
     results = _json.loads_padded(text)
     # This delivery may have prepared another number of children than the one that started them.
+    if not codecs:
+        return cast(list[Any], _json.loads(text))
     if len(set(codecs)) == 1:
         codecs = codecs[:1] * len(results)
     if len(codecs) != len(results):

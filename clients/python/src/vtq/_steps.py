@@ -6,11 +6,13 @@ Each method serves both variants of a method of `Context`. With `blocks`, its co
 import asyncio
 import inspect
 import json
+import math
 import re
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
+from datetime import timedelta
 from json.encoder import encode_basestring_ascii as quote
 from typing import Any, Protocol, TypeVar, cast
 
@@ -30,6 +32,7 @@ FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct i
     vtq.step_save(a.queue, a.msg_id, a.read_ct, a.name, a.value::jsonb, a.holder) AS s
 """
 _NAME = re.compile("[^\0\ud800-\udfff]{1,200}")
+_LONGEST_WAIT = 36500 * 86400
 _REFUSALS = {"rejected": InvalidStep, "lease_lost": LeaseLost}
 
 _enclosing: ContextVar[tuple["Steps", str] | None] = ContextVar("vtq_step", default=None)
@@ -84,6 +87,7 @@ class Steps:
         self._errors: list[BaseException] = []
         """The errors that steps have raised."""
         self._has_failed = False
+        self._is_lease_lost = False
         self._in_transaction: set[str] = set()
         """The checkpoints that were saved in a transaction. The handler may repeat one after a rollback."""
         self._result_codecs: dict[str, list[Codec]] = {}
@@ -138,9 +142,8 @@ class Steps:
             kind = "children"
         step = await self._stored(blocks, name, kind)
         if step is None or step["state"] == "open":
-            # A duration until a fixed time is negative once the step has ended, so it is checked only here.
             label = "duration" if kind == "sleep" else "timeout"
-            seconds = None if timeout is None and kind != "sleep" else _options.seconds(label, timeout)
+            seconds = None if timeout is None and kind != "sleep" else _seconds(label, timeout)
             return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
         if step["state"] != "done":
             error_type = StepTimeout if step["state"] == "timed_out" else ChildFailed
@@ -171,7 +174,7 @@ class Steps:
             )
         if (outer := _enclosing.get()) and outer[0] is self and outer[1] in self._running:
             raise InvalidStep(f'step "{name}" is inside step "{outer[1]}", but steps cannot be nested')
-        self._ctx.raise_if_cancelled()
+        self._raise_if_stopped()
         with self._lock:
             self._ctx._raise_if_suspended()
             if key in self._used:
@@ -179,6 +182,11 @@ class Steps:
             self._used.add(key)
             if runs:
                 self._running.add(name)
+
+    def _raise_if_stopped(self) -> None:
+        self._ctx.raise_if_cancelled()
+        if self._is_lease_lost:
+            raise LeaseLost("this attempt no longer has its lease")
 
     async def _call(self, blocks: bool, name: str, fn: Callable[[], Any]) -> Any:
         token = _enclosing.set((self, name))
@@ -205,6 +213,7 @@ class Steps:
         if stored == "duplicate" and name in self._in_transaction:
             raise InvalidStep(f'step "{name}" is used twice: in a loop, add an index to the name')
         if stored in ("duplicate", "stale"):
+            self._is_lease_lost = True
             raise LeaseLost(f'cannot save step "{name}": this attempt no longer has its lease, or another has saved it')
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
         self._in_transaction.add(name)
@@ -257,9 +266,18 @@ class Steps:
             raise LeaseLost("this attempt has ended")
         reply = ctx._link.ask(ctx, request) if blocks else await ctx._link.aask(ctx, request)
         if error := reply.get("error"):
+            self._is_lease_lost |= error["class"] == "lease_lost"
             ctx.raise_if_cancelled()
             raise _REFUSALS.get(error["class"], StepError)(error["message"])
         self._known.update(reply["steps"])
+
+
+def _seconds(label: str, duration: Any) -> float:
+    """A time in the past is now, and an endless wait gets the longest timeout."""
+    number = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(number, int | float) and not isinstance(number, bool) and not math.isnan(number):
+        return min(max(number, 0), _LONGEST_WAIT)
+    return _options.seconds(label, duration)
 
 
 def _checked(name: str) -> str:
