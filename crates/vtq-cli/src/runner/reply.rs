@@ -57,7 +57,7 @@ pub(super) struct Reply {
     #[serde(default, deserialize_with = "any_json")]
     result: Option<Box<RawValue>>,
     /// Why the handler's return value cannot be written as JSON. It replaces `result`.
-    result_error: Option<String>,
+    result_error: Option<Value>,
 }
 
 /// Keeps a JSON null, which `Option` would treat as a missing key.
@@ -117,7 +117,7 @@ pub(super) fn set_result(line: &[u8], context: &Context) {
         return;
     }
     match parse(line) {
-        Ok(Reply { result_error: Some(reason), .. }) => context.reject_result(reason),
+        Ok(Reply { result_error: Some(Value::String(reason)), .. }) => context.reject_result(reason),
         Ok(Reply { result: Some(result), .. }) => context.set_result(&result),
         _ => {}
     }
