@@ -1,12 +1,29 @@
 -- Charging a crash of a handler process to the right message.
 --
 -- A worker that survives the crash may not know which of the running messages has caused it. It releases them as
--- suspects, and counts the delivery in unstarted_ct. An ordinary outcome resets that count, so a suspect uses no attempt.
--- A message that ends a process in which it runs alone is the culprit. Only that delivery counts as an attempt.
+-- suspects, which uses no attempt. A message that ends a process in which it runs alone is the culprit. Only that
+-- delivery counts as an attempt.
 
--- vtq._release_suspects: releases messages whose handler process has crashed, so that they run again in isolation.
+-- vtq._release_to_isolate: releases suspects for a worker that runs each of them in an extra process.
 --   arguments, returns, writes, raises   as in vtq.release
 --   index    primary key
+CREATE OR REPLACE FUNCTION vtq._release_to_isolate(
+    queue text, msg_ids bigint[], read_cts integer[], reason text, holder integer
+)
+RETURNS SETOF bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    PERFORM vtq._mark_suspects(queue, msg_ids, read_cts, true, holder);
+    RETURN QUERY SELECT r FROM vtq.release(queue, msg_ids, read_cts, reason, holder) AS r;
+END;
+$$;
+
+-- vtq._release_suspects: releases suspects for a worker that isolates them as a whole.
+--   arguments, returns, writes, raises   as in vtq.release
+--   index    primary key
+-- The delivery counts in unstarted_ct, which makes the next isolation stricter. An ordinary outcome resets that count.
 -- Each message keeps at least one delivery, because the crash may not be its fault.
 CREATE OR REPLACE FUNCTION vtq._release_suspects(queue text, msg_ids bigint[], read_cts integer[], reason text, holder integer)
 RETURNS SETOF bigint
@@ -19,9 +36,9 @@ BEGIN
 END;
 $$;
 
--- vtq._mark_suspects: counts a crash for leased messages, before their outcome is recorded.
+-- vtq._mark_suspects: marks leased messages as suspects, before their outcome is recorded.
 --   queue, msg_ids, read_cts, holder   the leases
---   is_culprit   whether the messages are known to have caused their crashes
+--   is_culprit   true: resets unstarted_ct; false: counts the crash in it
 --   returns  the messages whose lease is held, which are now locked
 --   writes   vtq.<queue> (HOT, touches no index)
 --   index    primary key

@@ -483,6 +483,7 @@ pub(crate) const SUSPEND_MANY: &str =
 pub(crate) const FAIL_CULPRIT: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
 pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";
+pub(crate) const RELEASE_TO_ISOLATE: &str = "SELECT * FROM vtq._release_to_isolate($1, $2, $3, $4, $5)";
 pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
 pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";

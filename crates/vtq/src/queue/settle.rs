@@ -382,18 +382,19 @@ pub(crate) async fn release_interrupted<C: Caller>(
     call::values(client, &what, sql::RELEASE_INTERRUPTED, &leases.and(&[&holder])).await
 }
 
-/// Releases messages whose handler process has crashed; see `vtq._release_suspects`.
+/// Releases messages whose handler process has crashed; see `sql/core/suspects.sql`.
 pub(crate) async fn release_suspects<C: Caller>(
     client: &C,
     queue: &QueueName,
     leases: &[Lease],
     reason: Option<&str>,
     holder: Holder,
+    has_extra_processes: bool,
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
     let params = leases.and(&[&reason, &holder]);
-    call::values(client, &format!("release messages in queue `{queue}`"), sql::RELEASE_SUSPECTS, &params)
-        .await
+    let statement = if has_extra_processes { sql::RELEASE_TO_ISOLATE } else { sql::RELEASE_SUSPECTS };
+    call::values(client, &format!("release messages in queue `{queue}`"), statement, &params).await
 }
 
 fn fate(row: &Row, what: &str) -> Result<Fate> {

@@ -288,6 +288,9 @@ impl Statement {
             Outcome::Fail(delay) => format!("vtq.fail('{q}', {id}, {read_ct}, 'error', {})", hours(delay)),
             Outcome::Defer(delay) => format!("vtq.defer('{q}', {id}, {read_ct}, {})", hours(delay)),
             Outcome::Release => format!("vtq.release({leases})"),
+            Outcome::ReleaseSuspects if id % 2 == 0 => {
+                format!("vtq._release_to_isolate({leases}, 'crash', NULL)")
+            }
             Outcome::ReleaseSuspects => format!("vtq._release_suspects({leases}, 'crash', NULL)"),
             Outcome::FailCulprit(delay) => {
                 let delivery = format!(r#""msg_id": {id}, "read_ct": {read_ct}, "wait": {}"#, delay * 3600);

@@ -34,6 +34,17 @@ async fn shared_crash_uses_no_attempt_and_only_the_culprit_stays_a_suspect() {
 }
 
 #[tokio::test]
+async fn suspect_of_a_process_survives_one_loss_of_its_worker_with_two_attempts() {
+    let s = Session::with_queue(r#"{"max_attempts": 2}"#).await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
+    s.run("SELECT vtq._release_to_isolate('q', '{1}', '{1}', 'crash', NULL)").await;
+
+    s.run("SELECT vtq.read('q', '1 ms'); SELECT pg_sleep(0.002)").await;
+
+    assert_eq!(read(&s).await, json!([[1, 2, true]]));
+}
+
+#[tokio::test]
 async fn suspect_keeps_its_only_attempt() {
     let s = after_a_shared_crash(1).await;
 

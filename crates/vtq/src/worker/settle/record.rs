@@ -9,6 +9,7 @@ use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ack_results};
 use crate::queue::settle::{self, Answer, Settlement};
 use crate::queue::step;
+use crate::worker::attempt::Location;
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Blame;
@@ -61,9 +62,14 @@ impl<'a> Recorder<'a> {
             let held = ack_results(client, name, &results, self.shared.holder()).await?;
             self.conclude(self.endings(&batch, &held, Ending::Done)).await?;
         }
+        let is_supervised = self.shared.capsules[self.shared.queues[self.queue].source.capsule].location
+            == Location::Supervised;
         for ((reason, blame), batch) in released {
             let held = match blame {
-                Some(_) => settle::release_suspects(client, name, &leases(&batch), reason, holder).await?,
+                Some(_) => {
+                    settle::release_suspects(client, name, &leases(&batch), reason, holder, is_supervised)
+                        .await?
+                }
                 None => settle::release(client, name, &leases(&batch), reason, holder).await?,
             };
             // Released messages are before the fetcher's read position.
