@@ -24,6 +24,8 @@ BEGIN
     PERFORM citus_unmark_object_distributed(o.classid, o.objid, o.objsubid, false)
     FROM pg_dist_object AS o CROSS JOIN LATERAL pg_identify_object(o.classid, o.objid, o.objsubid) AS i
     WHERE i.schema = 'vtq' OR i.type = 'schema' AND i.identity = 'vtq';
+    -- The owner could not replace objects that a superuser has created.
+    PERFORM set_config('role', pg_get_userbyid(nspowner), true) FROM pg_namespace WHERE nspname = 'vtq';
 END;
 $$;
 
@@ -34,7 +36,7 @@ GRANT USAGE ON SCHEMA vtq_citus TO PUBLIC;
 -- every node has some of its Citus shards. Four for each node leave enough after a rebalance.
 DROP TABLE IF EXISTS vtq_citus.route;
 CREATE TABLE vtq_citus.route (value integer PRIMARY KEY CHECK (value BETWEEN 0 AND 99999));
--- These two tables are only on the coordinator. They have a value in each Citus shard, and the node of each vtq shard.
+-- Only the coordinator fills these two tables, with a value in each Citus shard and the node of each vtq shard.
 CREATE TABLE IF NOT EXISTS vtq_citus.placement (shardid bigint PRIMARY KEY, value integer NOT NULL);
 CREATE TABLE IF NOT EXISTS vtq_citus.node (id text PRIMARY KEY, groupid integer NOT NULL);
 SELECT create_distributed_table('vtq_citus.route', 'value', colocate_with => 'none', shard_count => 4 * count(*)::int)
@@ -126,26 +128,32 @@ BEGIN
 END;
 $$;
 
--- vtq_citus.send: sends each message on its shard. If all belong to the coordinator, it returns no row.
+-- vtq_citus.send: sends each message on its shard. It returns no row if all are local, or if it runs on another node.
 --   queue .. exclusive_keys, returns, raises   as in vtq.send_batch_report
 --   options  its other arguments, by name · has_members: whether a message joins a batch
-CREATE OR REPLACE FUNCTION vtq_citus.send(
-    queue text, messages jsonb[], headers jsonb[], unique_keys text[], group_keys text[], exclusive_keys text[],
-    options jsonb, has_members boolean
-)
+CREATE OR REPLACE FUNCTION vtq_citus.send(queue text, messages jsonb[], headers jsonb[],
+    unique_keys text[], group_keys text[], exclusive_keys text[], options jsonb, has_members boolean)
 RETURNS TABLE (place bigint, msg_id bigint, outcome text) LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     here CONSTANT integer := (SELECT s.shard FROM vtq.shard() AS s);
-    homes integer[] := vtq_citus.homes(unique_keys, group_keys, exclusive_keys);
+    homes integer[] := vtq_citus.homes(unique_keys, group_keys, exclusive_keys) WHERE citus_is_coordinator();
     target integer := (array_remove(homes, here))[1];
     route_value integer;
     part record;
     reply jsonb;
-    sent jsonb[] := array_fill(NULL::jsonb, ARRAY[cardinality(homes)]);
+    sent jsonb[] := array_fill(NULL::jsonb, ARRAY[cardinality(messages)]);
     declined integer[] := '{}';
 BEGIN
-    IF target IS NULL THEN
+    -- Citus runs a query on a node outside the two-phase commit. A trigger is part of a write, and a delegated function
+    -- is a whole transaction. The call of such a function has no FROM outside its string literals.
+    IF current_setting('application_name') ^@ 'citus_internal' AND pg_trigger_depth() = 0 AND (CASE
+        WHEN strpos(current_query(), 'vtq_citus.receive') = 0
+        THEN regexp_replace(current_query(), '''[^'']*''', '', 'g') ~ ' FROM '
+    END) THEN
+        RAISE EXCEPTION 'cannot send to queue "%" in a query of a distributed table: it would not be atomic', queue
+            USING ERRCODE = '0A000', HINT = 'Read the rows in one statement, and send in another.';
+    ELSIF target IS NULL THEN
         RETURN;
     ELSIF has_members THEN
         RAISE EXCEPTION 'key "%" belongs to shard %, but batch members and child jobs must stay on shard %', (
@@ -153,6 +161,7 @@ BEGIN
             WHERE m.h = target LIMIT 1
         ), target, here USING ERRCODE = 'VT008';
     END IF;
+    options := options || jsonb_build_object('lock_timeout', current_setting('lock_timeout'));
     LOOP
         target := (SELECT min(h) FROM unnest(homes) AS h);
         EXIT WHEN target IS NULL;
@@ -194,10 +203,8 @@ $$;
 -- vtq_citus.send_here: sends messages on this node.
 --   queue .. options   as in vtq_citus.send
 --   returns  {"sent": [[msg_id, outcome], ...]}
-CREATE OR REPLACE FUNCTION vtq_citus.send_here(
-    queue text, messages jsonb[], headers jsonb[], unique_keys text[], group_keys text[], exclusive_keys text[],
-    options jsonb
-)
+CREATE OR REPLACE FUNCTION vtq_citus.send_here(queue text, messages jsonb[], headers jsonb[],
+    unique_keys text[], group_keys text[], exclusive_keys text[], options jsonb)
 RETURNS jsonb LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -224,15 +231,15 @@ $$;
 -- vtq_citus.receive: runs on the node that vtq_citus.send has chosen.
 --   queue .. options   as in vtq_citus.send
 --   returns  as vtq_citus.send_here. If this node does not accept all keys, nothing is sent: {"homes": [shard, ...]}
-CREATE OR REPLACE FUNCTION vtq_citus.receive(
-    queue text, messages jsonb[], headers jsonb[], unique_keys text[], group_keys text[], exclusive_keys text[],
-    options jsonb
-)
-RETURNS jsonb LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+CREATE OR REPLACE FUNCTION vtq_citus.receive(queue text, messages jsonb[], headers jsonb[],
+    unique_keys text[], group_keys text[], exclusive_keys text[], options jsonb)
+RETURNS jsonb LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = 0
 AS $$
 DECLARE
     homes integer[];
 BEGIN
+    -- Citus does not pass the caller's settings. The SET clause above restores this one when the function returns.
+    PERFORM set_config('lock_timeout', options ->> 'lock_timeout', true);
     BEGIN
         homes := vtq_citus.homes(unique_keys, group_keys, exclusive_keys);
         IF NOT EXISTS (SELECT FROM vtq.shard() AS s WHERE s.is_open AND s.shard = ALL (homes)) THEN
@@ -287,7 +294,7 @@ RETURNS SETOF bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RETURN QUERY SELECT i FROM vtq.shard() AS s, unnest(msg_ids) AS i
-    WHERE i >> 45 <> s.shard AND s.members[(i >> 45) + 1] IS NOT NULL;
+    WHERE i >> 45 <> s.shard AND s.members[(i >> 45) + 1] IS NOT NULL AND citus_is_coordinator();
 END;
 $$;
 
@@ -323,3 +330,10 @@ $$;
 -- Default privileges may withhold this. Only vtq_citus.locate runs as the owner.
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA vtq_citus TO PUBLIC;
 COMMIT;
+
+-- vtq calls the front end only where this table exists. The other nodes need that to reject a pushed-down send.
+DO $$ BEGIN
+    PERFORM set_config('role', pg_get_userbyid(nspowner), true) FROM pg_namespace WHERE nspname = 'vtq';
+    ASSERT bool_and(success) FROM run_command_on_workers('CREATE TABLE IF NOT EXISTS vtq_citus.node ()'),
+        'cannot create the table vtq_citus.node on every node: run this file again';
+END $$;

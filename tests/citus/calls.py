@@ -112,6 +112,65 @@ def a_send_to_one_node_commits_in_two_phases(cluster: Cluster) -> None:
     assert sum("PREPARE TRANSACTION" in notice for notice in notices) == 1
 
 
+def a_forwarded_send_obeys_lock_timeout(cluster: Cluster) -> None:
+    send, key = "SELECT vtq.send('calls', '1', unique_key => %s)", key_on(cluster, 1, "held")
+    with cluster.coordinator.connect() as holder, cluster.coordinator.connect() as conn, holder.transaction():
+        holder.execute(send, [key])
+        conn.execute("SET lock_timeout = '100ms'; SET statement_timeout = '1min'")
+        with pytest.raises(psycopg.errors.LockNotAvailable):
+            conn.execute(send, [key])
+
+
+def a_published_group_is_forwarded(cluster: Cluster) -> None:
+    cluster.vtq("topic", "subscribe", "calls", "news")
+    publish = "SELECT msg_id >> 45 FROM vtq.publish('news', '1', group_key => %s)"
+    assert [cluster.coordinator.value(publish, key) for key in (None, key_on(cluster, 2, "news"))] == [0, 2]
+
+
+def key_beside(cluster: Cluster, customer: int) -> str:
+    """Returns a key of the node that has the customer's row."""
+    port = cluster.coordinator.value(
+        "SELECT nodeport FROM citus_shards WHERE shardid = get_shard_id_for_distribution_column('customer', %s::int)",
+        customer,
+    )
+    return key_on(cluster, [node.port for node in cluster.shards].index(port), "beside")
+
+
+def a_pushed_down_send_with_a_key_is_rejected(cluster: Cluster) -> None:
+    before, customer = count(cluster), cluster.coordinator.value("SELECT min(id) FROM customer")
+    key = key_beside(cluster, customer)
+    for statement in (
+        "SELECT vtq.send('calls', '1', group_key => id::text) FROM customer",
+        f"SELECT vtq.send('calls', '1', unique_key => '{key}') FROM customer WHERE id = {customer}",
+        "INSERT INTO customer SELECT vtq.send('calls', '1', exclusive_key => id::text) % 10 FROM customer",
+    ):
+        with pytest.raises(psycopg.errors.FeatureNotSupported, match='cannot send to queue "calls" in a query'):
+            cluster.coordinator.rows(statement)
+    assert count(cluster) == before
+
+
+def a_trigger_and_a_delegated_function_send_on_their_node(cluster: Cluster) -> None:
+    before, key = count(cluster), key_beside(cluster, 7)
+    send = f"PERFORM vtq.send('calls', '1', group_key => '{key}')"
+    statements = (
+        f"CREATE FUNCTION on_delete() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {send}; RETURN NULL; END $$",
+        "SET citus.enable_unsafe_triggers = on",
+        "CREATE TRIGGER leaving AFTER DELETE ON customer FOR EACH ROW EXECUTE FUNCTION on_delete()",
+        f"""CREATE FUNCTION greet(id integer, note text) RETURNS boolean LANGUAGE plpgsql
+            AS $$ BEGIN {send}; RETURN citus_is_coordinator(); END $$""",
+        "SELECT create_distributed_function('greet(integer, text)', 'id', colocate_with => 'customer')",
+        "INSERT INTO customer VALUES (7)",
+        "DELETE FROM customer WHERE id = 7",
+        "DROP TRIGGER leaving ON customer",
+    )
+    with cluster.coordinator.connect() as conn:
+        for statement in statements:
+            conn.execute(statement.encode())
+    assert cluster.coordinator.value("SELECT greet(7, 'it''s FROM ann')") is False
+    assert count(cluster) == before + 2
+    cluster.coordinator.rows("DROP FUNCTION greet")
+
+
 def what_cannot_work_is_rejected(cluster: Cluster) -> None:
     key = key_on(cluster, 2, "rejected")
     [(msg_id, _)] = enqueue(cluster, {"group_key": key})

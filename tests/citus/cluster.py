@@ -126,8 +126,8 @@ class Cluster:
         assert ran.returncode in codes, f"vtq {' '.join(words)}: {ran.stdout}{ran.stderr}"
         return ran.stdout
 
-    def install_front_end(self) -> None:
-        self.coordinator.rows((ROOT / "examples/citus/front.sql").read_text(), role="shop_owner")
+    def install_front_end(self, role: str = "shop_owner") -> None:
+        self.coordinator.rows((ROOT / "examples/citus/front.sql").read_text(), role=role)
 
 
 @contextlib.contextmanager

@@ -66,7 +66,8 @@ def make_every_node_a_shard(cluster: Cluster) -> None:
     cluster.vtq("shards", "join")
     lacking = {("citus.no_front_end", str(node.port)) for node in cluster.nodes}
     assert calls.citus_findings(cluster) == lacking | {("citus.copied", str(cluster.coordinator.port))}
-    cluster.install_front_end()
+    # The owner must be able to repeat a superuser's installation, as later steps do.
+    cluster.install_front_end("postgres")
     assert calls.citus_findings(cluster) == set()
 
 
@@ -122,6 +123,10 @@ def main() -> None:
             calls.a_forwarded_message_is_stored_like_a_local_one,
             calls.a_savepoint_discards_a_forwarded_message,
             calls.a_send_to_one_node_commits_in_two_phases,
+            calls.a_forwarded_send_obeys_lock_timeout,
+            calls.a_published_group_is_forwarded,
+            calls.a_pushed_down_send_with_a_key_is_rejected,
+            calls.a_trigger_and_a_delegated_function_send_on_their_node,
             calls.what_cannot_work_is_rejected,
             calls.doctor_names_what_is_wrong,
             disturb_under_load,
