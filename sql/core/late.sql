@@ -84,7 +84,33 @@ BEGIN
 END;
 $$;
 
--- vtq._renew: extends a worker's leases, and reports what has become of each.
+-- vtq._held_keys: the keys that messages hold, so that a worker knows them even after a message is cancelled.
+--   queue, msg_ids   the messages
+--   returns  those that hold a key · key: the lane, or else the unique key · has_lane
+--            · key_limit: how many messages of the queue may hold it at once
+--   index    primary key
+--   raises   VT001
+CREATE OR REPLACE FUNCTION vtq._held_keys(queue text, msg_ids bigint[])
+RETURNS TABLE (msg_id bigint, key text, has_lane boolean, key_limit integer)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    setting vtq._queue := vtq._setting(vtq._current_name(queue));
+BEGIN
+    RETURN QUERY EXECUTE format($sql$
+        SELECT m.msg_id, coalesce(m.lane, 'u:' || m.unique_key), m.lane IS NOT NULL,
+            CASE WHEN NOT vtq._is_group(m.lane) THEN $2 ELSE 1 END
+        FROM vtq.%I AS m
+        WHERE m.msg_id = ANY ($1) AND (m.lane IS NOT NULL OR vtq._holds_key(m))
+    $sql$, setting.queue) USING msg_ids, setting.exclusive_limit;
+END;
+$$;
+
+-- vtq._renew: extends a worker's leases, and returns the state of each.
 --   arguments   as in vtq.extend
 --   returns  a row for each lease · place: its position in the arrays · state: held, interrupted (extended too),
 --            settled (see vtq._endings) or gone

@@ -246,16 +246,6 @@ CREATE OR REPLACE FUNCTION vtq._is_group(lane text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT starts_with(lane, 'g:') $$;
 
--- vtq._held_key: the lane of a leased message, or else its unique key if it still holds that.
-CREATE OR REPLACE FUNCTION vtq._held_key(m anyelement)
-RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT coalesce(m.lane, CASE WHEN vtq._holds_key(m) THEN 'u:' || m.unique_key END) $$;
-
--- vtq._key_limit: how many leased messages of a queue may have the same vtq._held_key.
-CREATE OR REPLACE FUNCTION vtq._key_limit(m anyelement, exclusive_limit integer)
-RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT CASE WHEN NOT vtq._is_group(m.lane) THEN exclusive_limit ELSE 1 END $$;
-
 -- vtq._slot_ct: how many heads a lane may have.
 CREATE OR REPLACE FUNCTION vtq._slot_ct(lane text, exclusive_limit integer)
 RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE

@@ -14,7 +14,7 @@ CREATE FUNCTION vtq."_QUEUE.quick_claim"(
 RETURNS TABLE (
     msg_id bigint, read_ct integer, attempt integer, ready_at timestamptz, enqueued_at timestamptz, last_read_at timestamptz,
     vt timestamptz, headers jsonb, message jsonb, priority smallint, timeout interval, is_suspect boolean, has_lane boolean,
-    max_attempts integer, held_key text, key_limit integer
+    max_attempts integer
 )
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -42,7 +42,6 @@ DECLARE
     ignored bigint;
 BEGIN
     SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
-        q.exclusive_limit,
         (q.paused_until > started) IS NOT TRUE AND num_nonnulls(q.max_in_flight, q.rate_limit) = 0
             AND NOT EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started) AS is_open,
         -- A queue has one front, so only a queue with one priority uses it. Null: it is not used.
@@ -131,8 +130,8 @@ BEGIN
         RETURNING m.msg_id, m.read_ct, vtq._attempt(m), m.ready_at, m.enqueued_at, m.last_read_at, m.vt, m.headers,
             coalesce(m.message, 'null'), m.priority,
             CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._effective_timeout(m.policy, setting.timeout) END,
-            m.is_suspect, m.lane IS NOT NULL, coalesce(m.max_attempts, setting.max_attempts)::integer,
-            vtq._held_key(m), vtq._key_limit(m, setting.exclusive_limit);
+            m.is_suspect, m.lane IS NOT NULL OR vtq._holds_key(m),
+            coalesce(m.max_attempts, setting.max_attempts)::integer;
         GET DIAGNOSTICS got = ROW_COUNT;
         wanted := wanted - got;
 

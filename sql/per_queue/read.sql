@@ -1,7 +1,6 @@
 -- vtq."_QUEUE.read": the work of vtq.read.
 --   arguments   as in vtq.read
---   returns  the columns of vtq.read · has_lane: other messages may be waiting for this one to end · max_attempts
---            · held_key and key_limit: see vtq._held_key
+--   returns  the columns of vtq.read · has_lane: the message has a lane or holds a unique key · max_attempts
 -- Workers do most of their reads through quick_claim.sql. Any new rule that delays messages must also make the quick claim
 -- fall back to this read.
 -- The lease is written into each row. One record for the whole batch would be less work, but every other function would
@@ -12,7 +11,7 @@ CREATE FUNCTION vtq."_QUEUE.read"(
 RETURNS TABLE (
     msg_id bigint, read_ct integer, attempt integer, ready_at timestamptz, enqueued_at timestamptz, last_read_at timestamptz,
     vt timestamptz, headers jsonb, message jsonb, priority smallint, timeout interval, is_suspect boolean, has_lane boolean,
-    max_attempts integer, held_key text, key_limit integer
+    max_attempts integer
 )
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -45,7 +44,7 @@ DECLARE
 BEGIN
     -- 1. Check the arguments, the pause and the limits of the queue.
     SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging, q.paused_until,
-        q.exclusive_limit, num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited,
+        num_nonnulls(q.max_in_flight, q.rate_limit) > 0 AS is_limited,
         NOT vtq._are_recent_positions(after_ready_at, q.priorities, started)
             AND pg_relation_size(to_regclass('vtq."_QUEUE_line"'), 'main') > vtq._small_index_size() AS is_large,
         EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started) AS has_arrivals
@@ -149,8 +148,8 @@ BEGIN
             RETURNING m.msg_id, m.read_ct, vtq._attempt(m), m.ready_at, m.enqueued_at, m.last_read_at, m.vt, m.headers,
                 coalesce(m.message, 'null'), m.priority,
                 CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._effective_timeout(m.policy, setting.timeout) END,
-                m.is_suspect, m.lane IS NOT NULL, coalesce(m.max_attempts, setting.max_attempts)::integer,
-                vtq._held_key(m), vtq._key_limit(m, setting.exclusive_limit)
+                m.is_suspect, m.lane IS NOT NULL OR vtq._holds_key(m),
+                coalesce(m.max_attempts, setting.max_attempts)::integer
         )
         SELECT l.* FROM leased AS l ORDER BY l.ready_at, l.msg_id;
         IF setting.is_limited THEN

@@ -32,7 +32,7 @@ const ended = new WeakSet<Runner>();
 
 export function onKysely(db: Internals): (sql: string, values: (string | null)[]) => Promise<unknown> {
   return (sql, values) => {
-    // The other statements are those of the test helpers, which await each one.
+    // The test helpers send the other statements, and await each one.
     const executor = db.isTransaction && sql.startsWith('SELECT') ? db.getExecutor?.() : undefined;
     if (!executor) return run(db.withoutPlugins?.() ?? db, sql, values);
     let queuedAt: number | undefined = undefined;

@@ -390,12 +390,12 @@ macro_rules! columns {
 pub(crate) const READ: &str = concat!("SELECT ", columns!(), " FROM vtq.read($1, $2, $3)");
 /// A worker reads with the per-queue function; see [`per_queue::claim`]. If that is missing, this public function reports why.
 /// If an older vtq built it with fewer columns, this function is used until `vtq migrate` has run.
-/// The read of a worker whose queue was renamed. It cannot see the keys, so each message has one that never makes it wait.
+/// The read of a worker whose queue was renamed. It cannot see the keys, so they are looked up for every message.
 pub(crate) const CLAIM: &str = concat!(
     "SELECT ",
     columns!(),
-    ", false AS has_lane, (SELECT max_attempts::integer FROM vtq._queue WHERE queue = $1), \
-''::text AS held_key, 2147483647 AS key_limit FROM vtq.read($1, $2, $3, $4, $5, $6)"
+    ", true AS has_lane, (SELECT max_attempts::integer FROM vtq._queue WHERE queue = $1) \
+FROM vtq.read($1, $2, $3, $4, $5, $6)"
 );
 
 /// Direct calls of the per-queue functions that the public functions delegate to. They save one plan per call and one
@@ -423,8 +423,7 @@ pub(crate) mod per_queue {
     pub(crate) fn claim(queue: &QueueName, function: &str) -> String {
         let columns = columns!();
         format!(
-            "SELECT {columns}, has_lane, max_attempts, held_key, key_limit \
-             FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
+            "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
              WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false)"
         )
     }
@@ -472,6 +471,7 @@ pub(crate) const ACK: &str = "SELECT ARRAY(SELECT vtq.ack($1, $2, $3, $4))";
 pub(crate) const EXTEND: &str = "SELECT vtq.extend($1, $2, $3, $4)";
 pub(crate) const RENEW: &str =
     "SELECT state FROM vtq._renew($1, $2, $3, $4, $5, vtq._as_worker($6, NULL)) ORDER BY place";
+pub(crate) const HELD_KEYS: &str = "SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys($1, $2)";
 pub(crate) const ENDINGS: &str = "SELECT msg_id, ending FROM vtq._endings($1, $2, $3)";
 pub(crate) const LOCKED: &str = "SELECT vtq._locked($1, $2)";
 pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";

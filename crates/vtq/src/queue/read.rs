@@ -49,8 +49,6 @@ impl ReadOptions {
 /// The columns that follow the ones that [`Message::from_row`] reads.
 const HAS_LANE: usize = 12;
 const MAX_ATTEMPTS: usize = 13;
-const HELD_KEY: usize = 14;
-const KEY_LIMIT: usize = 15;
 
 /// How long a quick claim waits for a row lock.
 const QUICK_CLAIM_LOCK_TIMEOUT: &str = "50ms";
@@ -131,13 +129,35 @@ pub(crate) async fn claim<C: Caller>(
     let claimed = |row| {
         let mut message = Message::from_row(row)?;
         message.max_attempts = call::column(row, MAX_ATTEMPTS, &what)?;
-        let limit = call::column::<i32>(row, KEY_LIMIT, &what)?.unsigned_abs() as usize;
-        let key = call::column::<Option<String>>(row, HELD_KEY, &what)?.map(|name| Key { name, limit });
-        Ok(Claimed { message, has_lane: call::column(row, HAS_LANE, &what)?, key })
+        let has_lane: bool = call::column(row, HAS_LANE, &what)?;
+        // Until its key is looked up, the message has one that makes no other wait.
+        let key = has_lane.then(|| Key { name: String::new(), limit: usize::MAX });
+        Ok(Claimed { message, has_lane, key })
     };
     let mut claimed: Vec<Claimed> = rows.iter().map(claimed).collect::<Result<_>>()?;
     sort_by_due_time(&mut claimed);
     Ok(claimed)
+}
+
+/// Looks up the keys of the messages that have one.
+pub(crate) async fn look_up_keys<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    claimed: &mut [Claimed],
+) -> Result<()> {
+    let what = format!("look up keys in queue `{queue}`");
+    let ids: Vec<MessageId> =
+        claimed.iter().filter(|one| one.key.is_some()).map(|one| one.message.id()).collect();
+    let mut found = HashMap::<MessageId, _>::new();
+    for row in call::rows(client, &what, sql::HELD_KEYS, &[&queue.as_str(), &ids]).await? {
+        let limit = call::column::<i32>(&row, 3, &what)?.unsigned_abs() as usize;
+        let key = Key { name: call::column(&row, 1, &what)?, limit };
+        found.insert(call::column(&row, 0, &what)?, (Some(key), call::column::<bool>(&row, 2, &what)?));
+    }
+    for one in claimed {
+        (one.key, one.has_lane) = found.remove(&one.message.id()).unwrap_or_default();
+    }
+    Ok(())
 }
 
 /// Adds what decides how strictly each of these suspects is isolated.

@@ -124,7 +124,7 @@ pub(crate) struct Actions {
     pub(crate) record: Option<Record>,
 }
 
-/// What has become of the message.
+/// The status of the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Leased,

@@ -302,7 +302,7 @@ fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
     RunResult { warning, ..RunResult::other("unknown kind", outcome) }
 }
 
-/// What has become of a message for which there was a process.
+/// The result of passing a message to a process.
 struct Dispatched {
     attempt: Arc<Attempt>,
     sent: Option<Sent>,

@@ -119,6 +119,12 @@ impl<'a> Reader<'a> {
             }
             ReadKind::Permitted(permit) => self.prober.after_read(permit, claimed.len()),
         }
+        if claimed.iter().any(|one| one.key.is_some()) {
+            // The messages are leased, and must be registered after an error too.
+            let _ = session
+                .bounded("look up keys", read::look_up_keys(client, &self.served.name, &mut claimed))
+                .await;
+        }
         self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
         if self.has_suspects {
             self.look_up_suspects(session, client, &mut claimed).await;
