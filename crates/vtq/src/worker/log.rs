@@ -139,7 +139,7 @@ pub(super) fn write(event: &WorkerEvent) {
         E::AwaitsIsolation { queue, id, running } => {
             let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
             let running = running.join(", ");
-            warn!(target: TARGET, %queue, id, running, "reading is paused: a message must run in isolation, and waits for running handlers");
+            warn!(target: TARGET, event = "awaits_isolation", %queue, msg_id = id, id, running, "reading is paused: a message must run in isolation, and waits for running handlers");
         }
         E::InvalidTraceHeader { queue, id, header } => {
             warn!(target: TARGET, event = "invalid_trace_header", %queue, msg_id = id, id, header, "invalid trace header is ignored");
