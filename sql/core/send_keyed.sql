@@ -178,13 +178,13 @@ COMMENT ON FUNCTION vtq.send_batch_report(
 )
     IS 'Like vtq.send_batch, but also returns each message''s outcome: sent, superseded, skipped or replaced.';
 
--- vtq._forwards: whether this database is a Citus coordinator with the front end, examples/citus/front.sql.
+-- vtq._forwards: whether this database is a Citus node with the front end, examples/citus/front.sql.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._forwards()
 RETURNS boolean LANGUAGE sql STABLE
 AS $$ SELECT to_regnamespace('vtq_citus') IS NOT NULL AND vtq._has_front_end() $$;
 
--- vtq._has_front_end: the rest of vtq._forwards. Only the coordinator has the table vtq_citus.node.
+-- vtq._has_front_end: the rest of vtq._forwards. The table vtq_citus.node has rows only on the coordinator.
 -- A schema of another role is ignored, because its functions would run with the privileges of vtq's callers.
 CREATE OR REPLACE FUNCTION vtq._has_front_end()
 RETURNS boolean

@@ -35,6 +35,7 @@ SELECT * FROM vtq._record_stuck_handlers(NULL::text, NULL::jsonb);
 SELECT * FROM vtq._record_upgrade_successes();
 SELECT * FROM vtq._release_interrupted(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer);
 SELECT * FROM vtq._release_suspects(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
+SELECT * FROM vtq._release_to_isolate(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
 SELECT * FROM vtq._renew_lapsed(NULL::text, NULL::interval, NULL::integer);
 SELECT * FROM vtq._repair(NULL::boolean);
 SELECT * FROM vtq._repair_catalog();
@@ -61,6 +62,7 @@ SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL:
 SELECT is_enabled, has_messages, after_ready_at, after_msg_id FROM vtq._breaker_probe(NULL::text, NULL::text, NULL::interval, NULL::boolean, NULL::interval);
 SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
+SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
@@ -69,6 +71,7 @@ SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, N
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._suspend_many(NULL::text, NULL::jsonb, NULL::integer);
+SELECT place, state FROM vtq._renew(NULL::text, NULL::bigint[], NULL::integer[], NULL::interval, NULL::boolean[], NULL::integer);
 SELECT queue, is_permitted FROM vtq._queues_for_worker(NULL::text[]);
 SELECT queue, relation, index, statement FROM vtq._table_changes();
 SELECT queue, visibility_timeout, priorities, worker_no, worker_ct, is_capped FROM vtq._worker_heartbeat(NULL::text, NULL::text, NULL::integer, NULL::text, NULL::text[], NULL::interval, NULL::integer, NULL::text);
