@@ -90,6 +90,8 @@ async fn each_panic_is_a_failure_with_its_location() {
     let located = format!("SELECT count(*) FROM vtq.q_dlq WHERE headers::text LIKE '%{}:%'", file!());
     assert_eq!(fixture.number(&located).await, 3);
     assert_eq!(fixture.number("SELECT count(*) FROM vtq.dlq_causes('q')").await, 3);
+    let code = fixture.text("SELECT error_code FROM vtq.q_attempts WHERE msg_id = 1").await;
+    assert!(code.starts_with("it.worker.ownership.rs-"), "{code}");
     worker.stop().await;
 }
 

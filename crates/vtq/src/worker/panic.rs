@@ -50,8 +50,14 @@ impl Panic {
     pub(crate) fn into_failure(self) -> Failure {
         let failure = Failure::new(&self.text).class("panic").outcome("panicked");
         match &self.location {
-            Some(location) => failure.code(location).detail(self.describe()),
+            Some(location) => failure.code(as_code(location)).detail(self.describe()),
             None => failure,
         }
     }
+}
+
+/// Converts `src/job.rs:7` to `src.job.rs-7`, because a code has few characters and a limited length.
+fn as_code(location: &str) -> String {
+    let parts: Vec<&str> = location.split(['/', '\\']).collect();
+    parts[parts.len().saturating_sub(3)..].join(".").replace(':', "-")
 }

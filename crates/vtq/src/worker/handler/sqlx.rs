@@ -9,12 +9,13 @@ use crate::queue::step;
 use crate::sql::sqlx::private::Transaction;
 use crate::sql::sqlx::{Sqlx, SqlxPool, SqlxTransaction};
 use crate::worker::handler::context::Context;
-use crate::worker::handler::steps::encode;
+use crate::worker::handler::steps::encode_for_commit;
 use crate::worker::handler::transaction::acknowledge;
 
 /// sqlx. These methods require the feature `sqlx-0_8` or `sqlx-0_9`, and a connection to the job's database.
 impl Context {
-    /// Acknowledges the job in your transaction, and commits it. The handler's return value is then ignored.
+    /// Acknowledges the job in your transaction, and commits it. The handler's return value is then ignored,
+    /// unless the transaction is nested in one that is rolled back.
     ///
     /// Set the [result](Self::set_result) first. A test context only commits.
     ///
@@ -39,7 +40,10 @@ impl Context {
                 .await?;
         }
         transaction.vtq_commit().await?;
-        self.cancel.settle();
+        // A nested transaction can still be rolled back, so a worker asks the database whether the job is done.
+        if self.run.is_none() {
+            self.cancel.settle();
+        }
         Ok(())
     }
 
@@ -67,7 +71,7 @@ impl Context {
     ) -> Result<T, Failure> {
         self.saved_value(name, async {
             let mut transaction = pool.vtq_begin().await?;
-            let value = encode(name, &run(&mut transaction).await?)?;
+            let value = encode_for_commit(name, &run(&mut transaction).await?)?;
             self.add_committed(name, self.commit_step(transaction, name, value).await)
         })
         .await

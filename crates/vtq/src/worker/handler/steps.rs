@@ -121,7 +121,7 @@ impl Context {
     ) -> Result<T, Failure> {
         self.saved_value(name, async {
             let transaction = self.transaction().await?;
-            let value = encode(name, &run(&transaction).await?)?;
+            let value = encode_for_commit(name, &run(&transaction).await?)?;
             self.add_committed(name, transaction.commit_step(name, &value).await)
         })
         .await
@@ -177,9 +177,13 @@ impl Context {
         name: &str,
         stored: Result<Option<String>, Error>,
     ) -> Result<(), Failure> {
-        let stored = stored.map_err(|error| StepRefusal::of(&error));
-        let stored = stored.and_then(|stored| stored.ok_or_else(StepRefusal::lease_lost));
-        let stored = Stored::done(Some("checkpoint"), stored.map_err(StepRefusal::into_failure)?);
+        let stored = stored.map_err(|error| match StepRefusal::of(&error) {
+            // The handler's own writes may have caused the error, so its code and cause are kept.
+            StepRefusal { class: "failed", .. } => Failure::from(error).class("StepError"),
+            refusal => refusal.into_failure(),
+        })?;
+        let stored =
+            Stored::done(Some("checkpoint"), stored.ok_or_else(|| StepRefusal::lease_lost().into_failure())?);
         self.steps(|steps| steps.known.insert(name.to_owned(), stored));
         Ok(())
     }
@@ -375,9 +379,18 @@ fn invalid(message: impl AsRef<str>) -> Failure {
     Failure::permanent(message).class("InvalidStep")
 }
 
-pub(super) fn encode(name: &str, value: &impl Serialize) -> Result<String, Failure> {
+fn encode(name: &str, value: &impl Serialize) -> Result<String, Failure> {
     payload::encode(&format!("the value of step \"{name}\""), value)
         .map_err(|error| invalid(error.to_string()))
+}
+
+/// Also checks that the value can be decoded, which NaN cannot. That error must not follow the commit of the step's writes.
+pub(super) fn encode_for_commit<T: Serialize + DeserializeOwned>(
+    name: &str,
+    value: &T,
+) -> Result<String, Failure> {
+    let text = encode(name, value)?;
+    decode::<T>(name, &text).map(|_| text)
 }
 
 fn decode<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, Failure> {
