@@ -288,7 +288,7 @@ BEGIN
 END;
 $$;
 
--- vtq_citus.remote_ids: those of these messages that are on another shard.
+-- vtq_citus.remote_ids: the given messages that are on another shard.
 CREATE OR REPLACE FUNCTION vtq_citus.remote_ids(msg_ids bigint[])
 RETURNS SETOF bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
