@@ -85,7 +85,7 @@ $$;
 COMMENT ON FUNCTION vtq.cancel_all(text, jsonb, integer, bigint, bigint)
     IS 'Removes up to qty queued messages that match a vtq.find filter. Repeat the call with after_msg_id => last_msg_id until that is null.';
 
--- vtq.run_now: makes a delayed or retrying message due now. Its ID and attempt count do not change.
+-- vtq.run_now: makes a delayed or retrying message due now, and ends its sleep. Its ID and attempt count do not change.
 --   queue    queue name
 --   msg_id   the message
 --   returns  true if it was delayed or retrying; false otherwise, or if it does not exist
@@ -99,7 +99,11 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     PERFORM vtq._setting(queue);
-    RETURN vtq._run_now(queue, ARRAY[msg_id]) > 0;
+    IF vtq._run_now(queue, ARRAY[msg_id]) = 0 THEN
+        RETURN false;
+    END IF;
+    PERFORM vtq._end_sleeps(queue, ARRAY[msg_id]);
+    RETURN true;
 END;
 $$;
 
@@ -128,6 +132,7 @@ DECLARE
     batch record := vtq._lock_batch(queue, '{"is_due": false}' || filter, qty, after_msg_id);
 BEGIN
     due := vtq._run_now(queue, batch.msg_ids);
+    PERFORM vtq._end_sleeps(queue, batch.msg_ids);
     locked := cardinality(batch.locked_ids);
     last_msg_id := batch.last_msg_id;
 END;

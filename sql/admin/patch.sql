@@ -33,7 +33,8 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    SELECT r.msg_ids, r.taken INTO msg_ids, taken FROM vtq._redrive_with(queue, filter, patch, message, to_queue, delay, qty, act, false) AS r;
+    SELECT r.msg_ids, r.taken INTO msg_ids, taken
+    FROM vtq._redrive_changed(queue, filter, patch, message, to_queue, delay, qty, act, NULL) AS r;
 END;
 $$;
 
@@ -42,7 +43,7 @@ COMMENT ON FUNCTION vtq.redrive_with(text, jsonb, jsonb, jsonb, text, interval, 
 
 -- vtq.redrive_from_start: like vtq.redrive_with, but the messages begin without steps, so their handlers repeat all work.
 --   queue, filter, patch, message, to_queue, delay, qty, act, returns, writes, index, raises   as in vtq.redrive_with
--- Earlier signals are forgotten too, and earlier children are not cancelled. vtq.undo restores the steps with the dead letter.
+-- Earlier signals are forgotten too, and unfinished children are cancelled. vtq.undo restores all of that.
 CREATE OR REPLACE FUNCTION vtq.redrive_from_start(
     queue text,
     filter jsonb,
@@ -60,15 +61,62 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    SELECT r.msg_ids, r.taken INTO msg_ids, taken FROM vtq._redrive_with(queue, filter, patch, message, to_queue, delay, qty, act, true) AS r;
+    SELECT r.msg_ids, r.taken INTO msg_ids, taken
+    FROM vtq._redrive_changed(queue, filter, patch, message, to_queue, delay, qty, act, '{}') AS r;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.redrive_from_start(text, jsonb, jsonb, jsonb, text, interval, integer, bigint)
     IS 'Like vtq.redrive_with, but the messages begin without their steps.';
 
--- vtq._redrive_with: the work of vtq.redrive_with and vtq.redrive_from_start.
-CREATE OR REPLACE FUNCTION vtq._redrive_with(
+-- vtq.redrive_from_step: like vtq.redrive_from_start, but it discards only one step and all later ones.
+--   step     the name of the step. Dead letters without it are not retried. A signal that arrived before the job waited
+--            for it is discarded alone
+--   queue, filter, patch, message, to_queue, delay, qty, act, returns, writes, index   as in vtq.redrive_with
+--   raises   as vtq.redrive_with; 22023 if the filter names one dead letter, which lacks the step
+CREATE OR REPLACE FUNCTION vtq.redrive_from_step(
+    queue text,
+    filter jsonb,
+    step text,
+    patch jsonb DEFAULT NULL,
+    message jsonb DEFAULT NULL,
+    to_queue text DEFAULT NULL,
+    delay interval DEFAULT NULL,
+    qty integer DEFAULT 1000,
+    act bigint DEFAULT 0,
+    OUT msg_ids bigint[],
+    OUT taken bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    named_ids CONSTANT bigint[] := vtq._filter_ids(filter -> 'msg_id');
+    has_step boolean;
+BEGIN
+    PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, step, 'checkpoint', 0);
+    IF cardinality(named_ids) = 1 THEN
+        EXECUTE format(
+            'SELECT vtq._has_step($1, $2, vtq._step_run(d), $3) FROM vtq.%I AS d WHERE d.msg_id = $2', queue || '_dlq'
+        ) INTO has_step USING queue, named_ids[1], step;
+        IF NOT has_step THEN
+            RAISE EXCEPTION 'dead letter %/% has no step "%"', queue, named_ids[1], step USING ERRCODE = '22023',
+                HINT = 'vtq.steps lists its steps. A step that has failed without being saved runs again in any retry.';
+        END IF;
+    END IF;
+    SELECT r.msg_ids, r.taken INTO msg_ids, taken FROM vtq._redrive_changed(
+        queue, filter, patch, message, to_queue, delay, qty, act, jsonb_build_object('from_step', step)
+    ) AS r;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.redrive_from_step(text, jsonb, text, jsonb, jsonb, text, interval, integer, bigint)
+    IS 'Like vtq.redrive_with, but the messages lose the given step and all later ones.';
+
+-- vtq._redrive_changed: the work of vtq.redrive_with, vtq.redrive_from_start and vtq.redrive_from_step.
+--   restart  null keeps the steps. Otherwise an object, which can have the key from_step
+CREATE OR REPLACE FUNCTION vtq._redrive_changed(
     queue text,
     filter jsonb,
     patch jsonb,
@@ -77,7 +125,7 @@ CREATE OR REPLACE FUNCTION vtq._redrive_with(
     delay interval,
     qty integer,
     act bigint,
-    is_from_start boolean,
+    restart jsonb,
     OUT msg_ids bigint[],
     OUT taken bigint
 )
@@ -114,8 +162,8 @@ BEGIN
         WHEN change IS NOT NULL OR (act IS NOT NULL AND has_table_privilege(store, 'INSERT'))
             THEN coalesce(nullif(act, 0), vtq._new_operation_id())
     END;
-    IF is_from_start THEN
-        change := coalesce(change, '{}') || jsonb_build_object('restart', vtq._new_operation_id());
+    IF restart IS NOT NULL THEN
+        change := coalesce(change, '{}') || restart || jsonb_build_object('restart', vtq._new_operation_id());
     END IF;
     msg_ids := coalesce(vtq._redrive_some(queue, target, qty, filter, change, act, delay), '{}');
     taken := CASE WHEN cardinality(msg_ids) < qty THEN vtq._taken_ct(queue, target, filter) ELSE 0 END;

@@ -1,4 +1,4 @@
--- Purging dead letters.
+-- Purging dead letters. A purge also cancels the unfinished child jobs that they have started.
 
 -- vtq.dlq_purge: permanently deletes one dead letter, or those older than a duration.
 --   queue       queue name
@@ -23,6 +23,7 @@ SET jit = off
 AS $$
 DECLARE
     ids bigint[] := ARRAY[msg_id];
+    removed_ct bigint;
 BEGIN
     PERFORM vtq._check_dlq(queue);
     PERFORM vtq._check_qty(qty);
@@ -43,7 +44,9 @@ BEGIN
         INTO ids
         USING clock_timestamp() - vtq._check_duration('older_than', older_than, interval '0', interval '36500 days'), qty;
     END IF;
-    RETURN vtq._remove_dead_letters(queue, ids, 'purged');
+    removed_ct := vtq._remove_dead_letters(queue, ids, 'purged');
+    PERFORM vtq._end_runs_of_dead_letters(vtq._unfinished_batches(queue, ids), NULL) WHERE removed_ct > 0;
+    RETURN removed_ct;
 END;
 $$;
 
@@ -76,6 +79,7 @@ AS $$
 DECLARE
     criteria record := vtq._dlq_filter(filter);
     ids bigint[];
+    removed_ct bigint;
 BEGIN
     PERFORM vtq._check_dlq(queue);
     PERFORM vtq._check_qty(qty);
@@ -90,8 +94,13 @@ BEGIN
     $sql$, queue || '_dlq', vtq._dlq_condition())
     INTO ids
     USING criteria.dead_before, criteria.dead_after, criteria.rest, qty;
+    IF act = 0 THEN
+        act := vtq._new_operation_id();
+    END IF;
     PERFORM vtq._save_for_undo(queue, 'purge', ids, act, filter);
-    RETURN vtq._remove_dead_letters(queue, ids, 'purged');
+    removed_ct := vtq._remove_dead_letters(queue, ids, 'purged');
+    PERFORM vtq._end_runs_of_dead_letters(vtq._unfinished_batches(queue, ids), act) WHERE removed_ct > 0;
+    RETURN removed_ct;
 END;
 $$;
 

@@ -104,7 +104,7 @@ BEGIN
     -- This locks the tables. Until then, other transactions may still add the rows that are deleted below.
     batch_ids := vtq._detach_batches(queue);
     PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_drop = 'delete'));
-    PERFORM vtq._drop_forwarding(queue) WHERE vtq._may_have_steps();
+    PERFORM vtq._drop_forwarding(queue), vtq._keep_child_results(queue) WHERE vtq._may_have_steps();
     -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);

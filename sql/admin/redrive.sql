@@ -119,7 +119,7 @@ COMMENT ON FUNCTION vtq.redrive_taken(text, jsonb)
 --   to_queue   the target queue; it exists
 --   qty, filter   as in vtq.redrive_all
 --   change     {"patch": a JSON merge patch} or {"message": a replacement payload}; null keeps the payloads. The key
---              restart has a new vtq._step_run
+--              restart has a new vtq._step_run. With the key from_step, only dead letters with that step are moved
 --   act, delay   as in vtq._save_for_undo and vtq.redrive
 --   returns  the original ids of those moved, in no order
 --   writes   vtq.<queue>_dlq, vtq.<to_queue>; vtq._<queue>_removed if act is given
@@ -158,12 +158,13 @@ BEGIN
             SELECT ARRAY(
                 SELECT d.msg_id FROM vtq.%1$I AS d
                 WHERE %2$s AND NOT %3$s
+                    AND ($5 IS NULL OR vtq._has_step($6, d.msg_id, vtq._step_run(d), $5))
                 ORDER BY d.dead_lettered_at, d.msg_id
                 LIMIT $4
                 FOR UPDATE SKIP LOCKED
             )
         $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)) INTO ids
-        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty;
+        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty, change ->> 'from_step', queue;
         BEGIN
             moved_ids := vtq._redrive(queue, to_queue, vtq._untaken(queue, to_queue, ids), due, change, act, filter);
             -- A user's trigger can discard every row, so the passes are limited.
@@ -339,11 +340,18 @@ DECLARE
         ) END
         FROM vtq.%I AS d WHERE d.msg_id = i.msg_id
     $sql$, CASE WHEN is_patch THEN queue || '/' || act END, queue || '_dlq'), msg_ids, vtq._redrive_origin(queue, to_queue), queue, due, change);
+    discarded_ids bigint[] := '{}';
 BEGIN
+    IF change ? 'restart' THEN
+        discarded_ids := vtq._restart(
+            queue, moved.old_ids, to_queue, moved.new_ids, (change ->> 'restart')::bigint, change ->> 'from_step'
+        );
+    END IF;
     PERFORM vtq._save_for_undo(
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
+    PERFORM vtq._end_runs_of_dead_letters(discarded_ids, act);
     RETURN moved.old_ids;
 END;
 $$;

@@ -50,7 +50,9 @@ BEGIN
     PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_rename = 'follow'));
     -- Batches may still count on a lost queue that had the new name.
     PERFORM vtq._drop_lost_members(new_name);
-    PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));
+    PERFORM vtq._release_name(queue, EXISTS (
+        SELECT FROM vtq._result AS r WHERE r.queue = queue UNION ALL SELECT FROM vtq._step AS s WHERE s.queue = queue
+    ));
     FOR statement IN SELECT s FROM vtq._renamings(queue, new_name, tables) AS s LOOP
         EXECUTE statement;
     END LOOP;
@@ -212,7 +214,7 @@ $$;
 
 -- vtq._release_name: records the last ID that a queue has issued under its name, before it is renamed or dropped.
 --   queue        queue name; the caller has locked its tables
---   has_results  whether senders may be waiting for its messages: see vtq._last_foreign_id
+--   has_results  whether senders may be waiting for its messages, or may signal them: see vtq._last_foreign_id
 --   writes   vtq._released_name. The row is kept for 365 days, the longest keep of a result
 -- A waiter knows only a name and an ID. If the next queue of this name issued that ID again, it would get a stranger's result.
 CREATE OR REPLACE FUNCTION vtq._release_name(queue text, has_results boolean)

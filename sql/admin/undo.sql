@@ -51,7 +51,8 @@ COMMENT ON FUNCTION vtq.acts(text)
 -- vtq.undo: undoes an operation. Messages are restored to the queue, and dead letters to the dead-letter queue.
 --   queue    queue name
 --   act      an operation ID from vtq.acts
---   qty      the maximum number of messages in this call, 1 to 10000; repeat the call until it restores 0
+--   qty      the maximum number of messages in this call, 1 to 10000; repeat the call until it restores 0.
+--            The child jobs that were cancelled with a message return in addition, in all queues
 --   returns  restored: the count. Each message keeps its msg_id and its position in the queue, and a cancelled delivery
 --            does not count as an attempt · taken: messages that were not restored because another message has their
 --            unique_key or id, or because a newer copy exists or has succeeded. After a retry or a move, also those that are
@@ -100,6 +101,15 @@ BEGIN
                 )
             $sql$, store, vtq._saved_from(queue, verb)) INTO ids USING act, vtq._undo_window(verb, qty), verb, queue;
             restored := CASE verb WHEN 'cancel' THEN vtq._undo_cancel(queue, act, ids, qty) ELSE vtq._undo_purge(queue, act, ids) END;
+            IF vtq._may_have_steps() THEN
+                EXECUTE format($sql$
+                    SELECT ARRAY(
+                        SELECT unnest($2)
+                        EXCEPT SELECT r.msg_id FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = ANY ($2)
+                    )
+                $sql$, store) INTO ids USING act, ids;
+                restored := restored + vtq._restore_descendants(queue, ids, act);
+            END IF;
             EXIT;
         EXCEPTION WHEN unique_violation THEN
             -- A sender took a unique key meanwhile, and has committed. The next pass leaves out the message with that

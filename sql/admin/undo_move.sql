@@ -40,6 +40,8 @@ BEGIN
         PERFORM vtq._undo_purge(queue, act, gone);
         PERFORM vtq._cancel(queue, gone);
         PERFORM vtq._resume_all(queue, gone);
+        PERFORM vtq._undo_restart(queue, gone);
+        PERFORM vtq._restore_descendants(queue, gone, act);
         RETURN cardinality(gone);
     END IF;
     IF verb <> 'move' THEN
@@ -54,6 +56,10 @@ BEGIN
     PERFORM vtq._move_steps(batch.target, gone, queue, restored_ids);
     PERFORM vtq._cancel(batch.target, gone);
     PERFORM vtq._remove_dead_letters(batch.target, gone, 'purged');
+    IF verb <> 'move' THEN
+        PERFORM vtq._undo_restart(queue, restored_ids);
+        PERFORM vtq._restore_descendants(queue, restored_ids, act);
+    END IF;
     RETURN cardinality(gone);
 END;
 $$;

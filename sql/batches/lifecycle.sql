@@ -120,22 +120,51 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    batch vtq._batch;
-    removed_ct bigint := 0;
-    step record;
+    cancelled record;
 BEGIN
     IF qty IS NOT NULL THEN
         PERFORM vtq._check_qty(qty);
     END IF;
+    IF act = 0 THEN
+        act := vtq._new_operation_id();
+    END IF;
+    cancelled := vtq._cancel_batch(batch_id, qty, act);
+    PERFORM vtq._cancel_descendants(cancelled.child_batch_ids, act);
+    RETURN cancelled.removed_ct;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.batch_cancel(bigint, integer, bigint)
+    IS 'Cancels a batch and removes its queued members. Returns how many were removed. The batch sends on_end, but never on_success.';
+
+-- vtq._cancel_batch: the work of vtq.batch_cancel, except for the children of the members.
+--   returns  removed_ct · child_batch_ids: the unfinished batches that the removed members have started
+CREATE OR REPLACE FUNCTION vtq._cancel_batch(
+    batch_id bigint,
+    qty integer,
+    act bigint,
+    OUT removed_ct bigint,
+    OUT child_batch_ids bigint[]
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    batch vtq._batch;
+    step record;
+BEGIN
+    removed_ct := 0;
+    child_batch_ids := '{}';
     -- This waits for the transactions that are adding members, so that the next statements see those members.
     IF vtq._reserve_batch_lock(batch_id) THEN
         PERFORM pg_advisory_xact_lock(vtq._batch_lock(batch_id));
     END IF;
-    SELECT * INTO batch FROM vtq._batch AS b WHERE b.batch_id = batch_cancel.batch_id FOR UPDATE;
+    SELECT * INTO batch FROM vtq._batch AS b WHERE b.batch_id = _cancel_batch.batch_id FOR UPDATE;
     IF NOT FOUND THEN
         PERFORM vtq._no_batch(batch_id);
     ELSIF batch.state = 'succeeded' THEN
-        RETURN 0;
+        RETURN;
     ELSIF vtq._may_hide_rows('vtq._batch_count', 'vtq._batch_count WHERE batch_id = $1', batch_id) THEN
         RAISE EXCEPTION 'batch % may have gained members since this transaction began', batch_id
             USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
@@ -148,11 +177,9 @@ BEGIN
         DELETE FROM vtq._follow_up AS f
         WHERE f.batch_id = batch.batch_id AND f.msg_id IS NULL AND NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = f.queue);
     END IF;
-    IF act = 0 THEN
-        act := vtq._new_operation_id();
-    END IF;
     FOR try IN REVERSE 20..0 LOOP
-        step := vtq._cancel_members(batch_id, qty, act);
+        step := vtq._remove_members(batch_id, qty, act);
+        child_batch_ids := child_batch_ids || step.child_batch_ids;
         removed_ct := removed_ct + step.removed_ct;
         -- A caller that passes qty calls again.
         EXIT WHEN NOT step.has_more OR qty IS NOT NULL AND removed_ct > 0;
@@ -166,12 +193,8 @@ BEGIN
     IF NOT vtq.batch_seal(batch_id) THEN
         PERFORM vtq.batch_finish(ARRAY[batch_id]);
     END IF;
-    RETURN removed_ct;
 END;
 $$;
-
-COMMENT ON FUNCTION vtq.batch_cancel(bigint, integer, bigint)
-    IS 'Cancels a batch and removes its queued members. Returns how many were removed. The batch sends on_end, but never on_success.';
 
 -- vtq.batch_resolve: decides the outcome of the members that are missing after an incomplete restore or a TRUNCATE.
 --   batch_id  the batch
@@ -216,11 +239,18 @@ $$;
 COMMENT ON FUNCTION vtq.batch_resolve(bigint, text)
     IS 'Counts the members that are missing after an incomplete restore as `dropped` or as `succeeded`. Returns their number.';
 
--- vtq._cancel_members: removes the queued members of a batch that no other transaction has locked.
+-- vtq._remove_members: removes the queued members of a batch that no other transaction has locked.
 --   batch_id, qty, act   as in vtq.batch_cancel
---   returns  removed_ct · has_more: whether members are still queued
+--   returns  removed_ct · has_more: whether members are still queued · child_batch_ids: as in vtq._cancel_batch
 --   index    _<queue>_members
-CREATE OR REPLACE FUNCTION vtq._cancel_members(batch_id bigint, qty integer, act bigint, OUT removed_ct bigint, OUT has_more boolean)
+CREATE OR REPLACE FUNCTION vtq._remove_members(
+    batch_id bigint,
+    qty integer,
+    act bigint,
+    OUT removed_ct bigint,
+    OUT has_more boolean,
+    OUT child_batch_ids bigint[]
+)
 RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -236,6 +266,7 @@ DECLARE
 BEGIN
     removed_ct := 0;
     has_more := false;
+    child_batch_ids := '{}';
     FOREACH name IN ARRAY queues LOOP
         CONTINUE WHEN to_regclass(format('vtq.%I', name)) IS NULL;
         WHILE (removed_ct < qty) IS NOT FALSE LOOP
@@ -243,7 +274,7 @@ BEGIN
             EXIT WHEN ids = '{}';
             PERFORM vtq._save_for_undo(name, 'cancel', ids, act, jsonb_build_object('batch_id', batch_id));
             removed_ct := removed_ct + vtq._cancel(name, ids);
-            PERFORM vtq._cancel_children(name, ids, act);
+            child_batch_ids := child_batch_ids || vtq._batches_of_cancelled(name, ids);
         END LOOP;
     END LOOP;
     FOREACH name IN ARRAY queues LOOP

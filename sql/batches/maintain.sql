@@ -16,6 +16,7 @@ BEGIN
         RETURN;
     END IF;
     ids := ARRAY(SELECT DISTINCT c.batch_id FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue IN (_maintain_batches.queue, ''));
+    PERFORM vtq._cancel_orphans(queue, ids);
     PERFORM vtq.batch_finish(ids);
     IF ids <> '{}' THEN
         PERFORM vtq._merge_batch_counts(queue, ids);

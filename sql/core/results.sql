@@ -286,7 +286,7 @@ $$;
 -- vtq._end_results: records how awaited messages have left the queue, and notifies their waiters.
 --   msg_ids  the removed messages or dead letters that have is_awaited
 --   reason   as in vtq._after_removal
---   writes   vtq._result
+--   writes   vtq._result, vtq._step
 --   index    primary keys
 -- A row may be missing, because it can expire while its message is a dead letter. A redriven dead letter is recorded as
 -- moved, which shows only if it has gone to another queue. A purged dead letter keeps its error.
@@ -309,6 +309,9 @@ DECLARE
         ELSE new_state
     END;
     causes jsonb;
+    -- If the table was empty at its last vacuum, the planner uses the index for a range of IDs, but not for a list.
+    first_id CONSTANT bigint := (SELECT min(i.id) FROM unnest(msg_ids) AS i (id));
+    last_id CONSTANT bigint := (SELECT max(i.id) FROM unnest(msg_ids) AS i (id));
     locked_ct integer;
     watched_ids bigint[];
 BEGIN
@@ -324,7 +327,10 @@ BEGIN
             WHERE d.msg_id = ANY ($1)
         $sql$, queue || '_dlq') INTO causes USING msg_ids;
     END IF;
-    PERFORM FROM vtq._writable_result AS r WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) ORDER BY r.msg_id FOR NO KEY UPDATE;
+    PERFORM vtq._end_child_rows(queue, msg_ids, new_state, sentence, causes);
+    PERFORM FROM vtq._writable_result AS r
+    WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND r.msg_id BETWEEN first_id AND last_id
+    ORDER BY r.msg_id FOR NO KEY UPDATE;
     GET DIAGNOSTICS locked_ct = ROW_COUNT;
     IF locked_ct < cardinality(msg_ids) THEN
         INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
@@ -335,7 +341,8 @@ BEGIN
         UPDATE vtq._writable_result AS r
         SET expires_at = at + r.keep, ended_at = at, result = NULL,
             state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence)
-        WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
+        WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND r.msg_id BETWEEN first_id AND last_id
+            AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
         RETURNING r.msg_id, r.watched_until
     )
     SELECT array_agg(e.msg_id) INTO watched_ids FROM ended AS e WHERE e.watched_until > at;

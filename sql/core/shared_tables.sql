@@ -60,7 +60,7 @@ BEGIN
         {"name": "_migration", "flush": "keep", "subscriber": "write", "grants": [{"privileges": ["SELECT"]}]},
         {
             "name": "_released_name", "flush": "delete", "subscriber": "read",
-            "grants": [{"to": ["send_unique", "work", "operate", "read"], "privileges": ["SELECT"]}],
+            "grants": [{"to": ["send_unique", "work", "operate", "read", "signal"], "privileges": ["SELECT"]}],
             "ids": [{"column": "last_id", "rows": "%s WHERE name = %L"}]
         },
         {

@@ -26,9 +26,9 @@ BEGIN
 END;
 $$;
 
--- vtq._has_own_steps: whether a handler has added a step to a message. A signal can arrive before any handler has run.
+-- vtq._has_any_step: whether a message has a step. A signal can arrive before any handler has run.
 --   index    _step_pk
-CREATE OR REPLACE FUNCTION vtq._has_own_steps(queue text, msg_id bigint)
+CREATE OR REPLACE FUNCTION vtq._has_any_step(queue text, msg_id bigint)
 RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -40,9 +40,15 @@ BEGIN
     IF NOT vtq._may_have_steps() THEN
         RETURN false;
     END IF;
-    RETURN EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.kind <> 'signal');
+    RETURN EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id);
 END;
 $$;
+
+-- vtq._is_unawaited: whether a step s is a signal that arrived early, and that no wait is known to have reached.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_unawaited(s anyelement)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT s.kind = 'signal' AND s.parked_ct IS NULL AND s.due_at IS NULL $$;
 
 -- vtq._max_step_bytes: the limit for the values of one message's steps.
 -- A plain SQL expression without SET, so that the planner inlines it.
@@ -170,6 +176,13 @@ BEGIN
         SELECT i.* FROM unnest(old_ids, new_ids) AS i (old_id, new_id) JOIN unnest(owner_ids) AS o (id) ON o.id = i.old_id WHERE i.new_id IS NOT NULL
     LOOP
         DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = pair.new_id;
+        -- A step forwards signals from one ID. If all of them have an earlier one, this ID needs a row of its own.
+        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, moved_from)
+        SELECT queue, pair.new_id, 0, gen_random_uuid(), 'address', 'done', from_queue || '/' || pair.old_id
+        FROM vtq._readable_step AS s
+        WHERE s.queue = from_queue AND s.msg_id = pair.old_id AND s.run = coalesce(only_run, s.run)
+            AND s.kind <> 'child'
+        HAVING bool_and((s.moved_from <> from_queue || '/' || pair.old_id) IS TRUE);
         UPDATE vtq._writable_step AS s
         SET queue = queue, msg_id = pair.new_id, parked_ct = CASE WHEN s.parked_ct IS NOT NULL THEN -1 END,
             moved_from = CASE WHEN s.kind <> 'child' THEN coalesce(s.moved_from, from_queue || '/' || pair.old_id) END
@@ -196,6 +209,8 @@ BEGIN
     IF NOT vtq._may_have_steps() THEN
         RETURN;
     END IF;
+    UPDATE vtq._writable_step AS s SET state = 'open', error = NULL
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '' AND s.state = 'cancelled';
     msg_ids := ARRAY(SELECT DISTINCT s.msg_id FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.parked_ct IS NOT NULL);
     IF msg_ids = '{}' THEN
         RETURN;
@@ -231,7 +246,34 @@ BEGIN
         RETURN;
     END IF;
     UPDATE vtq._writable_step AS s SET state = 'done', value = result, error = error, bytes = coalesce(octet_length(result::text), 0)
-    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = 0 AND s.name = '' AND s.state = 'open';
+    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = 0 AND s.name = '' AND s.value IS NULL;
+END;
+$$;
+
+-- vtq._end_child_rows: records how awaited messages have left the queue, if they are children.
+--   state, error   as in vtq._result
+--   causes   for each that is a dead letter, its own error
+--   writes   vtq._step
+CREATE OR REPLACE FUNCTION vtq._end_child_rows(queue text, msg_ids bigint[], state text, error text, causes jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    IF state = 'moved' OR NOT vtq._may_have_steps() OR NOT has_table_privilege('vtq._writable_step', 'UPDATE') THEN
+        RETURN;
+    END IF;
+    UPDATE vtq._writable_step AS s
+    SET state = CASE WHEN causes ? s.msg_id::text THEN 'dead' ELSE state END,
+        error = left(coalesce(causes ->> s.msg_id::text, error), 500)
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '' AND s.state <> 'done'
+        AND (s.state, state) <> ('dead', 'purged')
+        -- The range is for the planner, as in vtq._end_results.
+        AND s.msg_id BETWEEN (SELECT min(i.id) FROM unnest(msg_ids) AS i (id))
+            AND (SELECT max(i.id) FROM unnest(msg_ids) AS i (id));
 END;
 $$;
 
@@ -290,20 +332,26 @@ BEGIN
         END IF;
         EXIT WHEN (parent.queue, parent.msg_id) = (locked.queue, locked.msg_id);
         SELECT parent.queue AS queue, parent.msg_id AS msg_id INTO locked;
-        is_present := vtq._lock_step_owner(parent.queue, parent.msg_id) IS NOT NULL;
+        is_present := vtq._lock_step_owner(parent.queue, parent.msg_id) = parent.run;
     END LOOP;
 
     IF dead_ct + dropped_ct > 0 THEN
-        -- Undoing the cancellation of a parent also restores its children.
-        IF NOT is_present THEN
+        -- The children may return before the parent does. vtq._derive_children decides then.
+        IF is_present THEN
+            EXECUTE format('SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $1)', parent.queue)
+            INTO is_present USING parent.msg_id;
+        END IF;
+        IF is_present IS NOT TRUE THEN
             RETURN;
         END IF;
         failure := format('of its children in batch %s, %s', batch_id, concat_ws(
             ' and ', nullif(dead_ct, 0) || ' failed', nullif(dropped_ct, 0) || ' did not run to the end because of a cancellation or a purge'
         ));
     ELSE
-        SELECT count(*) AS child_ct, sum(s.bytes + 2) AS bytes, min('child ' || s.place || ' is done, but ' || s.error) AS error INTO children
-        FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
+        SELECT count(*) AS child_ct, sum(s.bytes + 2) AS bytes,
+            min('child ' || s.place || ' is done, but ' || s.error) FILTER (WHERE s.state = 'done') AS error
+        INTO children
+        FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place BETWEEN 1 AND parent.child_ct;
         children.bytes := children.bytes + (
             SELECT sum(s.bytes) FROM vtq._readable_step AS s WHERE s.queue = parent.queue AND s.msg_id = parent.msg_id AND s.run = parent.run
         );
@@ -316,7 +364,8 @@ BEGIN
         END;
     END IF;
     IF failure IS NULL THEN
-        SELECT jsonb_agg(s.value ORDER BY s.place) INTO results FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
+        SELECT jsonb_agg(s.value ORDER BY s.place) INTO results
+        FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place BETWEEN 1 AND parent.child_ct;
         DELETE FROM vtq._writable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
     END IF;
     UPDATE vtq._writable_step AS s

@@ -53,9 +53,10 @@ BEGIN
         IF (on_conflict = 'replace' OR holder.unique_until = 'started') AND NOT holder.is_in_flight AND holder.is_expired IS NOT TRUE THEN
             holder.is_in_flight := vtq._last_parked_ct(queue, msg_id, holder.run) IS NOT NULL;
         END IF;
-        -- A move resets read_ct, but the steps show that the job has run. They must not pass to a new payload.
+        -- A move resets read_ct, and a signal can arrive early. No step may pass to a new payload.
         IF on_conflict = 'replace' AND NOT holder.is_in_flight AND NOT holder.was_delivered THEN
-            holder.was_delivered := holder.run <> vtq._position_at(holder.enqueued_at) OR vtq._has_own_steps(queue, msg_id);
+            holder.was_delivered := holder.run <> vtq._position_at(holder.enqueued_at)
+                OR vtq._has_any_step(queue, msg_id);
         END IF;
         must_yield := holder.was_delivered AND (holder.unique_until = 'started' OR on_conflict = 'replace');
         is_available := msg_id IS NULL OR (must_yield OR holder.is_expired) AND NOT holder.is_in_flight;

@@ -6,7 +6,8 @@
 -- vtq.step_start: sends child jobs for a leased message, at most once for each name.
 --   queue, msg_id, read_ct   the lease
 --   name      the step, 1 to 200 characters. Its value becomes the array of the children's results
---   children  up to 10000 descriptions as in vtq.enqueue, without unique_key and batch_id. The parent's group is not allowed
+--   children  up to 10000 descriptions as in vtq.enqueue, without unique_key and batch_id. The group of the parent or
+--             of another ancestor is not allowed
 --   holder    as in vtq.ack
 --   returns  saved, duplicate or stale, as in vtq.step_save
 --   writes   vtq._step, and as vtq.fan_out
@@ -91,6 +92,7 @@ AS $$
 DECLARE
     group_key text;
     problem text;
+    ancestor record;
 BEGIN
     IF jsonb_typeof(children) IS DISTINCT FROM 'array' THEN
         RAISE EXCEPTION 'children is %, but must be an array of descriptions', coalesce('a JSON ' || jsonb_typeof(children), 'null')
@@ -116,15 +118,33 @@ BEGIN
     LIMIT 1;
     IF FOUND THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = '22023';
+    ELSIF NOT jsonb_path_exists(children, '$[*].group_key ? (@ != null)') THEN
+        RETURN;
     END IF;
+    FOR generation IN 1..1000 LOOP
+        EXECUTE format($sql$
+            SELECT m.group_key, p.queue, p.msg_id FROM vtq.%I AS m
+            LEFT JOIN vtq._readable_step AS p ON p.batch_id = m.batch_id AND p.place = 0
+            WHERE m.msg_id = $1
+        $sql$, queue) INTO ancestor USING msg_id;
+        IF ancestor.group_key IS NOT NULL
+            AND children @> jsonb_build_array(jsonb_build_object('queue', queue, 'group_key', ancestor.group_key))
+        THEN
+            RAISE EXCEPTION 'a child cannot have the group_key "%" of its ancestor %/%: each would wait for the other',
+                ancestor.group_key, queue, msg_id USING ERRCODE = '22023';
+        END IF;
+        EXIT WHEN ancestor.queue IS NULL;
+        queue := ancestor.queue;
+        msg_id := ancestor.msg_id;
+    END LOOP;
 END;
 $$;
 
--- vtq._cancel_children: cancels the unfinished children of messages that this transaction has cancelled.
---   act      as in vtq.cancel_all
---   writes   as vtq.batch_cancel
---   raises   40001
-CREATE OR REPLACE FUNCTION vtq._cancel_children(queue text, msg_ids bigint[], act bigint)
+-- vtq._derive_children: fails the open steps of a message whose children have ended without all their results.
+--   writes   vtq._step
+--   index    _step_pk, primary keys
+-- The finisher ends a step only while its message is queued. A message that is retried or restored learns it here.
+CREATE OR REPLACE FUNCTION vtq._derive_children(queue text, msg_id bigint, run bigint)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -132,21 +152,65 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 #variable_conflict use_variable
-DECLARE
-    id bigint;
 BEGIN
-    IF NOT vtq._may_have_steps() THEN
+    IF NOT has_table_privilege('vtq._batch', 'SELECT') OR NOT has_table_privilege('vtq._batch_count', 'SELECT') THEN
         RETURN;
     END IF;
-    IF vtq._may_hide_rows('vtq._step', format('vtq._readable_step WHERE queue = %L AND msg_id = ANY ($1)', queue), msg_ids) THEN
-        RAISE EXCEPTION 'messages of queue "%" may have started children since this transaction began', queue
-            USING ERRCODE = '40001', HINT = 'Use READ COMMITTED, or retry the transaction.';
-    END IF;
-    FOR id IN
-        SELECT s.batch_id FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.kind = 'children' AND s.value IS NULL
-        ORDER BY 1
-    LOOP
-        PERFORM vtq.batch_cancel(b.batch_id, NULL, act) FROM vtq._batch AS b WHERE b.batch_id = id;
-    END LOOP;
+    UPDATE vtq._writable_step AS s
+    SET state = 'failed', ended_at = clock_timestamp(),
+        error = format('its children in batch %s have ended, but it does not have all their results', s.batch_id)
+    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.kind = 'children' AND s.state = 'open'
+        AND s.batch_id IS NOT NULL
+        AND NOT EXISTS (SELECT FROM vtq._batch AS b WHERE b.batch_id = s.batch_id AND b.state IN ('open', 'sealed'))
+        AND NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = s.batch_id AND c.is_pending);
 END;
+$$;
+
+-- vtq._outcomes_of_children: what vtq.step_load adds to a step whose children have failed.
+--   results  the value of the step, which it has if all children have succeeded since
+--   returns  an object. results: an element for each child, null unless it has succeeded. All are null beyond the limit
+--            for steps · failures: the index from 0, the queue, the msg_id as text and the error of each of the others
+--   index    _step_children
+CREATE OR REPLACE FUNCTION vtq._outcomes_of_children(batch_id bigint, child_ct integer, results jsonb)
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    WITH child AS (
+        SELECT p.place, c.value, sum(c.bytes) OVER () AS bytes,
+            (c.state = 'done' AND c.error IS NULL) IS TRUE AS has_succeeded,
+            CASE WHEN c.name = '' THEN c.queue END AS queue, CASE WHEN c.name = '' THEN c.msg_id END AS msg_id,
+            coalesce(c.error, 'no outcome is recorded') AS error
+        FROM generate_series(1, $2) AS p (place)
+        LEFT JOIN LATERAL (
+            SELECT s.* FROM vtq._readable_step AS s WHERE s.batch_id = $1 AND s.place = p.place OFFSET 0
+        ) AS c ON true
+        WHERE $3 IS NULL
+    )
+    SELECT jsonb_build_object(
+        'results', coalesce(
+            $3, jsonb_agg(CASE WHEN c.bytes <= vtq._max_step_bytes() THEN c.value END ORDER BY c.place), '[]'
+        ),
+        'failures', coalesce(jsonb_agg(
+            jsonb_build_object('index', c.place - 1, 'queue', c.queue, 'msg_id', c.msg_id::text, 'error', c.error)
+            ORDER BY c.place
+        ) FILTER (WHERE NOT c.has_succeeded), '[]')
+    )
+    FROM child AS c
+$$;
+
+-- vtq._keep_child_results: stores the outcomes of the children that have ended in a queue under their parents.
+--   queue    it is about to be dropped
+--   writes   vtq._step
+CREATE OR REPLACE FUNCTION vtq._keep_child_results(queue text)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE vtq._writable_step AS c SET queue = p.queue, msg_id = p.msg_id, name = c.batch_id || '/' || c.place
+    FROM vtq._writable_step AS p
+    WHERE c.queue = $1 AND c.kind = 'child' AND p.batch_id = c.batch_id AND p.place = 0 AND p.queue <> $1
 $$;

@@ -34,10 +34,14 @@ SET search_path = pg_catalog
 AS $$
     SELECT CASE
         WHEN bool_or((
-            length(s.name) BETWEEN 1 AND 200 AND s.kind IN ('checkpoint', 'sleep', 'signal', 'children', 'any')
+            length(s.name) BETWEEN 1 AND 200
+            AND s.kind IN ('checkpoint', 'failure', 'sleep', 'signal', 'children', 'any')
+            AND (s.kind <> 'failure' OR s.state = 'failed' AND jsonb_typeof(s.value) = 'object')
             AND s.state IN ('open', 'done', 'timed_out', 'failed') AND (s.kind <> 'checkpoint' OR s.state = 'done') AND s.created_at IS NOT NULL
         ) IS NOT TRUE) OR count(DISTINCT s.name) < count(*) THEN 'has a step without a distinct name, a valid kind and state, or created_at'
-        WHEN count(*) > 1000 OR sum(octet_length(s.value::text)) > vtq._max_step_bytes() THEN 'has more than 1000 steps, or more than 8 MiB of them'
+        -- The handler's steps and the signals that it has not awaited can each reach the limits.
+        WHEN count(*) > 2000 OR sum(octet_length(s.value::text)) > 2 * vtq._max_step_bytes()
+            THEN 'has more than 2000 steps, or more than 16 MiB of them'
     END
     FROM jsonb_populate_recordset(NULL::vtq._step, steps) AS s
 $$;
@@ -68,7 +72,8 @@ BEGIN
             CASE WHEN l.is_lost THEN 'the job was imported without its children' ELSE s.error END, s.created_at, s.ended_at, s.due_at, s.among
         FROM jsonb_populate_recordset(NULL::vtq._step, letter -> 'steps') AS s
         CROSS JOIN LATERAL (
-            SELECT s.kind = 'children' AND s.state <> 'done', CASE WHEN s.state = 'done' THEN coalesce(s.value, 'null') END
+            SELECT s.kind = 'children' AND s.state <> 'done',
+                CASE WHEN s.state = 'done' OR s.kind = 'failure' THEN coalesce(s.value, 'null') END
         ) AS l (is_lost, value);
     END LOOP;
 END;

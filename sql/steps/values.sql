@@ -2,6 +2,7 @@
 --
 --   kind        written by                       value
 --   checkpoint  the handler                      what it has saved
+--   failure     the handler                      the error of a checkpoint's function; see failures.sql
 --   sleep       the database clock               null
 --   signal      any transaction                  what it has sent
 --   children    the finisher of their batch      their results, in order
@@ -11,8 +12,9 @@
 
 -- vtq.steps: the steps of a queued message or a dead letter, oldest first.
 --   queue, msg_id   the message
---   returns  kind: checkpoint, sleep, signal, children or any · state: open, done, timed_out or failed · error: why it has
---            timed out or failed · due_at: its timeout, or the end of a sleep · is_waiting: whether the message is suspended
+--   returns  kind: checkpoint, failure, sleep, signal, children or any · state: open, done, timed_out or failed ·
+--            error: why it has timed out or failed, or why a signal can be sent again ·
+--            due_at: its timeout, or the end of a sleep · is_waiting: whether the message is suspended
 --            until this step ends · batch_id: of its children
 --   index    primary keys
 --   raises   VT001
@@ -57,7 +59,8 @@ COMMENT ON FUNCTION vtq.steps(text, bigint) IS 'Lists the steps of a queued mess
 -- vtq.step_load: ends the steps of a leased message that are due, and returns all its steps.
 --   queue, msg_id, read_ct   the lease
 --   holder   as in vtq.ack
---   returns  an object with a key for each step, and its kind, state, value and error as in vtq.steps; null if the lease is stale
+--   returns  an object with a key for each step, and its kind, state, value and error as in vtq.steps; null if the
+--            lease is stale. The value of a failure is its error. Failed children have the keys results and failures
 --   writes   vtq._step
 --   index    primary keys
 --   raises   VT001, 22023
@@ -164,11 +167,16 @@ DECLARE
     has_open boolean;
 BEGIN
     FOR pass IN 1..2 LOOP
-        SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)), '{}'),
-            bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind = 'any'))
+        SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error) || CASE
+                WHEN s.kind = 'children' AND s.state = 'failed'
+                    THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value)
+                ELSE '{}'
+            END), '{}'),
+            bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind IN ('any', 'children')))
         INTO steps, has_open
         FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
         EXIT WHEN pass = 2 OR has_open IS NOT TRUE;
+        PERFORM vtq._derive_children(queue, msg_id, run);
         FOR open IN
             SELECT s.name, s.kind, s.among, s.due_at FROM vtq._writable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open' AND (s.due_at <= at OR s.kind = 'any')
@@ -176,7 +184,8 @@ BEGIN
             FOR UPDATE SKIP LOCKED
         LOOP
             SELECT s.name INTO winner FROM vtq._readable_step AS s
-            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (open.among) AND s.state <> 'open'
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (open.among)
+                AND s.state IN ('done', 'failed')
             ORDER BY s.ended_at, s.name
             LIMIT 1;
             UPDATE vtq._writable_step AS s
@@ -194,7 +203,12 @@ $$;
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._step_json(kind text, state text, value jsonb, error text)
 RETURNS jsonb LANGUAGE sql STABLE PARALLEL SAFE
-AS $$ SELECT jsonb_build_object('kind', kind, 'state', state, 'value', CASE WHEN state = 'done' THEN value END, 'error', error) $$;
+AS $$
+    SELECT jsonb_build_object(
+        'kind', kind, 'state', state, 'error', error,
+        'value', CASE WHEN state = 'done' OR kind = 'failure' THEN value END
+    )
+$$;
 
 -- vtq._save_step: the work of vtq.step_save.
 --   returns  null, or the value that an earlier call has saved
@@ -210,11 +224,22 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     size integer := octet_length(value::text);
+    state text;
 BEGIN
-    WHILE vtq._check_step(queue, msg_id, run, name, 'checkpoint', size) IS NULL LOOP
-        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
-        VALUES (queue, msg_id, run, name, 'checkpoint', 'done', value, size, clock_timestamp())
-        ON CONFLICT DO NOTHING;
+    LOOP
+        state := vtq._check_step(queue, msg_id, run, name, 'checkpoint', size);
+        EXIT WHEN state = 'done';
+        IF state IS NULL THEN
+            INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+            VALUES (queue, msg_id, run, name, 'checkpoint', 'done', value, size, clock_timestamp())
+            ON CONFLICT DO NOTHING;
+        ELSE
+            -- The handler has tried a failed step again.
+            UPDATE vtq._writable_step AS s
+            SET kind = 'checkpoint', state = 'done', value = value, bytes = size, error = NULL,
+                ended_at = clock_timestamp()
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'failure';
+        END IF;
         IF FOUND THEN
             RETURN NULL;
         END IF;
@@ -226,7 +251,9 @@ $$;
 -- vtq._check_step: checks that a message can have a step, within its limits.
 --   bytes    the length of the value that is about to be written
 --   returns  the state of the step; null if it does not exist
+--   writes   vtq._step: it deletes a signal that has taken the name of the handler's step
 --   raises   22023
+-- Signals that no wait has reached count only against further such signals, so that they cannot harm the job.
 CREATE OR REPLACE FUNCTION vtq._check_step(queue text, msg_id bigint, run bigint, name text, kind text, bytes bigint)
 RETURNS text
 LANGUAGE plpgsql
@@ -237,23 +264,39 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
+    is_sent CONSTANT boolean := kind = 'signal' AND bytes > 0;
     known record;
 BEGIN
     IF length(name) BETWEEN 1 AND 200 IS NOT TRUE THEN
         RAISE EXCEPTION 'the name of a step %, but must have 1 to 200 characters', coalesce('has ' || length(name) || ' characters', 'is null')
             USING ERRCODE = '22023';
     END IF;
-    SELECT count(*) AS step_ct, coalesce(sum(s.bytes), 0) + bytes AS bytes,
+    SELECT count(*) FILTER (WHERE NOT vtq._is_unawaited(s)) AS step_ct, count(*) AS total_ct,
+        coalesce(sum(s.bytes) FILTER (WHERE NOT vtq._is_unawaited(s) AND s.name <> name), 0) + bytes AS bytes,
+        coalesce(sum(s.bytes), 0) + bytes AS total_bytes,
         min(s.kind) FILTER (WHERE s.name = name) AS kind, min(s.state) FILTER (WHERE s.name = name) AS state
     INTO known
     FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
-    IF known.kind <> kind THEN
+    IF is_sent AND known.state IS NULL THEN
+        known.step_ct := known.total_ct;
+        known.bytes := known.total_bytes;
+    ELSIF known.kind = 'signal' AND kind <> 'signal' THEN
+        DELETE FROM vtq._writable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND vtq._is_unawaited(s);
+        IF FOUND THEN
+            known.kind := NULL;
+            known.state := NULL;
+        END IF;
+    END IF;
+    IF known.kind <> kind AND (known.kind, kind) <> ('failure', 'checkpoint') THEN
         RAISE EXCEPTION 'step "%" of message %/% has the kind %, so it cannot be used as the kind %', name, queue, msg_id, known.kind, kind
             USING ERRCODE = '22023', HINT = 'Give each step of a job a different name.';
     ELSIF known.state IS NULL AND known.step_ct >= 1000 THEN
         RAISE EXCEPTION 'step "%" is not allowed: message %/% already has the maximum of 1000 steps', name, queue, msg_id
             USING ERRCODE = '22023', HINT = 'Divide the work among child jobs.';
-    ELSIF coalesce(known.state, 'open') = 'open' AND known.bytes > vtq._max_step_bytes() THEN
+    ELSIF (coalesce(known.state, 'open') = 'open' OR known.kind = 'failure')
+        AND known.bytes > vtq._max_step_bytes()
+    THEN
         RAISE EXCEPTION 'step "%" is not allowed: the steps of message %/% would have % bytes, but the limit is %',
             name, queue, msg_id, known.bytes, vtq._max_step_bytes()
             USING ERRCODE = '22023', HINT = 'Store the data elsewhere, and save a reference to it.';

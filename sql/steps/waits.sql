@@ -1,79 +1,4 @@
--- Suspending a message until one of its steps ends, and the signals that end a step.
---
--- A signal is never lost to a race. It locks the message FOR KEY SHARE, and a suspension or a move locks it FOR UPDATE, so
--- the second sees what the first has done. A signal and a suspension also write the same step, so a transaction with an old
--- snapshot fails with 40001.
-
--- vtq.signal: sends a named value to a queued message or a dead letter, and resumes the message if it waits for that name.
---   queue, msg_id   the message. A rename is followed, and so is a move if the message had a step before it
---   name     1 to 200 characters
---   value    any JSON; default null
---   returns  stored · duplicate: the message already has this signal, which keeps its first value · too_late: the handler
---            has seen the wait time out · unknown: there is no such message, or it is completed
---   writes   vtq._step, vtq.<queue>; wakes sleeping workers
---   index    primary keys, _step_moved
---   raises   VT001, VT004, VT008, 22023, 40001
--- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
-CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
-RETURNS text
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-#variable_conflict use_variable
-DECLARE
-    size integer := octet_length(coalesce(value, 'null')::text);
-    address text;
-    run bigint;
-    state text;
-    parked_ct integer;
-BEGIN
-    queue := vtq._lock_current_name(queue);
-    IF msg_id IS NULL THEN
-        RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
-    END IF;
-    IF vtq._forwards() THEN
-        PERFORM vtq_citus.reject_remote(queue, ARRAY[msg_id]);
-    END IF;
-    address := queue || '/' || msg_id;
-    run := vtq._lock_step_owner(queue, msg_id);
-    WHILE run IS NULL LOOP
-        SELECT s.queue, s.msg_id INTO queue, msg_id FROM vtq._readable_step AS s
-        WHERE s.moved_from = address AND (s.queue, s.msg_id) <> (queue, msg_id)
-        LIMIT 1;
-        IF NOT FOUND THEN
-            PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
-            RETURN 'unknown';
-        END IF;
-        run := vtq._lock_step_owner(queue, msg_id);
-        -- A message that has moved again has taken these steps along.
-        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = address) THEN
-            RETURN 'unknown';
-        END IF;
-    END LOOP;
-    LOOP
-        state := vtq._check_step(queue, msg_id, run, name, 'signal', size);
-        IF state <> 'open' THEN
-            RETURN CASE state WHEN 'done' THEN 'duplicate' ELSE 'too_late' END;
-        ELSIF state IS NULL THEN
-            INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
-            VALUES (queue, msg_id, run, name, 'signal', 'done', coalesce(value, 'null'), size, clock_timestamp())
-            ON CONFLICT DO NOTHING;
-        ELSE
-            UPDATE vtq._writable_step AS s SET state = 'done', value = coalesce(value, 'null'), bytes = size, ended_at = clock_timestamp()
-            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.state = 'open'
-            RETURNING s.parked_ct INTO parked_ct;
-        END IF;
-        EXIT WHEN FOUND;
-    END LOOP;
-    PERFORM vtq._resume(queue, msg_id, parked_ct);
-    RETURN 'stored';
-END;
-$$;
-
-COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
-    IS 'Sends a named value to a message, before or while it waits: vtq.signal(''orders'', 7, ''approved'', ''{"by": "ann"}''). Returns `stored`, `duplicate`, `too_late` or `unknown`.';
+-- Suspending a message until one of its steps ends.
 
 -- vtq.suspend: defers a leased message until a step ends. The delivery does not count as an attempt.
 --   queue, msg_id, read_ct   the lease
@@ -119,7 +44,8 @@ COMMENT ON FUNCTION vtq.suspend(text, bigint, integer, text, text, interval, tex
 
 -- vtq.step_give_up: dead-letters a leased message because a step has timed out or failed, and reopens that step.
 --   queue, msg_id, read_ct   the lease
---   name     the step. After a retry, the message waits for it again, with a new timeout
+--   name     the step. After a retry, the message waits for it again, with a new timeout. It is not reopened if the
+--            handler has gone on after it, by adding a later step or by suspending the message
 --   error, holder, returns, raises   as in vtq.dead_letter
 --   writes   vtq._step, and as vtq.dead_letter
 CREATE OR REPLACE FUNCTION vtq.step_give_up(
@@ -196,6 +122,11 @@ BEGIN
         RAISE EXCEPTION 'step "%" of message %/% has no children: start them first', name, queue, msg_id USING ERRCODE = '22023';
     END IF;
     INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
+    -- The retry could not decode this signal either, so it waits for a corrected one.
+    UPDATE vtq._writable_step AS s
+    SET state = 'open', value = NULL, bytes = 0, error = NULL, ended_at = NULL, due_at = NULL
+    WHERE kind = 'signal' AND s.queue = queue AND s.msg_id = msg_id AND s.run = m.run AND s.name = name
+        AND s.state = 'done' AND s.error IS NOT NULL;
     FOR member IN
         SELECT unnest(among) EXCEPT SELECT s.name FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = m.run
     LOOP
@@ -209,9 +140,10 @@ BEGIN
             among = CASE WHEN s.name = name AND s.state = 'open' THEN among ELSE s.among END,
             due_at = coalesce(s.due_at, CASE WHEN s.name = name AND s.state = 'open' THEN clock_timestamp() + timeout END)
         WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = m.run AND s.name = ANY (among || name)
-        RETURNING s.state, s.due_at
+        RETURNING s.name, s.state, s.due_at
     )
-    SELECT min(CASE WHEN p.state = 'open' THEN p.due_at ELSE clock_timestamp() END) INTO due FROM parked AS p;
+    SELECT min(CASE WHEN p.state = 'open' THEN p.due_at ELSE clock_timestamp() END) INTO due FROM parked AS p
+    WHERE p.name = name OR p.state <> 'timed_out';
 
     -- The message has released its unique key. Taking it again would let a newer copy supersede a job that is half done.
     IF m.is_key_free THEN
@@ -253,28 +185,25 @@ BEGIN
 END;
 $$;
 
--- vtq._reopen_step: reopens a step of a leased message that has timed out or failed.
+-- vtq._end_sleeps: ends the sleeps on which messages are suspended. This transaction has made the messages due.
 --   writes   vtq._step
--- Children that have succeeded in the meantime complete the step. Imported children are unknown, so their step stays failed.
-CREATE OR REPLACE FUNCTION vtq._reopen_step(queue text, msg_id bigint, read_ct integer, holder integer, name text)
+CREATE OR REPLACE FUNCTION vtq._end_sleeps(queue text, msg_ids bigint[])
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET enable_seqscan = off
 SET jit = off
 AS $$
-#variable_conflict use_variable
-DECLARE
-    run bigint;
 BEGIN
-    PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
-    EXECUTE format(
-        'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3) FOR UPDATE', queue
-    ) INTO run USING msg_id, read_ct, holder;
-    UPDATE vtq._writable_step AS s
-    SET state = CASE WHEN s.value IS NULL THEN 'open' ELSE 'done' END, ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END,
-        error = NULL, due_at = NULL
-    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.state IN ('timed_out', 'failed')
-        AND (s.kind <> 'children' OR s.batch_id IS NOT NULL);
+    IF vtq._may_have_steps() AND has_table_privilege('vtq._writable_step', 'UPDATE') THEN
+        EXECUTE format($sql$
+            UPDATE vtq._writable_step AS s SET due_at = least(s.due_at, $3)
+            WHERE s.queue = $1 AND s.msg_id = ANY ($2) AND s.kind = 'sleep' AND s.state = 'open'
+                AND (
+                    SELECT m.read_ct = s.parked_ct AND vtq._step_run(m) = s.run
+                    FROM vtq.%I AS m WHERE m.msg_id = s.msg_id
+                )
+        $sql$, queue) USING queue, msg_ids, clock_timestamp();
+    END IF;
 END;
 $$;

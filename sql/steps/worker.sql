@@ -2,8 +2,8 @@
 
 -- vtq._answer_steps: loads or saves steps, or starts children, for several leased messages.
 --   queue, msg_ids, read_cts, holder   the leases
---   types    for each lease: load, save or start
---   names, contents   for each lease: the step, and the JSON text of its value or its children
+--   types    for each lease: a type of request from docs/internals/protocol.md
+--   names, contents   for each lease: the step, and the text of its value or its children
 --   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale. After 1 MiB of loaded
 --            steps, further loads get the empty string, and the worker repeats them
 --   writes   as vtq.step_load, vtq.step_save and vtq.step_start
@@ -49,6 +49,20 @@ BEGIN
             value := coalesce(vtq._save_step(queue, msg_ids[i], lease.run, names[i], value), value);
             replies[i] := jsonb_build_object(names[i], vtq._step_json('checkpoint', 'done', to_jsonb(value::text), NULL));
             CONTINUE;
+        ELSIF types[i] IN ('fail', 'check', 'committed', 'discard') THEN
+            CASE types[i]
+                WHEN 'fail' THEN
+                    PERFORM vtq._save_failure(queue, msg_ids[i], lease.run, names[i], contents[i]::jsonb);
+                WHEN 'check' THEN
+                    PERFORM vtq._check_step(queue, msg_ids[i], lease.run, names[i], contents[i], 0);
+                WHEN 'committed' THEN
+                    PERFORM vtq._check_committed(names[i], contents[i]::jsonb);
+                ELSE
+                    DELETE FROM vtq._writable_step AS s
+                    WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i]
+                        AND s.kind = 'checkpoint';
+            END CASE;
+            steps := '{}';
         ELSIF types[i] = 'start' THEN
             CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
@@ -62,7 +76,10 @@ BEGIN
         END IF;
         -- As text, a value keeps its digits in every JSON parser.
         replies[i] := CASE steps WHEN '{}' THEN steps ELSE (
-            SELECT jsonb_object_agg(s.key, s.value || jsonb_build_object('value', (s.value -> 'value')::text)) FROM jsonb_each(steps) AS s
+            SELECT jsonb_object_agg(s.key, (s.value - 'results') || jsonb_build_object(
+                'value', coalesce(s.value -> 'results', s.value -> 'value')::text
+            ))
+            FROM jsonb_each(steps) AS s
         ) END;
     END LOOP;
     RETURN replies;
@@ -71,7 +88,11 @@ $$;
 
 -- vtq._suspend_many: vtq._fail_many for deliveries that end because of a step.
 --   deliveries   up to 32, as in vtq._fail_many, each with the key step. For the `verb` suspend, the keys kind, timeout (in
---                seconds) and among are as in vtq.suspend. For dead_letter, the step is reopened as in vtq.step_give_up
+--                seconds) and among are as in vtq.suspend. For dead_letter, the step is reopened as in
+--                vtq.step_give_up.
+--                The kind release only defers the message, between two steps.
+--                A suspension can have failures, an object with the JSON text for vtq._save_failure under each name.
+--                The other deliveries can have reopen, the names for vtq._reopen_steps
 --   queue, holder, returns, raises   as in vtq._fail_many
 -- The handler has already returned and cannot receive an error, so an invalid suspension dead-letters its message.
 CREATE OR REPLACE FUNCTION vtq._suspend_many(queue text, deliveries jsonb, holder integer)
@@ -80,7 +101,10 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
+    longest CONSTANT numeric := 36500::numeric * 86400;
     d record;
+    run bigint;
+    seconds numeric;
     parked record;
     change jsonb;
     prepared jsonb[];
@@ -89,13 +113,33 @@ BEGIN
     queue := vtq._current_name(queue);
     FOR d IN
         SELECT e.delivery, e.n, r.* FROM jsonb_array_elements(deliveries) WITH ORDINALITY AS e (delivery, n)
-        CROSS JOIN LATERAL jsonb_to_record(e.delivery) AS r (msg_id bigint, read_ct integer, verb text, step text, kind text, timeout numeric, among text[])
+        CROSS JOIN LATERAL jsonb_to_record(e.delivery) AS r (
+            msg_id bigint, read_ct integer, verb text, step text, kind text, timeout numeric, among text[],
+            failures jsonb, reopen text[]
+        )
         ORDER BY r.msg_id
     LOOP
         change := '{}';
         IF d.verb = 'suspend' THEN
             BEGIN
-                parked := vtq._park(queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._interval(d.timeout), d.among);
+                IF d.failures <> '{}' THEN
+                    run := vtq._lock_for_outcome(queue, d.msg_id, d.read_ct, holder);
+                    PERFORM vtq._save_failure(queue, d.msg_id, run, f.key, f.value::jsonb)
+                    FROM jsonb_each_text(d.failures) AS f WHERE run IS NOT NULL;
+                END IF;
+                IF d.kind = 'release' THEN
+                    change := jsonb_build_object(
+                        'verb', 'defer', 'wait', 0,
+                        'reason', format('the worker stopped before step "%s"', d.step)
+                    );
+                    prepared[d.n] := d.delivery || change;
+                    CONTINUE;
+                END IF;
+                -- A time in the past ends the step now, and an endless wait gets the longest timeout.
+                seconds := CASE WHEN d.timeout IS NOT NULL THEN least(greatest(d.timeout, 0), longest) END;
+                parked := vtq._park(
+                    queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._interval(seconds), d.among
+                );
                 change := jsonb_build_object('verb', 'defer', 'wait', extract(epoch FROM parked.wait), 'reason', parked.reason);
                 dues[d.n] := parked.due;
             EXCEPTION WHEN data_exception THEN
@@ -104,7 +148,8 @@ BEGIN
                 );
             END;
         ELSE
-            PERFORM vtq._reopen_step(queue, d.msg_id, d.read_ct, holder, d.step);
+            PERFORM vtq._reopen_step(queue, d.msg_id, d.read_ct, holder, d.step) WHERE d.step IS NOT NULL;
+            PERFORM vtq._reopen_steps(queue, d.msg_id, d.read_ct, holder, d.reopen, d.verb = 'dead_letter');
         END IF;
         prepared[d.n] := d.delivery || change;
     END LOOP;
@@ -115,4 +160,17 @@ BEGIN
         RETURN NEXT;
     END LOOP;
 END;
+$$;
+
+-- vtq._last_suspension: the read_ct of the last delivery that has suspended a message; null if none has.
+--   index    _step_pk
+-- A worker that lacks the message's kind counts only the later deferrals against its limit.
+CREATE OR REPLACE FUNCTION vtq._last_suspension(queue text, msg_id bigint)
+RETURNS integer
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+AS $$
+    SELECT max(s.parked_ct) FROM vtq._readable_step AS s WHERE s.queue = $1 AND s.msg_id = $2
 $$;

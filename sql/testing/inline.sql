@@ -38,6 +38,15 @@ BEGIN
         EXIT WHEN job IS NOT NULL;
         PERFORM vtq.sweep(q.queue) FROM vtq._inline_queues(queues) AS q;
         PERFORM vtq.batch_finish();
+        IF NOT vtq._sees_all() AND vtq._may_have_steps() AND EXISTS (
+            SELECT FROM vtq._readable_step AS s
+            WHERE s.kind = 'children' AND s.state = 'open' AND s.queue IN (SELECT (vtq._inline_queues(queues)).queue)
+                AND vtq._drained_batches(ARRAY[s.batch_id]) <> '{}'
+        ) THEN
+            RAISE EXCEPTION 'a job cannot get the results of its children under the isolation level %',
+                upper(current_setting('transaction_isolation'))
+                USING ERRCODE = '22023', HINT = 'Run the test under READ COMMITTED.';
+        END IF;
         -- An empty read or a sweep can send a follow-up or a notice, or end the message that blocks a group.
         previous_ids := queued_ids;
         queued_ids := ARRAY(SELECT vtq._inline_ids(q.queue) FROM vtq._inline_queues(queues) AS q);
@@ -92,6 +101,14 @@ BEGIN
             'message', 'the attempt exceeded its timeout of ' || vtq._span(vtq._interval((job ->> 'timeout')::numeric))
         );
     END IF;
+    IF requested IN ('retry', 'permanent') AND jsonb_typeof(result -> 'reopen') = 'array'
+        AND result -> 'timed_out' IS DISTINCT FROM 'true'
+    THEN
+        PERFORM vtq._reopen_steps(
+            vtq._current_name(queue), id, lease, NULL, ARRAY(SELECT jsonb_array_elements_text(result -> 'reopen')),
+            requested = 'permanent'
+        );
+    END IF;
     CASE requested
         WHEN 'done' THEN
             outcome := CASE WHEN id = ANY (vtq._ack_results(
@@ -138,7 +155,7 @@ COMMENT ON FUNCTION vtq.inline_settle(jsonb, jsonb)
 
 -- vtq.inline_step: answers a request for the steps of a job that vtq.inline_read has returned.
 --   job      its frame, or at least its keys queue, msg_id and read_ct
---   request  a load, save or start frame
+--   request  the frame of a request
 --   returns  a reply frame without the key request. An error does not abort the transaction
 --   writes   as vtq.step_load, vtq.step_save and vtq.step_start
 CREATE OR REPLACE FUNCTION vtq.inline_step(job jsonb, request jsonb)

@@ -3,6 +3,9 @@
 #[doc = include_str!("../../docs/manual/rust.md")]
 struct RustGuide;
 
+#[doc = include_str!("../../docs/manual/steps.md")]
+struct Steps;
+
 #[doc = include_str!("../../docs/manual/schedules.md")]
 struct Schedules;
 

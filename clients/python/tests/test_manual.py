@@ -60,7 +60,7 @@ import os, psycopg, vtq.testing
 charge = lambda order: {"parcels": [1, 2]}
 app.migrate()
 with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
-    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn), graph.enqueue(conn)
+    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn), graph.enqueue(conn), deliver.enqueue(conn, 8)
     late = review.enqueue(conn)
     vtq.testing.run_jobs(conn, app)
     conn.execute("UPDATE vtq._step SET due_at = now() WHERE name = 'first day'")
@@ -74,6 +74,7 @@ with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
 
     assert "ann ['label 1', 'label 2']" in output and "chain: ['resize(fetch())']" in output
     assert "Please approve\nreview: late" in output
+    assert output.count("Refunded payment 8") == output.count("Sorry: the carrier is down") == 1
     assert "graph: publish(resize(fetch()), scan(fetch()))" in output
 
 

@@ -268,7 +268,7 @@ def test_a_rejected_request_and_a_changed_kind_are_permanent(app, url, db):
 
     mistakes = [
         ("cannot have a unique_key", lambda ctx: ctx.call("a", [job.using(unique_key="k").prepare(0)])),
-        ("has the kind signal", lambda ctx: ctx.step("early", int)),
+        ("has the kind signal", lambda ctx: [ctx.wait("early"), ctx.step("early", int)]),
         ("cannot be decoded", lambda ctx: ctx.wait("early", returns=Payment)),
         ("the limit is 8388608", with_connection),
     ]
@@ -418,6 +418,60 @@ def test_a_step_can_be_repeated_after_its_transaction_has_rolled_back(app, db, u
     assert rows(db, "SELECT result FROM vtq.results('default', ARRAY[%s::bigint])", int(msg_id)) == [("False",)]
 
 
+class CarrierDown(ConnectionError):
+    def __init__(self, *, status):
+        super().__init__(f"the carrier answered {status}")
+        self.status, self.code = status, "carrier.down"
+
+
+@pytest.mark.parametrize("end", ["same error", "cause", "other error", "permanent"])
+def test_a_caught_failure_is_replayed_unless_it_ends_the_attempt(app, db, end):
+    calls, seen = [], []
+
+    def ship():
+        calls.append("ship")
+        raise CarrierDown(status=503)
+
+    @app.job(max_attempts=2, backoff=AT_ONCE)
+    def fulfil(ctx: vtq.Context):
+        try:
+            ctx.step("ship", ship)
+        except CarrierDown as error:
+            seen.append((type(error), str(error), error.status, error.code))
+            ctx.step("refund", lambda: calls.append("refund"))
+            ctx.sleep("pause", -1)
+            if end == "same error":
+                raise
+            if end == "other error":
+                raise LookupError
+            raise (vtq.PermanentError if end == "permanent" else LookupError)() from error
+
+    fulfil.enqueue(db)
+    drain_until(app, lambda: fulfil.dead_letters(db))
+    assert calls == ["ship", "refund", *(["ship"] if end in ("same error", "cause") else [])]
+    assert len(seen) > 1 and set(seen) == {(CarrierDown, "the carrier answered 503", 503, "carrier.down")}
+
+
+def test_a_step_that_is_tried_in_a_loop_runs_once_for_each_try(app, db):
+    calls = []
+
+    def flaky():
+        calls.append(1)
+        return 1 // (len(calls) // 3)
+
+    @app.job
+    def job(ctx: vtq.Context):
+        for n in range(5):
+            with suppress(ZeroDivisionError):
+                ctx.step("flaky", flaky)
+                return
+            ctx.sleep(f"backoff {n}", 0)
+
+    msg_id = job.enqueue(db)
+    drain_until(app, lambda: job.lookup(db, msg_id).state == "done")
+    assert len(calls) == 3
+
+
 def test_no_step_function_runs_after_the_lease_is_lost(app, db):
     calls = []
 
@@ -464,3 +518,73 @@ def test_a_call_gets_its_results_after_the_children_have_left_nothing_to_do(app,
     publish.enqueue(db)
     drain_until(app, lambda: seen or errors(db, publish))
     assert seen == [[1, 2]]
+
+
+def test_a_suspension_inside_the_transaction_of_a_step_is_rejected(app, db, url):
+    @app.job
+    def job(ctx: vtq.Context):
+        with psycopg.connect(url) as conn:
+            ctx.step("write", int, conn=conn)
+            ctx.sleep("pause", 0)
+
+    job.enqueue(db)
+    testing.drain(app)
+    message = 'step "pause" cannot suspend the job inside the transaction of step "write": commit it first'
+    assert errors(db, job) == [("InvalidStep", message)]
+
+
+def test_a_malformed_signal_is_corrected_by_key_and_a_stray_one_gives_way(app, db):
+    seen = []
+
+    @app.job(unique_key=lambda: "order 7")
+    def fulfil(ctx: vtq.Context):
+        ctx.step("charge", lambda: seen.append("charged"))
+        seen.append(ctx.wait("paid", returns=int))
+
+    fulfil.enqueue(db)
+    assert [fulfil.signal_by_key(db, "order 7", name, "no number") for name in ("charge", "paid")] == ["stored"] * 2
+    assert testing.drain(app) == vtq.Summary(dead=1)
+    fulfil.retry_dead_letters(db)
+    assert testing.drain(app) == vtq.Summary(released=1)
+    assert fulfil.signal_by_key(db, "order 7", "paid", 1990) == "stored"
+    drain_until(app, lambda: 1990 in seen)
+    assert seen == ["charged", 1990]
+
+
+def test_child_failed_has_the_results_and_the_failures(app, db):
+    seen = []
+
+    @app.job(max_attempts=1)
+    def invert(n: int) -> Decimal:
+        return Decimal(1 // n)
+
+    @app.job
+    def parent(ctx: vtq.Context):
+        try:
+            ctx.call("children", [invert.prepare(1), invert.prepare(0)])
+        except vtq.ChildFailed as error:
+            seen.append(error)
+
+    parent.enqueue(db)
+    drain_until(app, lambda: seen)
+    [failure] = seen[0].failures
+    assert seen[0].results == [Decimal(1), None] and "by zero" in failure.error
+    assert (failure.index, failure.queue, failure.msg_id) == (1, "default", invert.dead_letters(db)[0].msg_id)
+
+
+def test_the_helper_times_out_a_wait_and_replays_a_job():
+    app, calls = vtq.App(), []
+
+    @app.job
+    def fulfil(ctx: vtq.Context):
+        calls.append("top")
+        with suppress(ZeroDivisionError):
+            ctx.step("ship", lambda: [calls.append("ship"), 1 // 0])
+        with suppress(vtq.StepTimeout):
+            ctx.wait("approved")
+        ctx.step("refund", lambda: calls.append("refund"))
+
+    ctx = testing.context(timed_out=["approved"])
+    testing.run(fulfil, ctx)
+    testing.run(fulfil, ctx.replay())
+    assert calls == ["top", "ship", "refund", "top"]

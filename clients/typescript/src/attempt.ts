@@ -17,7 +17,7 @@ type SummaryHeader = Omit<BatchSummary, 'batchId' | 'isCancelled'> & { batch_id:
 const ACK = 'SELECT vtq.ack_one($1::text, $2::text::bigint, $3::text::integer, $4::text::integer)::text AS acked';
 const ACK_WITH_RESULT = `SELECT
 vtq.ack_with_result($1::text, $2::text::bigint, $3::text::integer, $5::text::jsonb, $4::text::integer)::text AS acked`;
-const SAVE_STEP = `SELECT s.outcome, s.stored::text AS stored
+const SAVE_STEP = `SELECT s.outcome, s.stored::text AS stored, pg_current_xact_id()::text AS xid
 FROM vtq.step_save($1::text, $2::text::bigint, $3::text::integer, $5::text, $6::text::jsonb, $4::text::integer) AS s`;
 
 /** Most handlers use few properties, so the expensive ones are created on first use. */
@@ -110,6 +110,10 @@ export class Attempt implements Context {
     return this.#steps?.fail(error, this.signal);
   }
 
+  stepsToReopen(error: unknown): string[] | undefined {
+    return this.#steps?.toReopen(error);
+  }
+
   get isSuspended(): boolean {
     return this.suspension !== undefined;
   }
@@ -160,7 +164,7 @@ export class Attempt implements Context {
       saverIn: async (connection) => {
         const run = await bindIfInTransaction(connection);
         return async (name, value) => {
-          const [row] = (await run(SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string }];
+          const [row] = (await run(SAVE_STEP, [...this.#lease(), name, value])) as [{ outcome: string; stored: string; xid: string }];
           return row;
         };
       },

@@ -144,7 +144,7 @@ export class Dispatcher {
       if (finishing) await finishing;
       // A schema that throws, for example in a database query, has not found the payload invalid.
       const isUndecodable = !isDecoded && error instanceof PayloadError;
-      outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error);
+      outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error, ctx.stepsToReopen(error));
       if (outcome.outcome !== 'defer' && !ctx.isSuspended && !ctx.isAbortion(error)) run.failure = { error };
     }
     outcome = ctx.suspension ?? outcome;

@@ -86,9 +86,21 @@ export class StepTimeout extends WaitError {
   override name = 'StepTimeout';
 }
 
+/** A child job that has not succeeded. */
+export interface ChildFailure {
+  /** Its position among the children, from 0. */
+  index: number;
+  queue: string | null;
+  msgId: string | null;
+  error: string;
+}
+
 /** A child job has not succeeded. Unless the handler catches this error, the job is dead-lettered. */
 export class ChildFailed extends WaitError {
   override name = 'ChildFailed';
+  /** An element for each child, which is `null` for those in `failures`. */
+  results: unknown[] = [];
+  failures: ChildFailure[] = [];
 }
 
 /** A step is repeated, nested or too large, has changed its kind, or has a value that does not survive JSON or its schema. */

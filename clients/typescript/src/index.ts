@@ -1,7 +1,7 @@
 export { App, type AppOptions } from './app.js';
 export type { BatchSummary, Context } from './context.js';
 export type { MigrateOptions } from './engine.js';
-export { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepTimeout, Suspended } from './errors.js';
+export { AttemptError, ChildFailed, type ChildFailure, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepTimeout, Suspended } from './errors.js';
 export type { Hooks } from './hooks.js';
 export type { Handler, JobOptions, Middleware } from './job.js';
 export type { Logger } from './logger.js';

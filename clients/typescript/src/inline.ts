@@ -103,7 +103,7 @@ class Runner implements Link {
 
   readonly send = (line: string): void => {
     if (line.startsWith(`{"type":"result","id":${this.#id},`)) this.#resolve?.(line);
-    else if (/^\{"type":"(load|save|start)"/.test(line)) this.#answer(line);
+    else if (/^\{"type":"(load|save|start|fail|check|committed)"/.test(line)) this.#answer(line);
   };
 
   readonly sendNow = this.send;

@@ -105,7 +105,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   /** Removes a queued or running job of this kind. Returns whether there was one. */
   cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean>;
   /** Sends a named value to a job, before or while it waits for that name. It commits with the open transaction of `connection`. */
-  signal(connection: Connection, msgId: string, name: string, value?: unknown): Promise<SignalOutcome>;
+  signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome>;
   /** Returns a page of this kind's dead letters, newest first. */
   deadLetters(connection: Connection, options?: DeadLetterOptions): Promise<JobInfo[]>;
   /** Retries the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
@@ -227,8 +227,8 @@ export class Definition implements Job {
     return cancel(connection, this.#scope(), target);
   }
 
-  async signal(connection: Connection, msgId: string, name: string, value?: unknown): Promise<SignalOutcome> {
-    return signal(connection, this.queueName(), msgId, name, value);
+  async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {
+    return signal(connection, this.queueName(), target, name, value);
   }
 
   async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {

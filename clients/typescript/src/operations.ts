@@ -67,6 +67,7 @@ const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text
 const CANCEL = 'SELECT vtq.cancel($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f';
 
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
+const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';
 
 /** Repeats a call, which handles at most 10,000 dead letters, until none remains. */
 const repeatSql = (call: string): string => `WITH RECURSIVE repeated (n) AS (SELECT ${call} UNION ALL SELECT ${call} FROM repeated WHERE n > 0)
@@ -87,10 +88,12 @@ export async function cancel(connection: Connection, scope: Scope, target: unkno
   return rows.some(({ cancelled }) => cancelled);
 }
 
-export async function signal(connection: Connection, queue: string, msgId: string, name: unknown, value: unknown): Promise<SignalOutcome> {
+export async function signal(connection: Connection, queue: string, target: unknown, name: unknown, value: unknown): Promise<SignalOutcome> {
   if (typeof name !== 'string') throw new TypeError(`name is ${inspect(name, { depth: 0 })}: it must be a string`);
-  const values = [queue, checkId('msgId', msgId), name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false)];
-  const [{ outcome }] = (await query(connection, SIGNAL, values)) as [{ outcome: SignalOutcome }];
+  const { uniqueKey } = Object(target) as { uniqueKey?: unknown };
+  const [statement, job] = typeof uniqueKey === 'string' ? [SIGNAL_BY_KEY, uniqueKey] : [SIGNAL, checkId('msgId', target)];
+  const values = [queue, job, name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false)];
+  const [{ outcome }] = (await query(connection, statement, values)) as [{ outcome: SignalOutcome }];
   return outcome;
 }
 

@@ -9,13 +9,13 @@ const MAX_STACKS = 10;
 /** A job has at most this many steps, whose errors one `AggregateError` may hold. */
 const MAX_CAUSES = 1000;
 
-export function outcomeOf(thrown: unknown): Outcome {
+export function outcomeOf(thrown: unknown, reopen?: string[]): Outcome {
   const isOfWait = (error: unknown): error is WaitError => error instanceof WaitError;
   // A wait's error takes precedence over other errors, because a retry would repeat it.
   const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(membersOf(thrown).find(isOfWait)) ?? {};
   const error = reportOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };
-  return { outcome, retry_after: seconds, error, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };
+  return { outcome, retry_after: seconds, error, reopen, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };
 }
 
 export function reportOf(thrown: unknown): ErrorReport {

@@ -69,26 +69,33 @@ export interface StoppedFrame {
 export type StepKind = 'checkpoint' | 'sleep' | 'signal' | 'children' | 'any';
 
 export interface StoredStep {
-  kind: StepKind;
+  kind: StepKind | 'failure';
   state: 'open' | 'done' | 'timed_out' | 'failed';
   /** JSON text. */
   value: string;
   error: string | null;
+  /** The children that have not succeeded. `value` then has the results of the others. */
+  failures?: { index: number; queue: string | null; msg_id: string | null; error: string }[];
 }
 
-export type StepRequest = { type: 'load' } | { type: 'save'; name: string; value: string } | { type: 'start'; name: string; children: string };
+export type StepRequest =
+  | { type: 'load' }
+  | { type: 'save' | 'fail' | 'check' | 'committed'; name: string; value: string }
+  | { type: 'start'; name: string; children: string };
 
 export interface ReplyFrame {
   type: 'reply';
   request: number;
   steps?: Record<string, StoredStep>;
+  stopping?: boolean;
   error?: { class: 'lease_lost' | 'rejected' | 'failed'; message: string };
 }
 
 export interface Suspension {
   outcome: 'suspend';
   step: string;
-  kind: Exclude<StepKind, 'checkpoint'>;
+  kind: Exclude<StepKind, 'checkpoint'> | 'release';
+  failures?: Record<string, string>;
   timeout?: number;
   among?: string[];
 }
@@ -106,6 +113,6 @@ export interface ErrorReport {
 }
 
 export type Outcome =
-  | { outcome: 'retry' | 'permanent' | 'undecodable'; error: ErrorReport; retry_after?: number; step?: string }
+  | { outcome: 'retry' | 'permanent' | 'undecodable'; error: ErrorReport; retry_after?: number; step?: string; reopen?: string[] }
   | Suspension
   | { outcome: 'defer'; delay: number; reason?: string };

@@ -17,16 +17,18 @@ import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
 import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from './protocol.js';
 import { describe } from './send.js';
+import { describeFailure, isFailure, rebuildFailure, type Thrown, toReopen, triesOf } from './step-errors.js';
 import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
 
+const MAX_STEPS = 1000;
 const LONGEST_WAIT = 36500 * 86400;
 
 /** Calls `vtq.step_save`. */
-type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string }>;
+type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string; xid: string }>;
 
 /** How the steps of a delivery reach the database. */
 export interface Store {
-  ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error'>>;
+  ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error' | 'stopping'>>;
   /** Binds the save to the connection's current transaction. */
   saverIn(connection: Connection): Promise<Save>;
   throwIfCancelled(): void;
@@ -56,13 +58,16 @@ export class Steps {
   readonly #used = new Set<string>();
   /** A wait may share the name of the children that it waits for. */
   readonly #awaited = new Set<string>();
-  /** The checkpoints that were saved in a transaction. The handler may repeat one after a rollback. */
-  readonly #inTransaction = new Set<string>();
+  /** The transaction of each checkpoint that was saved in one. The handler may repeat it after a rollback. */
+  readonly #inTransaction = new Map<string, string>();
+  readonly #thrown: Thrown[] = [];
+  readonly #tries = new Map<string, number>();
+  #isLeaseLost = false;
+  #isStopping = false;
   readonly #running = new Set<Promise<unknown>>();
   /** The errors that steps have thrown. */
   readonly #errors = new Set<unknown>();
   #hasFailed = false;
-  #isLeaseLost = false;
   #loading: Promise<void> | undefined;
 
   constructor(store: Store) {
@@ -81,6 +86,16 @@ export class Steps {
     if (!signal.aborted) await Promise.race([this.#finished(), once(signal, 'abort')]);
   }
 
+  /** Takes the error that has ended the handler, and returns the key `reopen` of the result frame. */
+  toReopen(error: unknown): string[] {
+    return toReopen(this.#thrown, error);
+  }
+
+  /** Saves the errors so far, as a suspension would. */
+  reportErrors(): Promise<void> {
+    return this.#report(this.#thrown);
+  }
+
   /** Resolves when no checkpoint is running. */
   async #finished(): Promise<void> {
     do {
@@ -95,25 +110,29 @@ export class Steps {
     const codec = codecOf(name, schema);
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
-    this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const text = await this.#track(this.#checkpoint(name, run, codec, connection));
+    const passed = this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
+    const text = await this.#track(this.#checkpoint(name, run, codec, { connection, schema }, passed));
+    if (text === undefined) return this.#suspend({ step: name, kind: 'release' });
     return permanently(() => codec.decode(text));
   }
 
-  /** Returns the JSON text of a checkpoint, after saving it if there is none. */
-  async #checkpoint(name: string, run: () => unknown, codec: Codec, connection: Connection | undefined): Promise<string> {
-    const binding = connection && !this.#known.has(name) ? quiet(this.#store.saverIn(connection)) : undefined;
+  /** Returns the JSON text of a checkpoint, after saving it if there is none. Returns nothing if the job must be released first. */
+  async #checkpoint(name: string, run: () => unknown, codec: Codec, options: StepOptions & Typed, passed: Thrown[]): Promise<string | undefined> {
+    const { connection } = options;
+    const binding = connection && this.#known.get(name)?.kind !== 'checkpoint' ? quiet(this.#store.saverIn(connection)) : undefined;
     await this.#load();
-    const stored = this.#stored(name, 'checkpoint');
-    if (stored) return stored.value;
+    const stored = await this.#stored(name, 'checkpoint');
+    if (stored?.state === 'done') return stored.value;
     try {
+      const tries = (this.#tries.get(name) ?? 0) + 1;
+      this.#tries.set(name, tries);
+      // The function runs again only if the handler now tries the step more often than it did.
+      if (stored && tries <= triesOf(stored.value)) throw this.#note(name, rebuildFailure(stored.value), undefined);
+      await this.#report(passed);
+      // A release would roll back the handler's open transactions.
+      if (this.#isStopping && !connection && this.#inTransaction.size === 0) return undefined;
       // node-postgres warns if the function's statements queue up behind the binding's statements.
-      const save = binding && (await binding);
-      const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
-      const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
-      if (save) return await this.#saveIn(save, name, value);
-      await this.#ask({ type: 'save', name, value });
-      return this.#known.get(name)?.value ?? value;
+      return await this.#run(name, run, codec, options, binding && (await binding));
     } catch (error) {
       // The handler may try the step again.
       this.#used.delete(name);
@@ -121,44 +140,65 @@ export class Steps {
     }
   }
 
+  /** Calls the function of a checkpoint, and saves its value. */
+  async #run(name: string, run: () => unknown, codec: Codec, { schema }: Typed, save: Save | undefined): Promise<string> {
+    for (const one of this.#thrown) if (one.name === name) one.report = undefined;
+    let hasRun = false;
+    try {
+      const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
+      const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
+      if (schema) await permanently(() => codec.decode(value));
+      hasRun = true;
+      if (save) return await this.#saveIn(save, name, value);
+      await this.#ask({ type: 'save', name, value });
+      return this.#known.get(name)?.value ?? value;
+    } catch (error) {
+      // The report would wait for an open transaction that has already saved this step.
+      if (isFailure(error) && !(hasRun && this.#inTransaction.has(name))) this.#note(name, error, describeFailure(error, this.#tries.get(name) ?? 1));
+      throw error;
+    }
+  }
+
   async #saveIn(save: Save, name: string, value: string): Promise<string> {
-    const { outcome, stored } = await save(name, value).catch((error: unknown) => {
+    const { outcome, stored, xid } = await save(name, value).catch((error: unknown) => {
       if (!sqlStatesOf(error).some((state) => /^(22|54)/.test(state))) throw error;
       // Drizzle's own message has the parameters instead of the reason.
       const { cause, message } = error as Error & { cause?: Partial<Error> };
       throw new InvalidStep(cause?.message ?? message, { cause: error });
     });
     if (outcome === 'duplicate' && this.#inTransaction.has(name)) throw usedTwice(name);
-    this.#isLeaseLost ||= outcome !== 'saved';
-    if (outcome !== 'saved') throw new LeaseLost(`step ${JSON.stringify(name)} was not saved: this attempt no longer has its lease`);
-    this.#inTransaction.add(name);
+    if (outcome !== 'saved') {
+      this.#isLeaseLost = true;
+      throw new LeaseLost(`step ${JSON.stringify(name)} was not saved: this attempt no longer has its lease`);
+    }
+    this.#inTransaction.set(name, xid);
     return stored;
   }
 
   async #sleep(name: string, duration: Duration): Promise<void> {
-    await this.#waitFor(name, 'sleep', () => lengthOf('duration', duration));
+    await this.#waitFor(name, 'sleep', () => lengthOf('duration', duration), () => undefined);
   }
 
   async #wait(name: string, options: StepWaitOptions & Typed): Promise<unknown> {
     const codec = codecOf(name, options.schema);
-    const text = await this.#waitFor(name, 'signal', timeoutOf('wait', options, 'schema'));
-    return permanently(() => codec.decode(text));
+    const decode = (text: string, isPartial: boolean): unknown => (isPartial ? codecOf(name) : codec).decode(text);
+    return this.#waitFor(name, 'signal', timeoutOf('wait', options, 'schema'), decode);
   }
 
   async #waitAny(name: string, among: unknown, options: StepWaitOptions): Promise<unknown> {
     if (!Array.isArray(among)) throw new TypeError(`among is ${inspect(among, { depth: 0 })}: it must be an array of names`);
-    return JSON.parse(await this.#waitFor(name, 'any', timeoutOf('waitAny', options), Array.from(among, checkName)));
+    return this.#waitFor(name, 'any', timeoutOf('waitAny', options), (text) => JSON.parse(text), Array.from(among, checkName));
   }
 
   async #start(name: string, calls: Iterable<Message>): Promise<void> {
     const messages = [...calls];
-    this.#claim(name, this.#used);
-    await this.#track(this.#sendChildren(name, messages));
+    await this.#track(this.#sendChildren(name, messages, this.#claim(name, this.#used)));
   }
 
-  async #sendChildren(name: string, messages: Message[]): Promise<void> {
+  async #sendChildren(name: string, messages: Message[], passed: Thrown[]): Promise<void> {
     await this.#load();
-    if (this.#stored(name, 'children')) return;
+    if (await this.#stored(name, 'children')) return;
+    await this.#report(passed);
     const children = await permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
     await this.#ask({ type: 'start', name, children: `[${children.map(describe).join()}]` });
   }
@@ -167,48 +207,95 @@ export class Steps {
     const timeout = timeoutOf('call', options);
     const messages = [...calls];
     await this.#start(name, messages);
-    const text = await this.#waitFor(name, 'signal', timeout);
     const schemas = messages.map((message) => (message instanceof Prepared ? message.resultSchema : undefined));
-    return permanently(async () => {
+    return this.#waitFor(name, 'signal', timeout, async (text, isPartial) => {
       // Only a schema may receive a long number as a string.
-      const results = (schemas.every(Boolean) ? parse(text) : codecOf(name).decode(text)) as unknown[];
+      const results = (schemas.length > 0 && schemas.every(Boolean) ? parse(text) : codecOf(name).decode(text)) as unknown[];
       for (const [place, result] of results.entries()) {
-        if (schemas[place]) results[place] = (await codecOf(name, schemas[place]).decode(JSON.stringify(result))) ?? null;
+        if (schemas[place] && !(isPartial && result === null)) results[place] = (await codecOf(name, schemas[place]).decode(JSON.stringify(result))) ?? null;
       }
       return results;
     });
   }
 
-  /** Returns the JSON text of a step that is done, or suspends the delivery. */
-  async #waitFor(name: string, asked: Suspension['kind'], timeout: () => number | undefined, among?: string[]): Promise<string> {
+  /** Returns the value of a step that is done, or suspends the delivery. `decode` also gets the results of children that have not all succeeded. */
+  async #waitFor(
+    name: string,
+    asked: Exclude<StepKind, 'checkpoint'>,
+    timeout: () => number | undefined,
+    decode: (text: string, isPartial: boolean) => unknown,
+    among?: string[],
+  ): Promise<unknown> {
     this.#claim(name, asked === 'signal' ? this.#awaited : this.#used);
     await this.#load();
-    const kind = (): Suspension['kind'] => (asked === 'signal' && this.#known.get(name)?.kind === 'children' ? 'children' : asked);
-    const stored = this.#stored(name, kind());
-    if (stored?.state === 'done') return stored.value;
-    if (stored && stored.state !== 'open') {
+    const kind = (): typeof asked | 'children' => (asked === 'signal' && this.#known.get(name)?.kind === 'children' ? 'children' : asked);
+    const stored = await this.#stored(name, kind());
+    if (stored?.state === 'done') {
+      try {
+        return await permanently(() => decode(stored.value, false));
+      } catch (error) {
+        if (!(error instanceof InvalidStep)) throw error;
+        // After a retry, a signal that still cannot be decoded is awaited again.
+        if (stored.kind !== 'signal' || !stored.error) throw this.#note(name, error, '{}');
+      }
+    } else if (stored && stored.state !== 'open') {
       const message = `step ${JSON.stringify(name)} cannot continue: ${stored.error ?? stored.state}`;
-      const error = new (stored.state === 'timed_out' ? StepTimeout : ChildFailed)(message, name);
-      this.#errors.add(error);
-      throw error;
+      if (stored.state === 'timed_out') throw this.#note(name, new StepTimeout(message, name), '{}');
+      const error = new ChildFailed(message, name);
+      if (stored.failures) {
+        error.failures = stored.failures.map(({ msg_id: msgId, ...others }) => ({ ...others, msgId }));
+        error.results = (await permanently(() => decode(stored.value, true))) as unknown[];
+      }
+      throw this.#note(name, error, '{}');
     }
     const length = timeout();
     await this.#finished();
-    if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', step: name, kind: kind(), timeout: length, among };
-    throw new Suspended(this.suspension?.step ?? name);
+    return this.#suspend({ step: name, kind: kind(), timeout: length, among });
   }
 
-  #claim(name: string, names: Set<string>): void {
+  async #suspend(wait: Omit<Suspension, 'outcome'>): Promise<never> {
+    if (this.#inTransaction.size > 0) {
+      await this.#track(this.#ask({ type: 'committed', name: wait.step, value: JSON.stringify(Object.fromEntries(this.#inTransaction)) }));
+    }
+    if (wait.kind === 'release' || this.#running.size > 0) await this.#finished();
+    const failures = Object.fromEntries(this.#thrown.flatMap(({ name, report }) => (report ? [[name, report]] : [])));
+    if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', ...wait, failures };
+    throw new Suspended(this.suspension?.step ?? wait.step);
+  }
+
+  /** Reserves a name for this delivery, and returns the unreported errors that the handler has gone past. */
+  #claim(name: string, names: Set<string>): Thrown[] {
     const outer = enclosing?.getStore();
     if (outer?.steps === this) {
       throw new InvalidStep(`step ${JSON.stringify(name)} is inside step ${JSON.stringify(outer.name)}, but steps cannot be nested`);
     }
     checkName(name);
     this.throwIfSuspended();
-    this.#store.throwIfCancelled();
-    if (this.#isLeaseLost) throw new LeaseLost('this attempt no longer has its lease');
+    this.#throwIfStopped();
     if (names.has(name)) throw usedTwice(name);
     names.add(name);
+    for (const one of this.#thrown) one.isPassed = true;
+    return this.#thrown.filter((one) => one.report && one.name !== name);
+  }
+
+  #throwIfStopped(): void {
+    this.#store.throwIfCancelled();
+    if (this.#isLeaseLost) throw new LeaseLost('this attempt no longer has its lease');
+  }
+
+  /** Makes earlier errors final, before the next step has any effect. */
+  async #report(passed: Thrown[]): Promise<void> {
+    for (const one of passed) {
+      if (one.report) await this.#ask({ type: 'fail', name: one.name, value: one.report });
+      one.report = undefined;
+    }
+    this.#throwIfStopped();
+  }
+
+  #note(name: string, error: unknown, report: string | undefined): unknown {
+    this.#errors.add(error);
+    this.#thrown.push({ name, error, report, isReplayed: report === undefined, isPassed: false });
+    return error;
   }
 
   #track<Value>(work: Promise<Value>): Promise<Value> {
@@ -217,10 +304,16 @@ export class Steps {
     return work.finally(() => this.#running.delete(work));
   }
 
-  #stored(name: string, kind: StepKind): StoredStep | undefined {
+  async #stored(name: string, kind: StepKind): Promise<StoredStep | undefined> {
     const stored = this.#known.get(name);
-    if (!stored || stored.kind === kind) return stored;
-    throw new InvalidStep(`step ${JSON.stringify(name)} has the kind ${stored.kind}, so it cannot be used as the kind ${kind}`);
+    if (stored && (stored.kind === kind || (stored.kind === 'failure' && kind === 'checkpoint'))) return stored;
+    // A signal that the handler has never awaited gives way.
+    if (stored && (stored.kind !== 'signal' || this.#awaited.has(name))) {
+      throw new InvalidStep(`step ${JSON.stringify(name)} has the kind ${stored.kind}, so it cannot be used as the kind ${kind}`);
+    }
+    if (stored || this.#known.size + this.#running.size > MAX_STEPS) await this.#ask({ type: 'check', name, value: kind });
+    if (stored) this.#known.delete(name);
+    return undefined;
   }
 
   #load(): Promise<void> {
@@ -231,7 +324,8 @@ export class Steps {
   }
 
   async #ask(request: StepRequest): Promise<void> {
-    const { steps = {}, error } = await this.#store.ask(request);
+    const { steps = {}, error, stopping = false } = await this.#store.ask(request);
+    this.#isStopping ||= stopping;
     this.#isLeaseLost ||= error?.class === 'lease_lost';
     if (error?.class === 'rejected') throw new InvalidStep(error.message);
     if (error?.class === 'lease_lost') throw new LeaseLost(error.message);

@@ -11,8 +11,9 @@ import { parse, stringify } from './json.js';
 import { decodeResult, encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
+import type { StoredStep } from './protocol.js';
 import type { StepMethods } from './step-methods.js';
-import { lengthOf, Steps } from './steps.js';
+import { lengthOf, Steps, type Store } from './steps.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
 export { runJobs, type RunJobsOptions } from './inline.js';
@@ -60,15 +61,47 @@ export async function run<Payload>(
 }
 
 function stepsWithoutDatabase(): StepMethods {
-  const { step } = new Steps({
-    ask: () => Promise.resolve({}),
-    saverIn: () => Promise.resolve((_name, stored) => Promise.resolve({ outcome: 'saved', stored })),
-    throwIfCancelled: () => undefined,
-  }).methods;
-  const sleep: StepMethods['sleep'] = (_name, duration) => Promise.resolve().then(() => void lengthOf('duration', duration));
   const reject = (name: string): Promise<never> =>
     Promise.reject(new Error(`step ${JSON.stringify(name)} needs a database: use runJobs, or pass a replacement for its method to run`));
-  return { step, sleep, wait: reject, waitAny: reject, start: reject, call: reject };
+  return { ...fakeSteps().delivery(), wait: reject, waitAny: reject, start: reject, call: reject };
+}
+
+export interface FakeStepOptions {
+  /** The values of signals. */
+  signals?: Record<string, unknown>;
+  /** The waits that throw `StepTimeout`. */
+  timedOut?: readonly string[];
+}
+
+/**
+ * Keeps the steps of one job in memory. Pass `delivery()` to `run` as its overrides, and do so again to see what a later
+ * delivery repeats. Sleeps are skipped, and a wait for any other name throws `Suspended`.
+ */
+export function fakeSteps({ signals = {}, timedOut = [] }: FakeStepOptions = {}): { delivery(): Pick<StepMethods, 'step' | 'sleep' | 'wait'> } {
+  const stored = new Map<string, StoredStep>();
+  for (const [name, value] of Object.entries(signals)) stored.set(name, { kind: 'signal', state: 'done', value: JSON.stringify(value ?? null), error: null });
+  for (const name of timedOut) stored.set(name, { kind: 'signal', state: 'timed_out', value: 'null', error: 'it timed out' });
+  const save = (name: string, value: string): void => void stored.set(name, { kind: 'checkpoint', state: 'done', value, error: null });
+  const ask: Store['ask'] = (request) => {
+    if (request.type === 'save') save(request.name, request.value);
+    if (request.type === 'fail' && (stored.get(request.name)?.kind ?? 'failure') === 'failure') {
+      stored.set(request.name, { kind: 'failure', state: 'failed', value: request.value, error: null });
+    }
+    return Promise.resolve({ steps: request.type === 'load' ? Object.fromEntries(stored) : {} });
+  };
+  const saveIn: Awaited<ReturnType<Store['saverIn']>> = (name, value) => {
+    save(name, value);
+    return Promise.resolve({ outcome: 'saved', stored: value, xid: '' });
+  };
+  const delivery = (): Pick<StepMethods, 'step' | 'sleep' | 'wait'> => {
+    const steps = new Steps({ ask, saverIn: () => Promise.resolve(saveIn), throwIfCancelled: () => undefined });
+    const sleep: StepMethods['sleep'] = async (_name, duration) => {
+      lengthOf('duration', duration);
+      await steps.reportErrors();
+    };
+    return { step: steps.methods.step, sleep, wait: steps.methods.wait };
+  };
+  return { delivery };
 }
 
 /** Returns the JSON payloads of the job's queued messages, oldest first. It sees uncommitted sends on `connection`. */

@@ -54,3 +54,24 @@ test("the examples of the guide and the README compile and run", async (t) => {
   const output = await command(process.execPath, [join(directory, 'fan-out.js')], { env });
   assert.match(output, /^(Resized photo \d+\n){100}Rome is ready\n$/);
 });
+
+test('the order workflow of the page about steps refunds its order', async (t) => {
+  const [directory, own] = [await scratchDirectory('steps-'), await database()];
+  t.after(() => rm(directory, { recursive: true }));
+  const uses = `
+import pg from 'pg';
+import { runJobs } from 'vtq-postgres/testing';
+const client = new pg.Client(process.env.DATABASE_URL);
+await app.migrate();
+await client.connect();
+await deliver.enqueue(client, 7);
+console.log((await runJobs(client, app)).dead, 'dead');
+await client.end();
+`;
+  await writeFile(join(directory, 'steps.ts'), (await programOf('docs/manual/steps.md')) + uses);
+  await compile(directory);
+
+  const output = await command(process.execPath, [join(directory, 'steps.js')], { env: { ...process.env, DATABASE_URL: own.databaseUrl } });
+
+  assert.equal(output, 'Refunded payment 7\nSorry: the carrier is down for order 7\n1 dead\n');
+});

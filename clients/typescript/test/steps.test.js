@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { App, ChildFailed, declareJob, LeaseLost, PermanentError, StepTimeout, Suspended } from 'vtq-postgres';
-import { drain, withRollback } from 'vtq-postgres/testing';
+import { drain, fakeSteps, run, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
 import { Dispatcher } from '../dist/dispatcher.js';
@@ -380,4 +380,88 @@ test('a sleep until a past time ends, and no step function runs after the lease 
   await finish();
 
   assert.deepEqual(calls, ['LeaseLost']);
+});
+
+class CarrierDown extends RangeError {
+  code = 'carrier.down';
+  status = 503;
+}
+
+test('a caught failure is replayed, and a handler that no longer recognizes it does not run the step again', async () => {
+  const [calls, seen] = [[], []];
+  const { finish } = await setUp('replays', async (ctx) => {
+    try {
+      await ctx.step('ship', () => (calls.push('ship'), Promise.reject(new CarrierDown('no carrier'))));
+    } catch (error) {
+      seen.push([error.constructor.name, error instanceof RangeError, error.message, error.code, error.status]);
+      if (!(error instanceof CarrierDown)) throw error;
+      await ctx.step('refund', () => calls.push('refund'));
+      await ctx.sleep('pause', -1);
+    }
+  });
+  await finish();
+
+  assert.deepEqual(calls, ['ship', 'refund']);
+  assert.deepEqual(seen, Array(3).fill(['CarrierDown', true, 'no carrier', 'carrier.down', 503]));
+});
+
+test('a step whose error ends the attempt runs again, also after a later step', async () => {
+  const calls = [];
+  const { finish } = await setUp('reopens', async (ctx) => {
+    try {
+      await ctx.step('ship', () => (calls.push('ship'), Promise.reject(new CarrierDown('no carrier'))));
+    } finally {
+      await ctx.step('note', () => calls.push('note'));
+    }
+  });
+  await finish();
+
+  assert.deepEqual(calls, ['ship', 'note', 'ship']);
+});
+
+test('a malformed signal is corrected by unique key, and ChildFailed has what the children have done', async () => {
+  const define = (app) => app.job('child', { queue: 'repairs', maxAttempts: 1 }, (n) => n || Promise.reject(new Error('zero')));
+  const handler = async (ctx, payload, child) => {
+    if (payload === 0) return null;
+    const paid = await ctx.wait('paid', { schema: z.number() });
+    const { results, failures } = await ctx.call('parts', [child.prepare(paid), child.prepare(0)]).catch((error) => error);
+    return [results, failures?.map(({ index, queue, error }) => [index, queue, error.endsWith('zero')])];
+  };
+  const { job, finish } = await setUp('repairs', handler, { define });
+  const { msgId } = await job.enqueue(pool, 1, { uniqueKey: 'order 7' });
+  assert.equal(await job.signal(pool, { uniqueKey: 'order 7' }, 'paid', 'no number'), 'stored');
+  await finish();
+
+  assert.equal(await job.signal(pool, { uniqueKey: 'order 7' }, 'paid', 19), 'stored');
+  await job.retryDeadLetters(pool);
+  await finish();
+
+  assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), [[19, null], [[1, 'repairs', true]]]);
+});
+
+test('a suspension inside the transaction of a step is rejected', async () => {
+  const { errors, finish } = await setUp('uncommitted', (ctx) =>
+    withRollback(pool, async (connection) => {
+      await ctx.step('write', () => 1, { connection });
+      await ctx.sleep('pause', 0);
+    }),
+  );
+  await finish();
+
+  assert.match(errors[0].message, /cannot suspend the job inside the transaction of step "write"/);
+});
+
+test('the helper times out a wait and replays a job', async () => {
+  const calls = [];
+  const job = new App().job('job', async (_, ctx) => {
+    await ctx.step('ship', () => (calls.push('ship'), Promise.reject(new Error('down')))).catch((error) => calls.push(error.message));
+    await ctx.wait('approved').catch((error) => calls.push(error.name));
+    await ctx.step('refund', () => calls.push('refund'));
+  });
+  const steps = fakeSteps({ timedOut: ['approved'] });
+
+  await run(job, 0, steps.delivery());
+  await run(job, 0, steps.delivery());
+
+  assert.deepEqual(calls, ['ship', 'down', 'StepTimeout', 'refund', 'down', 'StepTimeout']);
 });

@@ -59,6 +59,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         (Scope::Send, routes!(send::send_raw)),
         (Scope::Send, routes!(webhooks::receive_webhook)),
         (Scope::Send, routes!(signals::send_signal)),
+        (Scope::Send, routes!(signals::send_signal_by_key)),
         (Scope::Work, routes!(work::ack)),
         (Scope::Work, routes!(work::fail)),
         (Scope::Work, routes!(work::defer)),

@@ -61,6 +61,8 @@ pub(crate) struct Report {
     redacted: Option<String>,
     /// The step that is reopened if this failure dead-letters the message.
     pub(crate) step: Option<String>,
+    /// The steps that have raised this error; see `vtq._reopen_steps`.
+    pub(crate) reopen: Vec<String>,
     /// Whether a step has returned this failure. It then takes precedence over the suspension of a concurrent wait.
     pub(crate) is_from_step: bool,
 }
@@ -100,6 +102,7 @@ impl Failure {
             is_deferral: false,
             redacted: None,
             step: None,
+            reopen: Vec::new(),
             is_from_step: false,
         }))
     }
@@ -197,6 +200,13 @@ impl Failure {
     #[doc(hidden)]
     pub fn reopening(mut self, step: &str) -> Self {
         (self.0.step, self.0.is_from_step) = (Some(clean(step)), true);
+        self
+    }
+
+    /// Names a step that has raised this error, so that a retry can reopen it.
+    #[doc(hidden)]
+    pub fn raised_by(mut self, step: &str) -> Self {
+        self.0.reopen.push(clean(step));
         self
     }
 

@@ -50,7 +50,7 @@ use crate::sql::call;
 use crate::sql::wire::RawJson;
 use crate::worker::Context;
 
-pub use crate::queue::step::SignalOutcome;
+pub use crate::queue::step::{ChildFailure, SignalOutcome};
 #[doc(hidden)]
 pub use crate::queue::step::{StepRequest, Suspension};
 #[doc(hidden)]
@@ -66,7 +66,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
 pub struct Step {
     /// The name that the handler or the signal has given it.
     pub name: String,
-    /// `checkpoint`, `sleep`, `signal`, `children` or `any`.
+    /// `checkpoint`, `failure`, `sleep`, `signal`, `children` or `any`.
     pub kind: String,
     /// `open`, `done`, `timed_out` or `failed`.
     pub state: String,
@@ -101,6 +101,22 @@ impl Queue {
     ) -> Result<SignalOutcome> {
         let client = self.vtq.of_id(id).await?.client().await?;
         client.bounded("send a signal", step::signal(&*client, self.name(), id, name, value)).await
+    }
+
+    /// Like [`signal`](Self::signal), for the newest queued message with this unique key, or else the newest dead letter.
+    /// Also returns that message's ID.
+    ///
+    /// # SQL
+    /// `vtq.signal_by_key`
+    pub async fn signal_by_key(
+        &self,
+        unique_key: &str,
+        name: &str,
+        value: &(impl Serialize + Sync + ?Sized),
+    ) -> Result<(SignalOutcome, Option<MessageId>)> {
+        let client = self.vtq.shard_for(Some(unique_key)).await?.client().await?;
+        let sending = step::signal_by_key(&*client, self.name(), unique_key, name, value);
+        client.bounded("send a signal", sending).await
     }
 
     /// Returns the steps of a queued message or a dead letter, oldest first.

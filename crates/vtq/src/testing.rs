@@ -146,6 +146,22 @@ impl Delivery {
         self
     }
 
+    /// Makes the wait for this [step](crate::steps) time out.
+    pub fn timed_out(self, name: &str) -> Self {
+        let step = Stored { state: "timed_out".to_owned(), ..Stored::done(None, "null".to_owned()) };
+        self.context().steps(|steps| steps.known.insert(name.to_owned(), step));
+        self
+    }
+
+    /// Returns the next delivery of the same job. It has the steps that this one has saved, and shows what runs again.
+    pub fn replay(&self) -> Self {
+        let mut next = Self { cancel: Cancel::default(), ..self.clone() };
+        next.message.lease.read_ct += 1;
+        let known = self.context().steps(|steps| steps.known.clone());
+        next.context().steps(|steps| steps.known = known);
+        next
+    }
+
     /// Returns the result that the handler has [set](Context::set_result), if any.
     ///
     /// # Panics

@@ -36,7 +36,19 @@ const GROUPS: [(&str, &[&str]); 13] = [
         "Results and progress",
         &["request_result", "ack_with_result", "results", "watch_results", "report_progress", "progress"],
     ),
-    ("Steps", &["signal", "steps", "step_load", "step_save", "step_start", "suspend", "step_give_up"]),
+    (
+        "Steps",
+        &[
+            "signal",
+            "signal_by_key",
+            "steps",
+            "step_load",
+            "step_save",
+            "step_start",
+            "suspend",
+            "step_give_up",
+        ],
+    ),
     (
         "Finding and managing messages",
         &[
@@ -77,6 +89,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "redrive_to",
             "redrive_with",
             "redrive_from_start",
+            "redrive_from_step",
             "redrive_start",
             "redrive_step",
             "redrive_stop",

@@ -317,3 +317,61 @@ async fn save_is_repeated_after_its_connection_is_lost() {
     assert_eq!(f.number("SELECT last_value FROM saves").await, 2);
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn stopping_worker_releases_a_job_between_two_steps() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let until_stopping = async || {
+            until("the worker is stopping", async || context.is_stopping()).await;
+            value(1).await
+        };
+        context.step("zero", || value(0)).await?;
+        context.step("first", until_stopping).await?;
+        context.step("second", || value(2)).await.map(drop)
+    });
+    let worker = f.start(handler, |builder| builder.drain_timeout(DAY));
+    let id = send(&f, &()).await;
+    until("a step is saved", async || !f.queue.steps(id).await.unwrap().is_empty()).await;
+
+    worker.stop().await;
+
+    let names: Vec<_> = f.queue.steps(id).await.unwrap().into_iter().map(|step| step.name).collect();
+    assert!(names == ["zero", "first"] || names == ["zero"], "{names:?}");
+    assert_eq!(f.text("SELECT (read_ct - refunded_ct)::text FROM vtq.q").await, "0");
+}
+
+#[tokio::test]
+async fn malformed_signal_can_be_corrected_and_failed_children_keep_their_results() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let cents: i64 = context.wait("paid", DAY).await?;
+        let start = r#"SELECT vtq.step_start('q', $1, $2, 'parts', '[{"queue": "kids", "payload": 1}, {"queue": "kids", "payload": 2}]')"#;
+        let tx = context.transaction().await?;
+        tx.execute(start, &[&context.lease().id, &context.lease().read_ct]).await?;
+        tx.commit().await?;
+        context.sleep("reload", Duration::ZERO).await?;
+        assert!(context.wait::<Value>("parts", DAY).await.is_err());
+        let outcomes = context.child_outcomes::<i64>("parts")?;
+        context.set_result(&(
+            cents,
+            outcomes.into_iter().map(|one| one.map_err(|f| f.msg_id)).collect::<Vec<_>>(),
+        ));
+        Ok::<_, Failure>(())
+    });
+    f.text("SELECT vtq.create_queue('kids')::text").await;
+    let id = send(&f, &()).await;
+    f.queue.signal(id, "paid", "no number").await.unwrap();
+    let worker = f.start(handler, |builder| builder);
+    until("the job is dead", async || f.dead().await == 1).await;
+
+    f.queue.redrive(id, None).await.unwrap();
+    until_waiting(&f, id, "paid").await;
+    assert_eq!(f.queue.signal(id, "paid", &19).await.unwrap(), SignalOutcome::Stored);
+    until_waiting(&f, id, "parts").await;
+    f.text("SELECT vtq.ack_with_result('kids', msg_id, read_ct, '10')::text FROM vtq.read('kids')").await;
+    f.text("SELECT vtq.cancel('kids', 2)::text").await;
+
+    assert_eq!(result_of(&f, id).await, json!([19, [{"Ok": 10}, {"Err": 2}]]));
+    worker.stop().await;
+}

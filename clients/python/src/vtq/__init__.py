@@ -20,6 +20,7 @@ from ._context import BatchSummary, Context
 from ._errors import (
     AttemptError,
     ChildFailed,
+    ChildFailure,
     Defer,
     EngineError,
     InvalidStep,
@@ -50,6 +51,7 @@ __all__ = [
     "BatchStatus",
     "BatchSummary",
     "ChildFailed",
+    "ChildFailure",
     "Context",
     "DeclaredJob",
     "Defer",

@@ -1,5 +1,7 @@
 """The exceptions that handlers raise to select an outcome, and those that the package raises."""
 
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from ._options import Duration, seconds, typed
@@ -75,8 +77,28 @@ class StepTimeout(_WaitError):
     """The wait for `step` has timed out. Unless the handler catches this, the job is dead-lettered."""
 
 
+@dataclass(frozen=True)
+class ChildFailure:
+    """A child job that has not succeeded. `index` is its position among the children, from 0."""
+
+    index: int
+    queue: str | None
+    msg_id: int | None
+    error: str
+
+
 class ChildFailed(_WaitError):
-    """A child job of `step` has not succeeded. Unless the handler catches this, the job is dead-lettered."""
+    """A child job of `step` has not succeeded. Unless the handler catches this, the job is dead-lettered.
+
+    `results` has an element for each child, which is `None` for those in `failures`.
+    """
+
+    def __init__(
+        self, message: str, step: str, results: Sequence[Any] = (), failures: Sequence[ChildFailure] = ()
+    ) -> None:
+        super().__init__(message, step)
+        self.results = list(results)
+        self.failures = list(failures)
 
 
 class StepError(RuntimeError):
@@ -103,6 +125,22 @@ def _is_suspension(error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return all(map(_is_suspension, error.exceptions))
     return isinstance(error, Suspended)
+
+
+def code_of(error: BaseException) -> str | None:
+    """Any exception can carry a code, as a string in its attribute `code`."""
+    try:
+        code = getattr(error, "code", None)
+    except Exception:  # noqa: BLE001
+        return None
+    return code if isinstance(code, str) and not isinstance(error, SystemExit) else None
+
+
+def message_of(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # noqa: BLE001
+        return "the exception's __str__ method failed"
 
 
 class AttemptError(_Picklable):

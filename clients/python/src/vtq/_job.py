@@ -193,6 +193,16 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         request = self._requests().signal(msg_id, name, value)
         return cast(SignalOutcome, await _drivers.awrite(conn, _operate.SIGNAL, request))
 
+    def signal_by_key(self, conn: Connection, unique_key: str, name: str, value: object = None) -> SignalOutcome:
+        """Like `signal`, for the newest queued job with this unique key, or else the newest dead letter."""
+        request = self._requests().signal_by_key(unique_key, name, value)
+        return cast(SignalOutcome, _drivers.write(conn, _operate.SIGNAL_BY_KEY, request))
+
+    async def asignal_by_key(self, conn: Connection, unique_key: str, name: str, value: object = None) -> SignalOutcome:
+        """Like `signal_by_key`, for an asynchronous connection."""
+        request = self._requests().signal_by_key(unique_key, name, value)
+        return cast(SignalOutcome, await _drivers.awrite(conn, _operate.SIGNAL_BY_KEY, request))
+
     def dead_letters(self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None) -> list[JobInfo]:
         """Returns a page of this kind's dead letters, newest first.
 

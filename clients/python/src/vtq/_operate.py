@@ -39,6 +39,10 @@ SIGNAL = """
 SELECT vtq.signal(a.queue, a.msg_id, a.name, a.value::jsonb)
 FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, name text, value text)
 """
+SIGNAL_BY_KEY = """
+SELECT s.outcome FROM jsonb_to_record($1::text::jsonb) AS a (queue text, unique_key text, name text, value text),
+    vtq.signal_by_key(a.queue, a.unique_key, a.name, a.value::jsonb) AS s
+"""
 SignalOutcome = Literal["stored", "duplicate", "too_late", "unknown"]
 
 DEAD_LETTERS = f"""
@@ -117,6 +121,11 @@ class Requests:
     def signal(self, msg_id: int, name: str, value: object) -> str:
         text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text
         return json.dumps({"queue": self._queue, "msg_id": _id("msg_id", msg_id), "name": name, "value": text})
+
+    def signal_by_key(self, unique_key: str, name: str, value: object) -> str:
+        text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text
+        key = _options.typed("unique_key", unique_key, str)
+        return json.dumps({"queue": self._queue, "unique_key": key, "name": name, "value": text})
 
     def page(self, limit: int, before: JobInfo | int | None) -> str:
         _options.typed("limit", limit, int)

@@ -5,23 +5,25 @@ from typing import Any
 
 from . import _traceback
 from ._context import Context
-from ._errors import PayloadError, causes
+from ._errors import PayloadError, causes, code_of, message_of
 
 
 def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[str, Any]:
     cause = _unwrapped(error)
     outcome: dict[str, Any] = {"outcome": _requested(cause) or "retry"}
     if outcome["outcome"] == "defer":
-        return outcome | {"delay": getattr(cause, "delay", None), "reason": _message(cause) or None}
+        return outcome | {"delay": getattr(cause, "delay", None), "reason": message_of(cause) or None}
     if isinstance(cause, PayloadError) and is_decoding:
         outcome["outcome"] = "undecodable"
     elif _requested(cause) == "retry":
         outcome["retry_after"] = getattr(cause, "delay", None)
     elif outcome["outcome"] == "permanent" and (wait := next(filter(_is_of_wait, causes(cause)), None)):
         outcome["step"] = getattr(wait, "step", None)
+    if (steps := vars(ctx).get("_steps")) and (names := steps.to_reopen(error)):
+        outcome["reopen"] = names
     detail = _traceback.describe(error)
-    code = {"code": text} if (text := ctx._error_code or _code(cause)) else {}
-    return outcome | {"error": {"class": type(cause).__name__, "message": _message(cause), "detail": detail, **code}}
+    code = {"code": text} if (text := ctx._error_code or code_of(cause)) else {}
+    return outcome | {"error": {"class": type(cause).__name__, "message": message_of(cause), "detail": detail, **code}}
 
 
 def is_failure(ctx: Context, error: BaseException) -> bool:
@@ -48,19 +50,3 @@ def _unwrapped(error: BaseException) -> BaseException:
 
 def _is_of_wait(error: BaseException) -> bool:
     return getattr(type(error), "_vtq_reopens_step", False)
-
-
-def _code(error: BaseException) -> str | None:
-    """Any exception can carry a code, as a string in its attribute `code`."""
-    try:
-        code = getattr(error, "code", None)
-    except Exception:  # noqa: BLE001
-        return None
-    return code if isinstance(code, str) and not isinstance(error, SystemExit) else None
-
-
-def _message(error: BaseException) -> str:
-    try:
-        return str(error)
-    except Exception:  # noqa: BLE001
-        return "the exception's __str__ method failed"

@@ -16,22 +16,24 @@ from datetime import timedelta
 from json.encoder import encode_basestring_ascii as quote
 from typing import Any, Protocol, TypeVar, cast
 
-from . import _drivers, _errors, _options, _send, _step_values
+from . import _atomic, _drivers, _errors, _options, _send, _step_errors, _step_values
 from ._channel import Frame
 from ._codec import Codec
 from ._drivers import Connection
-from ._errors import ChildFailed, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
+from ._errors import ChildFailed, ChildFailure, Defer, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
 from ._options import Duration
 from ._send import Message
+from ._step_errors import Raised
 
 T = TypeVar("T")
 
 _SAVE = """
-SELECT CASE s.outcome WHEN 'saved' THEN s.stored::text ELSE s.outcome END
+SELECT s.outcome || ' ' || pg_current_xact_id() || ' ' || coalesce(s.stored::text, '')
 FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct integer, holder integer, name text, value text),
     vtq.step_save(a.queue, a.msg_id, a.read_ct, a.name, a.value::jsonb, a.holder) AS s
 """
 _NAME = re.compile("[^\0\ud800-\udfff]{1,200}")
+_MAX_STEPS = 1000
 _LONGEST_WAIT = 36500 * 86400
 _REFUSALS = {"rejected": InvalidStep, "lease_lost": LeaseLost}
 
@@ -87,9 +89,14 @@ class Steps:
         self._errors: list[BaseException] = []
         """The errors that steps have raised."""
         self._has_failed = False
+        self._raised: list[Raised] = []
+        self._tries: dict[str, int] = {}
         self._is_lease_lost = False
-        self._in_transaction: set[str] = set()
-        """The checkpoints that were saved in a transaction. The handler may repeat one after a rollback."""
+        self._is_stopping = False
+        self._in_transaction: dict[str, str] = {}
+        """The transaction of each checkpoint that was saved in one. The handler may repeat it after a rollback."""
+        self._in_atomic: dict[str, list[_atomic.Transaction]] = {}
+        """The Django transactions that had writes when each of the other checkpoints was saved."""
         self._result_codecs: dict[str, list[Codec]] = {}
 
     async def checkpoint(self, blocks: bool, name: str, fn: Callable[[], Any], returns: Any, conn: Connection) -> Any:
@@ -100,12 +107,14 @@ class Steps:
             if name in self._in_transaction:
                 self._used.discard((name, False))
                 self._known.pop(name, None)
-        self._claim(blocks, name)
+        passed = self._claim(blocks, name)
         try:
             codec = _step_values.of_function(name, fn) if returns is None else _step_values.of_type(name, returns)
-            if await self._stored(blocks, name, "checkpoint") is None:
-                text = _step_values.encode(name, codec, await self._call(blocks, name, fn))
-                await self._save(blocks, name, text, conn)
+            step = await self._stored(blocks, name, "checkpoint")
+            if step is None or step["state"] != "done":
+                self._replay_failure(name, step)
+                await self._go_on(blocks, name, passed)
+                await self._run(blocks, name, fn, codec, conn)
         except BaseException as error:
             # The handler may try the step again.
             self._used.discard((name, False))
@@ -118,10 +127,11 @@ class Steps:
 
     async def start(self, blocks: bool, name: str, calls: Iterable[Message]) -> None:
         messages = list(calls)
-        self._claim(blocks, name)
+        passed = self._claim(blocks, name)
         try:
             self._result_codecs[name] = _step_values.of_children(name, messages)
             if await self._stored(blocks, name, "children") is None:
+                await self._go_on(blocks, name, passed)
                 children = quote(f"[{','.join(map(_send.describe, messages))}]")
                 await self._ask(blocks, f'"type":"start","name":{quote(name)},"children":{children}')
         except Exception as error:
@@ -141,22 +151,35 @@ class Steps:
         if kind == "signal" and self._known.get(name, {}).get("kind") == "children":
             kind = "children"
         step = await self._stored(blocks, name, kind)
-        if step is None or step["state"] == "open":
-            label = "duration" if kind == "sleep" else "timeout"
-            seconds = None if timeout is None and kind != "sleep" else _seconds(label, timeout)
-            return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
-        if step["state"] != "done":
-            error_type = StepTimeout if step["state"] == "timed_out" else ChildFailed
-            error = error_type(f'step "{name}" cannot continue: {step["error"] or step["state"]}', name)
-            self._errors.append(error)
-            raise error
-        if codec is None and name in self._result_codecs:
-            return _step_values.decode_results(name, self._result_codecs[name], step["value"])
-        return _step_values.decode(name, codec, step["value"])
+        if step is not None and step["state"] == "done":
+            try:
+                return self._decode(name, codec, step["value"])
+            except InvalidStep as error:
+                # After a retry, a signal that still cannot be decoded is awaited again.
+                if kind != "signal" or not step.get("error"):
+                    self._wait_error(name, error)
+                    raise
+        elif step is not None and step["state"] != "open":
+            message = f'step "{name}" cannot continue: {step["error"] or step["state"]}'
+            if step["state"] == "timed_out":
+                raise self._wait_error(name, StepTimeout(message, name))
+            failures = [
+                ChildFailure(one["index"], one["queue"], one["msg_id"] and int(one["msg_id"]), one["error"])
+                for one in step.get("failures", ())
+            ]
+            results = self._decode(name, None, step["value"]) if "failures" in step else []
+            raise self._wait_error(name, ChildFailed(message, name, results, failures))
+        label = "duration" if kind == "sleep" else "timeout"
+        seconds = None if timeout is None and kind != "sleep" else _seconds(label, timeout)
+        return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
 
     async def finish(self) -> None:
         """Lets concurrent checkpoints finish after the handler has failed. Otherwise the retry would repeat them."""
         await self._until(False, lambda: not self._running or self._ctx.cancelled)
+
+    def to_reopen(self, error: BaseException) -> list[str]:
+        """Takes the error that has ended the handler, and returns the key `reopen` of the result frame."""
+        return _step_errors.to_reopen(self._raised, error)
 
     def note_error(self, error: BaseException) -> None:
         """Takes the error that has ended the handler. If it comes from a step, no concurrent wait may hide it."""
@@ -164,8 +187,11 @@ class Steps:
             with self._lock:
                 self._has_failed, self._ctx._suspension = True, None
 
-    def _claim(self, blocks: bool, name: str, *, is_wait: bool = False, runs: bool = True) -> None:
-        """Reserves a name for this delivery. A wait may share the name of the children that it waits for."""
+    def _claim(self, blocks: bool, name: str, *, is_wait: bool = False, runs: bool = True) -> list[Raised]:
+        """Reserves a name for this delivery, and returns the unreported errors that the handler has gone past.
+
+        A wait may share the name of the children that it waits for.
+        """
         key = (_checked(name), is_wait)
         if blocks and asyncio._get_running_loop():
             raise RuntimeError(
@@ -182,11 +208,79 @@ class Steps:
             self._used.add(key)
             if runs:
                 self._running.add(name)
+            for one in self._raised:
+                one.is_passed = True
+            return [one for one in self._raised if one.report and one.name != name]
 
     def _raise_if_stopped(self) -> None:
         self._ctx.raise_if_cancelled()
         if self._is_lease_lost:
             raise LeaseLost("this attempt no longer has its lease")
+
+    def _replay_failure(self, name: str, step: Frame | None) -> None:
+        """Raises a saved failure, unless the handler now tries the step more often than it did."""
+        self._tries[name] = tries = self._tries.get(name, 0) + 1
+        if step is not None and tries <= _step_errors.tries_of(step["value"]):
+            error = _step_errors.rebuild(step["value"])
+            self._raised.append(Raised(name, error, None, is_replayed=True))
+            raise error
+
+    async def _go_on(self, blocks: bool, name: str, passed: list[Raised]) -> None:
+        """Makes earlier errors final before the step `name` has any effect. A stopping worker releases the job here."""
+        for one in passed:
+            if one.report:
+                await self._request(blocks, "fail", one.name, one.report)
+                one.report = None
+        self._raise_if_stopped()
+        # A release would roll back the handler's open transactions.
+        if self._is_stopping and not self._in_transaction and not self._in_atomic:
+            self._running.discard(name)
+            await self._suspend(blocks, {"step": name, "kind": "release"})
+
+    async def _run(self, blocks: bool, name: str, fn: Callable[[], Any], codec: Codec | None, conn: Connection) -> None:
+        """Calls the function of a checkpoint, and saves its value."""
+        for one in self._raised:
+            if one.name == name:
+                one.report = None
+        has_run = False
+        try:
+            text = _step_values.encode(name, codec, await self._call(blocks, name, fn))
+            if codec is not None:
+                _step_values.decode(name, codec, text)
+            has_run = True
+            await self._save(blocks, name, text, conn)
+        except Exception as error:
+            # The report would wait for an open transaction that has already saved this step.
+            if not isinstance(error, Defer) and not (has_run and name in self._in_transaction):
+                self._raised.append(Raised(name, error, _step_errors.describe(error, self._tries[name])))
+            raise
+
+    def _wait_error(self, name: str, error: Exception) -> Exception:
+        self._errors.append(error)
+        self._raised.append(Raised(name, error, "{}"))
+        return error
+
+    def _decode(self, name: str, codec: Codec | None, text: str) -> Any:
+        if codec is None and name in self._result_codecs:
+            return _step_values.decode_results(name, self._result_codecs[name], text)
+        return _step_values.decode(name, codec, text)
+
+    async def _check_transactions(self, blocks: bool, name: str) -> None:
+        """Rejects a suspension that would roll back the writes of a checkpoint."""
+        try:
+            if self._in_transaction:
+                await self._request(blocks, "committed", name, json.dumps(self._in_transaction))
+            still_open = _atomic.with_writes() if blocks and self._in_atomic else []
+            lost = [step for step, found in self._in_atomic.items() if any(one in still_open for one in found)]
+            for step in lost:
+                await self._request(blocks, "discard", step)
+            if lost:
+                raise InvalidStep(
+                    f'step "{name}" cannot suspend the job inside the atomic block of step "{lost[0]}": end it first'
+                )
+        except Exception as error:
+            self._errors.append(error)
+            raise
 
     async def _call(self, blocks: bool, name: str, fn: Callable[[], Any]) -> Any:
         token = _enclosing.set((self, name))
@@ -201,27 +295,31 @@ class Steps:
 
     async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
         if conn is None:
-            return await self._ask(blocks, f'"type":"save","name":{quote(name)},"value":{quote(text)}')
+            if blocks and (transactions := _atomic.with_writes()):
+                self._in_atomic[name] = transactions
+            return await self._request(blocks, "save", name, text)
         arguments = json.dumps({**self._ctx._lease(), "name": name, "value": text})
         try:
-            stored = _drivers.write(conn, _SAVE, arguments) if blocks else await _drivers.awrite(conn, _SAVE, arguments)
+            reply = _drivers.write(conn, _SAVE, arguments) if blocks else await _drivers.awrite(conn, _SAVE, arguments)
         except Exception as error:
             if (_drivers.sqlstate(error) or "").startswith(("22", "54")):
                 # SQLAlchemy's own message quotes the value.
                 raise InvalidStep(str(getattr(error, "orig", error)).partition("\n")[0]) from None
             raise
-        if stored == "duplicate" and name in self._in_transaction:
+        outcome, transaction_id, stored = reply.split(" ", 2)
+        if outcome == "duplicate" and name in self._in_transaction:
             raise InvalidStep(f'step "{name}" is used twice: in a loop, add an index to the name')
-        if stored in ("duplicate", "stale"):
+        if outcome != "saved":
             self._is_lease_lost = True
             raise LeaseLost(f'cannot save step "{name}": this attempt no longer has its lease, or another has saved it')
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
-        self._in_transaction.add(name)
+        self._in_transaction[name] = transaction_id
 
     async def _suspend(self, blocks: bool, suspension: Frame) -> None:
         if not blocks:
             # Tasks that were created together with this one can begin their steps.
             await asyncio.sleep(0)
+        await self._check_transactions(blocks, suspension["step"])
         await self._until(blocks, lambda: self._try_suspend(suspension))
         self._ctx._raise_if_suspended()
         raise Suspended("the handler has already failed")
@@ -231,15 +329,25 @@ class Steps:
             if self._has_failed:
                 return True
             if not self._running and self._ctx._suspension is None:
-                self._ctx._suspension = suspension
+                failures = {one.name: one.report for one in self._raised if one.report}
+                self._ctx._suspension = suspension | {"failures": failures}
             return self._ctx._suspension is not None
 
     async def _stored(self, blocks: bool, name: str, kind: str) -> Frame | None:
         if not self._is_loaded:
             await self._load(blocks)
-        if (step := self._known.get(name)) and step.get("kind", kind) != kind:
-            raise InvalidStep(f'step "{name}" has the kind {step["kind"]}, so it cannot be used as the kind {kind}')
-        return step
+        step = self._known.get(name)
+        found = step.get("kind", kind) if step else kind
+        if found == kind or (found, kind) == ("failure", "checkpoint"):
+            if step is None and len(self._known) + len(self._running) > _MAX_STEPS:
+                await self._request(blocks, "check", name, kind)
+            return step
+        if found != "signal" or (name, True) in self._used:
+            raise InvalidStep(f'step "{name}" has the kind {found}, so it cannot be used as the kind {kind}')
+        # A signal that the handler has never awaited gives way.
+        await self._request(blocks, "check", name, kind)
+        del self._known[name]
+        return None
 
     async def _load(self, blocks: bool) -> None:
         await self._until(blocks, lambda: self._is_loaded or self._loading.acquire(blocking=False))
@@ -259,6 +367,9 @@ class Steps:
             time.sleep(delay) if blocks else await asyncio.sleep(delay)  # noqa: ASYNC251
             delay = min(2 * delay, 0.05)
 
+    async def _request(self, blocks: bool, request_type: str, name: str, value: str = "") -> None:
+        await self._ask(blocks, f'"type":"{request_type}","name":{quote(name)},"value":{quote(value)}')
+
     async def _ask(self, blocks: bool, request: str) -> None:
         """Sends a request, and adds the steps of its reply to the known ones."""
         ctx = self._ctx
@@ -270,6 +381,7 @@ class Steps:
             ctx.raise_if_cancelled()
             raise _REFUSALS.get(error["class"], StepError)(error["message"])
         self._known.update(reply["steps"])
+        self._is_stopping |= reply.get("stopping", False)
 
 
 def _seconds(label: str, duration: Any) -> float:

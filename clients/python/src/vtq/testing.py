@@ -71,8 +71,13 @@ class _FakeSteps(Steps):
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": text}
 
     async def _suspend(self, blocks: bool, suspension: Frame) -> None:
+        await self._go_on(blocks, suspension["step"], self._raised)
         if suspension["kind"] != "sleep":
             await super()._suspend(blocks, suspension)
+
+    async def _request(self, blocks: bool, request_type: str, name: str, value: str = "") -> None:
+        if request_type == "fail" and self._known.get(name, {"kind": "failure"}).get("kind") == "failure":
+            self._known[name] = {"kind": "failure", "state": "failed", "value": value}
 
     async def _ask(self, blocks: bool, request: str) -> None:
         raise RuntimeError(
@@ -93,6 +98,13 @@ class FakeContext(Context):
     async def acomplete(self, conn: Connection, result: object = None) -> None:
         self._result_json(result)
 
+    def replay(self) -> "FakeContext":
+        """Returns the context of the job's next delivery. It has the steps that this one has saved."""
+        ctx = FakeContext(self._frame | {"read_ct": self.read_ct + 1})
+        ctx.headers, ctx._steps = self.headers, _FakeSteps(ctx, {})
+        ctx._steps._known.update(self._steps._known)
+        return ctx
+
     def _record_progress(self, line: str) -> None:
         frame = json.loads(line)
         self.progress.append((frame.get("percent"), frame.get("note")))
@@ -108,11 +120,12 @@ def context(
     batch_id: int | None = None,
     batch_summary: BatchSummary | None = None,
     steps: Mapping[str, object] | None = None,
+    timed_out: Sequence[str] = (),
 ) -> FakeContext:
     """Returns a context that needs no database. Its `complete` method has no effect.
 
     `steps` has the values of finished steps, such as signals and the lists of children's results. Sleeps are skipped,
-    and a wait for any other name raises `vtq.Suspended`.
+    the waits in `timed_out` raise `vtq.StepTimeout`, and a wait for any other name raises `vtq.Suspended`.
     """
     frame = {"queue": "default", "kind": "test", "msg_id": 1, "shard": 0, "enqueued_at": datetime.now(UTC).isoformat()}
     ctx = FakeContext(frame | {"id": 1, "attempt": attempt, "read_ct": attempt, "max_attempts": max_attempts})
@@ -120,6 +133,8 @@ def context(
     ctx.headers = {**(headers or {}), **{name: value for name, value in own.items() if value is not None}}
     ctx._cancel_cause = "timeout" if cancelled else None
     ctx._steps = _FakeSteps(ctx, steps or {})
+    for name in [timed_out] if isinstance(timed_out, str) else timed_out:
+        ctx._steps._known[name] = {"state": "timed_out", "error": "it timed out"}
     return ctx
 
 

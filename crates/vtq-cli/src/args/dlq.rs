@@ -156,6 +156,9 @@ pub(crate) struct RetryArgs {
     /// Forget the jobs' steps and signals, so that their handlers repeat all work
     #[arg(long)]
     pub(crate) from_start: bool,
+    /// Forget this step and all later ones, so that the handlers repeat that work
+    #[arg(long, value_name = "NAME", conflicts_with = "from_start")]
+    pub(crate) from_step: Option<String>,
 }
 
 /// Changes to the payloads.
@@ -201,6 +204,11 @@ pub(crate) struct RetryAllArgs {
     /// It cannot be combined with --trial, --rate or --max-failures.
     #[arg(long, conflicts_with_all = ["trial", "rate", "max_failures"])]
     pub(crate) from_start: bool,
+    /// Forget this step and all later ones, so that the handlers repeat that work
+    ///
+    /// Dead letters without the step are not retried. It cannot be combined with --trial, --rate, --max-failures or --dry-run.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["from_start", "trial", "rate", "max_failures", "dry_run"])]
+    pub(crate) from_step: Option<String>,
     #[command(flatten)]
     pub(crate) pace: PaceArgs,
     /// Keep no copy for `vtq undo`

@@ -355,7 +355,7 @@ impl Remote {
                         progress.report(context);
                     }
                 }
-                ("load" | "save" | "start", Some(id)) => {
+                (kind, Some(id)) if steps::is_request(kind) => {
                     let request =
                         frame.request.context("protocol error: a request for steps has no number")?;
                     steps::answer(line, request, process.job(id).cloned(), process.writer.clone());

@@ -204,3 +204,30 @@ async fn retry_from_the_start_cannot_be_paced() {
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
     assert_eq!(cli.sql("SELECT count(*) FROM vtq.orders_dlq").await, "1");
 }
+
+#[tokio::test]
+async fn retry_from_a_step_keeps_the_earlier_steps() {
+    let cli = timed_out().await;
+    let missing = cli.run(&["dlq", "retry", "orders/1", "--from-step", "nope"]).stderr();
+    assert!(missing.contains("has no step \"nope\""), "{missing}");
+
+    for command in [["retry", "orders/1"], ["retry-all", "orders"]] {
+        let hint = cli.run(&["dlq", command[0], command[1], "--from-step", "approved"]).stderr();
+
+        assert_eq!(cli.sql(STEPS).await, "log in done");
+        cli.run(&["undo", hint.split_once("vtq undo ").unwrap().1]).done();
+        assert_eq!(cli.sql(STEPS).await, "log in done, approved open");
+    }
+}
+
+#[tokio::test]
+async fn signal_can_name_its_job_by_unique_key() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.sql("SELECT vtq.send('orders', '1', unique_key => 'order 7')").await;
+
+    let stored = cli.run(&["signal", "orders", "approved", "1", "--unique-key", "order 7"]).done();
+
+    assert_eq!(stored, r#"orders/1: signal "approved" stored"#);
+    assert!(cli.run(&["signal", "orders", "approved", "--unique-key", "8"]).nothing().contains("unique key"));
+    assert!(cli.run(&["signal", "orders/1", "approved", "--unique-key", "8"]).failed().contains("not both"));
+}

@@ -5,6 +5,7 @@ mod development;
 mod faults;
 mod jobs;
 mod program;
+mod programs;
 mod runaways;
 mod rust;
 mod stage;
@@ -65,6 +66,8 @@ fn main() -> ExitCode {
         jobs::schedule_sends_its_job,
         jobs::unknown_kind_is_deferred_for_a_bounded_time,
         jobs::jobs_from_every_language_keep_their_payloads,
+        programs::disturbed_programs_take_the_same_branches,
+        programs::test_helper_takes_the_same_branches,
         steps::steps_resume_after_a_failure_a_sleep_and_signals,
         steps::steps_wait_without_a_slot_and_survive_a_deployment,
         steps::steps_that_time_out_can_be_caught_or_retried,
@@ -79,6 +82,7 @@ fn main() -> ExitCode {
         "rust::interrupted_handler_that_hangs_is_stopped_and_runs_again",
         "rust::reload_runs_new_code_and_uses_no_attempt",
         "rust::test_helper_gives_the_same_outcomes_as_a_worker",
+        "rust::test_helper_takes_the_same_branches",
         "rust::test_helper_runs_steps_skips_sleeps_and_leaves_waits",
     ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));

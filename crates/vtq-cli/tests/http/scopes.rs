@@ -21,6 +21,7 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
     ("POST /queues/{queue}/webhooks", &[Send], "a=1"),
     ("POST /queues/{queue}/messages/bulk", &[Send], r#"{"messages": [{"payload": 1}]}"#),
     ("POST /queues/{queue}/messages/{msg_id}/signals/{name}", &[Send], "1"),
+    ("POST /queues/{queue}/unique-keys/{unique_key}/signals/{name}", &[Send], "1"),
     ("GET /queues/{queue}/messages/{msg_id}", &[View, Read, Operate], ""),
     ("GET /queues/{queue}/messages/{msg_id}/result", &[Read], ""),
     ("GET /batches/{batch_id}", &[View, Read, Operate], ""),
@@ -39,11 +40,14 @@ async fn status(site: &Site, route: &str, body: &'static str, token: Option<&str
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{queue}", "orders").replace("{lease}", lease).replace("{batch_id}", "1");
     let path = path.replace("{msg_id}", lease.split(':').next().unwrap()).replace("{name}", "go");
+    let path = path.replace("{unique_key}", "order-7");
     site.call(api(method, &path, token), body).await.status
 }
 
 async fn new_lease(site: &Site) -> String {
     site.queue.resume().await.unwrap();
+    let keyed = vtq::SendOptions::new().unique_key("order-7").delay(std::time::Duration::from_secs(3600));
+    site.queue.send_with(&Outgoing::new(&1).unwrap(), &keyed).await.unwrap();
     site.queue.fan_out(&[Outgoing::new(&1).unwrap()], &Batch::new()).await.unwrap();
     site.lease().await
 }

@@ -137,3 +137,26 @@ async fn cause_of_a_step_has_its_advice() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn signal_can_name_its_job_by_unique_key() {
+    let site = Site::new().await;
+    site.sql("SELECT vtq.send('orders', '1', unique_key => 'order/7')").await;
+
+    let stored = site.post("/queues/orders/unique-keys/order%2F7/signals/approved", "1").await.json(200);
+
+    assert_eq!(stored, json!({"outcome": "stored"}));
+    site.post("/queues/orders/unique-keys/8/signals/approved", "1").await.problem(404, "message_not_found");
+}
+
+#[tokio::test]
+async fn dead_letter_is_retried_from_a_step_on_request() {
+    const RETRY: &str = "/queues/orders/dead-letters/retry";
+    let site = with_waiting_job().await;
+    give_up(&site).await;
+    site.post(RETRY, r#"{"from_step": "charge", "from_start": true}"#).await.problem(400, "invalid_request");
+
+    site.post(RETRY, r#"{"from_step": "<i>a/b"}"#).await.json(200);
+
+    assert_eq!(site.sql("SELECT string_agg(name, ' ') FROM vtq.steps('orders', 1)").await, "charge");
+}

@@ -200,6 +200,9 @@ pub(super) struct RetryRequest {
     delay_seconds: Option<f64>,
     /// Forget the jobs' steps and signals, so that their handlers repeat all work. Default: false.
     from_start: Option<bool>,
+    /// Forget this step and all later ones. Dead letters without it are not retried. Not together with `from_start`.
+    #[schema(min_length = 1, max_length = 200)]
+    from_step: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -224,15 +227,22 @@ pub(super) async fn retry_dead_letters(
     Json(request): Json<RetryRequest>,
 ) -> Result<Json<Retried>, Problem> {
     let delay = optional_seconds("delay_seconds", request.delay_seconds)?;
+    let is_from_start = request.from_start == Some(true);
+    if is_from_start && request.from_step.is_some() {
+        return Err(Problem::invalid("give from_start or from_step, not both"));
+    }
     let Selection { filter, limit, began_at, recorded } =
         select(&api, &target, "dlq_retry", (request.filter, request.msg_ids, request.limit)).await?;
     let options = set(RedriveOptions::new().together(began_at), delay, RedriveOptions::delay);
-    let is_from_start = request.from_start == Some(true);
+    let options = set(options, request.from_step.as_deref(), RedriveOptions::from_step);
     let options = if is_from_start { options.from_start() } else { options };
     let retried = target.queue.redrive_with(limit, &filter, &options).await?;
     let mut outcome = json!({ "changed": retried.ids.len() });
     if is_from_start {
         outcome["from_start"] = json!(true);
+    } else if request.from_step.is_some() {
+        // The name of a step is as confidential as a payload.
+        outcome["from_step"] = json!(true);
     }
     recorded.complete(outcome).await;
     api.watch.invalidate();

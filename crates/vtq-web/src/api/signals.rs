@@ -22,6 +22,14 @@ pub(super) struct NameParam {
     name: String,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct KeyParam {
+    /// The unique key of the job.
+    #[param(min_length = 1, example = "order-7")]
+    unique_key: String,
+}
+
 #[derive(Serialize, ToSchema)]
 pub(super) struct Signalled {
     /// `stored`, or `duplicate` if the job already has this signal. It then keeps the first value.
@@ -49,9 +57,50 @@ pub(super) async fn send_signal(
     Path(NameParam { name }): Path<NameParam>,
     Text(body): Text,
 ) -> Result<Json<Signalled>, Problem> {
-    let value = RawValue::from_string(if body.trim().is_empty() { "null".to_owned() } else { body })
-        .map_err(|error| Problem::invalid(format!("the body is not JSON: {error}")))?;
-    let (queue, outcome) = (target.name(), target.queue.signal(msg_id, &name, &value).await?);
+    let outcome = target.queue.signal(msg_id, &name, &value_of(body)?).await?;
+    answer(&api, &target, &name, outcome, Some(msg_id)).await
+}
+
+/// Send a signal by unique key
+///
+/// Like sending a signal to an ID, for the newest queued message with this unique key, or else the newest dead letter.
+#[utoipa::path(
+    post, path = "/queues/{queue}/unique-keys/{unique_key}/signals/{name}", tag = "Sending", params(QueueParam, KeyParam, NameParam),
+    request_body(content = Value, content_type = "application/json"),
+    responses(
+        (status = 200, description = "The signal is stored, or was stored earlier.", body = Signalled),
+        (status = 404, description = "The queue does not exist, or no job has the key."),
+        (status = 409, description = "The job has seen its wait time out."),
+    ),
+)]
+pub(super) async fn send_signal_by_key(
+    State(api): State<Arc<Api>>,
+    target: Target,
+    Path(KeyParam { unique_key }): Path<KeyParam>,
+    Path(NameParam { name }): Path<NameParam>,
+    Text(body): Text,
+) -> Result<Json<Signalled>, Problem> {
+    let (outcome, msg_id) = target.queue.signal_by_key(&unique_key, &name, &value_of(body)?).await?;
+    answer(&api, &target, &name, outcome, msg_id).await
+}
+
+fn value_of(body: String) -> Result<Box<RawValue>, Problem> {
+    RawValue::from_string(if body.trim().is_empty() { "null".to_owned() } else { body })
+        .map_err(|error| Problem::invalid(format!("the body is not JSON: {error}")))
+}
+
+async fn answer(
+    api: &Api,
+    target: &Target,
+    name: &str,
+    outcome: SignalOutcome,
+    msg_id: Option<i64>,
+) -> Result<Json<Signalled>, Problem> {
+    let queue = target.name();
+    let not_found = |detail| Problem::new(StatusCode::NOT_FOUND, "message_not_found", detail);
+    let msg_id = msg_id.ok_or_else(|| {
+        not_found(format!("no queued message or dead letter of queue {queue} has this unique key"))
+    })?;
     match outcome {
         SignalOutcome::Stored => {
             api.long_polls.wake(queue);
@@ -63,10 +112,7 @@ pub(super) async fn send_signal(
                 format!("signal {name:?} is too late: the wait of message {queue}/{msg_id} has timed out");
             return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
         }
-        _ => {
-            let detail = format!("message {queue}/{msg_id} is neither queued nor a dead letter");
-            return Err(Problem::new(StatusCode::NOT_FOUND, "message_not_found", detail));
-        }
+        _ => return Err(not_found(format!("message {queue}/{msg_id} is neither queued nor a dead letter"))),
     }
     Ok(Json(Signalled { outcome }))
 }

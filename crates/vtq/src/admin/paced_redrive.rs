@@ -259,14 +259,15 @@ impl Queue {
     ///
     /// # Errors
     /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) while another redrive of the queue is in progress.
-    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) with [`RedriveOptions::from_start`].
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) with [`RedriveOptions::from_start`] or
+    /// [`RedriveOptions::from_step`].
     ///
     /// # SQL
     /// `vtq.redrive_start`
     pub async fn redrive_start(&self, filter: &RedriveFilter, plan: &RedrivePlan) -> Result<u64> {
-        if plan.options.is_from_start {
+        if plan.options.is_from_start || plan.options.from_step.is_some() {
             return Err(Error::invalid(
-                "from_start is not allowed in a trial or a paced redrive: use redrive_with",
+                "from_start or from_step is not allowed in a trial or a paced redrive: use redrive_with",
             ));
         }
         let began_at = match plan.options.undo {

@@ -29,6 +29,8 @@ pub struct RedriveOptions {
     pub(super) delay: Option<Duration>,
     pub(super) is_from_start: bool,
     #[debug(skip)]
+    pub(super) from_step: Option<String>,
+    #[debug(skip)]
     pub(super) undo: Option<Undo>,
 }
 
@@ -84,9 +86,16 @@ impl RedriveOptions {
     }
 
     /// Retries the messages without their [steps](crate::steps), so their handlers repeat all work. Earlier signals are
-    /// forgotten too, and earlier children are not cancelled. [`Queue::redrive_start`] rejects this option.
+    /// forgotten too, and unfinished children are cancelled. [`Queue::redrive_start`] rejects this option.
     pub fn from_start(mut self) -> Self {
-        self.is_from_start = true;
+        (self.is_from_start, self.from_step) = (true, None);
+        self
+    }
+
+    /// Like [`from_start`](Self::from_start), but it discards only this step and all later ones. Dead letters without
+    /// the step are not retried.
+    pub fn from_step(mut self, name: impl Into<String>) -> Self {
+        (self.is_from_start, self.from_step) = (false, Some(name.into()));
         self
     }
 
@@ -181,7 +190,7 @@ impl Queue {
     /// the originals.
     ///
     /// # SQL
-    /// `vtq.redrive_with`, `vtq.redrive_from_start`
+    /// `vtq.redrive_with`, `vtq.redrive_from_start`, `vtq.redrive_from_step`
     pub async fn redrive_with(
         &self,
         qty: u16,
@@ -189,6 +198,9 @@ impl Queue {
         options: &RedriveOptions,
     ) -> Result<Redriven> {
         let statement = match options.is_from_start {
+            _ if options.from_step.is_some() => {
+                "SELECT msg_ids, taken FROM vtq.redrive_from_step($1, $2, $8, $3, $4, $5, $6, $9, $7)"
+            }
             true => "SELECT msg_ids, taken FROM vtq.redrive_from_start($1, $2, $3, $4, $5, $6, $8, $7)",
             false => "SELECT msg_ids, taken FROM vtq.redrive_with($1, $2, $3, $4, $5, $6, $8, $7)",
         };
@@ -201,7 +213,9 @@ impl Queue {
             &options.to.as_ref().map(QueueName::as_str),
             &options.delay.map(Interval),
             &options.undo.unwrap_or(Undo::Alone).act(),
+            &options.from_step.as_deref(),
         ];
+        let params = &params[..params.len() - usize::from(options.from_step.is_none())];
         self.query("retry dead letters of", statement, params).in_turn(qty).await
     }
 

@@ -26,10 +26,10 @@ pub fn step_advice(error_class: &str) -> Option<&'static str> {
             "A retry keeps the finished steps, and waits again with a new timeout. A signal can also be sent before the retry."
         }
         "ChildFailed" => {
-            "A retry waits for the same child jobs again, so retry their dead letters too. If they cannot succeed, retry from the start."
+            "A retry needs the results of the same child jobs, so retry their dead letters first. If they cannot succeed, retry with --from-step."
         }
         "InvalidStep" => {
-            "A retry keeps the saved steps, and fails in the same way until the handler is fixed. If a saved value is the cause, retry from the start."
+            "A retry keeps the saved steps, and fails in the same way until the handler is fixed. If a signal is the cause, send it again. If another saved value is, retry with --from-step."
         }
         _ => return None,
     })

@@ -206,6 +206,16 @@ impl<C: GenericClient> QueueOn<'_, C> {
         step::signal(self.client, self.name, id, name, value).await
     }
 
+    /// As [`Queue::signal_by_key`], on this connection's shard.
+    pub async fn signal_by_key(
+        &self,
+        unique_key: &str,
+        name: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<(SignalOutcome, Option<MessageId>)> {
+        step::signal_by_key(self.client, self.name, unique_key, name, value).await
+    }
+
     /// As [`Queue::redrive`].
     pub async fn redrive(&self, id: MessageId, delay: Option<Duration>) -> Result<bool> {
         redrive::redrive(self.client, self.name, id, delay).await

@@ -241,25 +241,45 @@ pub(crate) async fn defer_batch<C: Caller>(
 #[derive(Serialize)]
 #[serde(tag = "verb", rename_all = "snake_case")]
 pub(crate) enum Settlement<'a> {
-    Fail { error: &'a Record, wait: Option<f64> },
-    DeadLetter { error: &'a Record, reason: &'static str, step: Option<&'a str> },
-    Defer { wait: f64, reason: Option<String> },
+    Fail {
+        error: &'a Record,
+        wait: Option<f64>,
+        #[serde(skip_serializing_if = "<[_]>::is_empty")]
+        reopen: &'a [String],
+    },
+    DeadLetter {
+        error: &'a Record,
+        reason: &'static str,
+        step: Option<&'a str>,
+        #[serde(skip_serializing_if = "<[_]>::is_empty")]
+        reopen: &'a [String],
+    },
+    Defer {
+        wait: f64,
+        reason: Option<String>,
+    },
     Suspend(&'a Suspension),
 }
 
 impl<'a> Settlement<'a> {
     pub(crate) fn of_failure(failure: &'a Failure) -> Self {
-        let error = &failure.0.error;
+        let (error, reopen) = (&failure.0.error, &failure.0.reopen);
         match failure.0.disposition {
-            Disposition::Retry(wait) => Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64) },
+            Disposition::Retry(wait) => {
+                Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64), reopen }
+            }
             Disposition::DeadLetter(reason) => {
-                Self::DeadLetter { error, reason: reason.as_str(), step: failure.0.step.as_deref() }
+                Self::DeadLetter { error, reason: reason.as_str(), step: failure.0.step.as_deref(), reopen }
             }
         }
     }
 
     pub(crate) fn names_step(&self) -> bool {
-        matches!(self, Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. })
+        match self {
+            Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. } => true,
+            Self::Fail { reopen, .. } | Self::DeadLetter { reopen, .. } => !reopen.is_empty(),
+            Self::Defer { .. } => false,
+        }
     }
 
     pub(crate) fn defer(delay: Duration, reason: Option<&str>) -> Self {

@@ -1,6 +1,6 @@
 //! The statements for steps and signals.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
@@ -27,13 +27,17 @@ pub enum SignalOutcome {
 }
 
 /// A step that a delivery is suspended on. The fields are the arguments of `vtq.suspend`, with the timeout in seconds.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(derive_more::Debug, Clone, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct Suspension {
     pub step: String,
     pub kind: String,
     pub timeout: Option<f64>,
     pub among: Option<Vec<String>>,
+    /// The errors that the handler has gone past, as in [`StepRequest::Fail`].
+    #[serde(default)]
+    #[debug(skip)]
+    pub failures: BTreeMap<String, String>,
 }
 
 /// A request of a handler. Values and children are JSON text.
@@ -52,6 +56,26 @@ pub enum StepRequest {
         #[debug(skip)]
         children: String,
     },
+    /// The handler goes on after this step has raised the error in `value`.
+    Fail {
+        name: String,
+        #[debug(skip)]
+        value: String,
+    },
+    /// Rejects a step of the kind in `value` that could not be saved.
+    Check {
+        name: String,
+        value: String,
+    },
+    /// Rejects a suspension while one of the transactions in `value` is open.
+    Committed {
+        name: String,
+        value: String,
+    },
+    /// Deletes a checkpoint whose writes are about to be rolled back.
+    Discard {
+        name: String,
+    },
 }
 
 impl StepRequest {
@@ -61,6 +85,10 @@ impl StepRequest {
             Self::Load => ("load", None, None),
             Self::Save { name, value } => ("save", Some(name), Some(value)),
             Self::Start { name, children } => ("start", Some(name), Some(children)),
+            Self::Fail { name, value } => ("fail", Some(name), Some(value)),
+            Self::Check { name, value } => ("check", Some(name), Some(value)),
+            Self::Committed { name, value } => ("committed", Some(name), Some(value)),
+            Self::Discard { name } => ("discard", Some(name), None),
         }
     }
 
@@ -78,12 +106,35 @@ pub(crate) struct Stored {
     /// JSON text.
     #[debug(skip)]
     pub(crate) value: String,
+    #[debug(skip)]
     pub(crate) error: Option<String>,
+    /// The children that have not succeeded. `value` then has the results of the others.
+    pub(crate) failures: Option<Vec<ChildFailure>>,
+}
+
+/// A child job that has not succeeded.
+#[derive(Clone, PartialEq, Eq, Deserialize, derive_more::Debug)]
+#[non_exhaustive]
+pub struct ChildFailure {
+    /// Its position among the children, from 0.
+    pub index: usize,
+    /// Its queue, unless that was dropped.
+    pub queue: Option<String>,
+    /// Its ID in that queue.
+    #[serde(deserialize_with = "id_from_text")]
+    pub msg_id: Option<MessageId>,
+    /// How it has ended, with its last error.
+    #[debug(skip)]
+    pub error: String,
+}
+
+fn id_from_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<MessageId>, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse().ok()))
 }
 
 impl Stored {
     pub(crate) fn done(kind: Option<&str>, value: String) -> Self {
-        Self { kind: kind.map(str::to_owned), state: "done".to_owned(), value, error: None }
+        Self { kind: kind.map(str::to_owned), state: "done".to_owned(), value, error: None, failures: None }
     }
 
     pub(crate) fn parse_all(reply: &str) -> Result<HashMap<String, Self>> {
@@ -103,12 +154,32 @@ pub(crate) async fn signal<C: Driver>(
     let what = format!("signal a message in queue `{queue}`");
     let params: Params<'_> = &[&queue.as_str(), &id, &name, &Json(value.as_str())];
     let outcome: String = call::value(client, &what, "SELECT vtq.signal($1, $2, $3, $4)", params).await?;
-    Ok(match outcome.as_str() {
+    Ok(signal_outcome(&outcome))
+}
+
+pub(crate) async fn signal_by_key<C: Driver>(
+    client: &C,
+    queue: &QueueName,
+    unique_key: &str,
+    name: &str,
+    value: &(impl Serialize + ?Sized),
+) -> Result<(SignalOutcome, Option<MessageId>)> {
+    const STATEMENT: &str = "SELECT concat_ws(' ', outcome, msg_id) FROM vtq.signal_by_key($1, $2, $3, $4)";
+    let value = payload::encode("the signal", value)?;
+    let what = format!("signal a message in queue `{queue}`");
+    let params: Params<'_> = &[&queue.as_str(), &unique_key, &name, &Json(value.as_str())];
+    let answer: String = call::value(client, &what, STATEMENT, params).await?;
+    let (outcome, id) = answer.split_once(' ').unwrap_or((&answer, ""));
+    Ok((signal_outcome(outcome), id.parse().ok()))
+}
+
+fn signal_outcome(word: &str) -> SignalOutcome {
+    match word {
         "stored" => SignalOutcome::Stored,
         "duplicate" => SignalOutcome::Duplicate,
         "too_late" => SignalOutcome::TooLate,
         _ => SignalOutcome::Unknown,
-    })
+    }
 }
 
 /// Returns the steps for each request as JSON text, or `None` if its lease is stale.
@@ -149,6 +220,16 @@ pub(crate) async fn save<C: Driver>(
     let what = format!("record a step in queue `{queue}`");
     let row = call::row(client, &what, STATEMENT, params).await?;
     Ok(Saved { is_new: row.at(0, &what)?, value: row.at(1, &what)? })
+}
+
+/// Returns the `read_ct` of the last delivery that has suspended a message.
+pub(crate) async fn last_suspension<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    id: MessageId,
+) -> Result<Option<i32>> {
+    let what = format!("list the steps of a message in queue `{queue}`");
+    call::value(client, &what, "SELECT vtq._last_suspension($1, $2)", &[&queue.as_str(), &id]).await
 }
 
 /// Deletes the steps of acknowledged messages.

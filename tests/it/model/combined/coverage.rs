@@ -41,6 +41,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "vtq.inline_read vtq.inline_settle",
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
+    ("vtq.signal_by_key", "it finds an ID, and then does the work of vtq.signal"),
+    ("vtq.redrive_from_step", "it is vtq.redrive_from_start, after which some steps follow to the new run"),
     ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),

@@ -402,7 +402,7 @@ impl Generator {
             Kind::Purge => Call::PurgeAll { filter: self.filter(dead?), qty, operation },
             Kind::Undo => {
                 let recent = world.saved.keys().rev().filter(|(_, id)| id.0 == queue).take(6);
-                let operation = recent.choose(&mut self.rng)?.0 - operation_id(0);
+                let operation = (recent.choose(&mut self.rng)?.0 - operation_id(0)).div_euclid(2);
                 Call::Undo { operation, qty: self.pick(&[1, 100, 100]) }
             }
             Kind::PgmqDelete => Call::PgmqDelete { n: queued?.payload.n, archives: self.rng.random() },

@@ -53,8 +53,9 @@ pub(super) struct JobStep {
     pub(super) children: Vec<i64>,
     pub(super) was_awaited: bool,
     pub(super) was_reopened: bool,
-    /// The message's ID when the step was added, and how often its queue had been dropped. Signals are forwarded from there.
-    pub(super) added_to: (Id, usize),
+    pub(super) added_at: Span,
+    /// When it last suspended the job.
+    pub(super) awaited_at: Option<Span>,
 }
 
 impl JobStep {
@@ -86,6 +87,8 @@ pub(super) struct Former {
     pub(super) job: Job,
     /// Its result, if it has succeeded.
     pub(super) result: Option<Value>,
+    /// Whether the job had a step when it lost this ID. Signals are then forwarded.
+    pub(super) had_steps: bool,
 }
 
 /// A row of `model.steps`, which `jobs.sql` defines.
@@ -119,16 +122,15 @@ impl World {
         self.steps_of(job).any(|(_, step)| step.was_awaited)
     }
 
-    /// Whether another payload could find steps that were meant for this one, or lose its signals.
+    /// Whether another payload could find steps or signals that were meant for this one.
     pub(super) fn has_begun(&self, job: Job) -> bool {
-        job.run != 0 || self.steps_of_all_runs(job).any(|(name, _)| kind(name) != "signal")
+        job.run != 0 || self.steps_of_all_runs(job).next().is_some()
     }
 
     /// The message that a signal to this ID must reach.
     pub(super) fn addressee(&self, id: Id) -> Option<&Message> {
-        let address = (id, self.entry(id.0).drop_ct);
-        let forwarding = self.steps.iter().find(|(_, step)| step.added_to == address);
-        self.messages.get(&id).or_else(|| self.message_of(forwarding?.0.0))
+        let forwarding = self.former.get(&id).filter(|former| former.had_steps);
+        self.messages.get(&id).or_else(|| self.message_of(forwarding?.job))
     }
 
     /// The results of a step's children, if all have succeeded.
@@ -180,8 +182,11 @@ pub(super) fn check_children_ended(world: &World) -> Result<(), String> {
             else {
                 continue;
             };
-            // A parent that was retried or restored waits for its children to return too.
-            let may_wait = step.state != StepState::Open || step.was_reopened || message.was_restored;
+            // A parent that was retried or restored learns it when it loads its steps.
+            let may_wait = step.state != StepState::Open
+                || step.was_reopened
+                || message.was_restored
+                || message.dead_at.is_some();
             if !may_wait || world.results(step).is_some() {
                 return Err(format!(
                     "{} was not told that its children have ended\nbatch {batch}",

@@ -284,6 +284,7 @@ pub(super) enum RedriveFunction {
 }
 
 /// The operation ID for a numbered operation. It must be within a day of the clock, which starts on 2030-01-01.
+/// The next ID stays free for the descendants that a purge or a restart cancels.
 pub(super) fn operation_id(operation: i64) -> i64 {
-    (1_893_456_000 + 12 * 3600) * 1_000_000 + operation
+    (1_893_456_000 + 12 * 3600) * 1_000_000 + 2 * operation
 }

@@ -64,6 +64,7 @@ mod schedule;
 mod search_pages;
 mod send;
 mod steps;
+mod steps_after_failure;
 mod sweep;
 mod time;
 mod topics;

@@ -6,10 +6,11 @@ use super::races::spawn_blocked;
 use crate::sql::role::Role;
 use crate::sql::session::{Session, buffers};
 
-const TWO_CHILDREN: &str = r#"'[{"queue": "kids", "payload": 1}, {"queue": "kids", "payload": 2}]'"#;
+pub(super) const TWO_CHILDREN: &str =
+    r#"'[{"queue": "kids", "payload": 1}, {"queue": "kids", "payload": 2}]'"#;
 
 /// A session whose message `q/1` is in its first delivery, and has the checkpoint `charge`.
-async fn running(arguments: &str) -> Session {
+pub(super) async fn running(arguments: &str) -> Session {
     let s = Session::with_queue("{}").await;
     s.run(&format!(
         "SELECT vtq.create_queue('kids'), vtq.create_queue('other'), vtq.send('q', '{{}}'{arguments});
@@ -20,14 +21,14 @@ async fn running(arguments: &str) -> Session {
 }
 
 /// The same, suspended on the signal `approved`.
-async fn waiting(arguments: &str) -> Session {
+pub(super) async fn waiting(arguments: &str) -> Session {
     let s = running(arguments).await;
     assert_eq!(s.value::<String>("SELECT outcome FROM vtq.suspend('q', 1, 1, 'approved')").await, "deferred");
     s
 }
 
 /// The same, suspended on two children in the queue `kids`.
-async fn parent() -> Session {
+pub(super) async fn parent() -> Session {
     let s = running("").await;
     s.run(&format!(
         "SELECT vtq.step_start('q', 1, 1, 'labels', {TWO_CHILDREN}); SELECT vtq.suspend('q', 1, 1, 'labels', 'children')"
@@ -37,7 +38,7 @@ async fn parent() -> Session {
 }
 
 /// Delivers the next message of a queue, and returns each step's value, or else its state. Null if no message is ready.
-async fn resume(s: &Session, queue: &str) -> Value {
+pub(super) async fn resume(s: &Session, queue: &str) -> Value {
     s.run(&format!(
         "DROP TABLE IF EXISTS lease; CREATE TEMP TABLE lease AS SELECT * FROM vtq.read('{queue}', '1 min')"
     ))
@@ -51,12 +52,12 @@ async fn resume(s: &Session, queue: &str) -> Value {
     .await
 }
 
-async fn signal(s: &Session, name: &str) -> String {
+pub(super) async fn signal(s: &Session, name: &str) -> String {
     s.value(&format!("SELECT vtq.signal('q', 1, '{name}', '\"ann\"')")).await
 }
 
 /// Completes the ready messages of a queue with ten times their payload.
-async fn complete(s: &Session, queue: &str) {
+pub(super) async fn complete(s: &Session, queue: &str) {
     s.run(&format!(
         "SELECT vtq.ack_with_result('{queue}', msg_id, read_ct, to_jsonb(message::integer * 10)) FROM vtq.read('{queue}', qty => 10);
         SELECT vtq.batch_finish()"
@@ -172,10 +173,12 @@ async fn timeout_is_set_once_and_stays_a_timeout() {
 }
 
 #[tokio::test]
-async fn suspension_uses_no_attempt_and_only_its_own_signal_ends_it() {
+async fn suspension_uses_no_attempt_and_any_signal_wakes_a_wait_for_signals() {
     let s = waiting(", max_attempts => 1").await;
 
-    assert_eq!((signal(&s, "unrelated").await, resume(&s, "q").await), ("stored".into(), Value::Null));
+    assert_eq!(signal(&s, "unrelated").await, "stored");
+    assert_eq!(resume(&s, "q").await["approved"], "open");
+    s.run("SELECT vtq.suspend('q', 1, 2, 'approved')").await;
     assert_eq!(s.values::<String>("SELECT name FROM vtq.steps('q', 1) WHERE is_waiting").await, ["approved"]);
     signal(&s, "approved").await;
 
@@ -268,7 +271,8 @@ async fn cancelling_a_parent_cancels_its_descendants_and_undo_restores_them() {
     assert_eq!((s.count("vtq.kids").await, s.count("vtq.other").await), (0, 0));
 
     let act = s.last_act().await;
-    s.run(&format!("SELECT vtq.undo('q', {act}), vtq.undo('kids', {act})")).await;
+    s.run(&format!("SELECT vtq.undo('q', {act})")).await;
+    assert_eq!(s.count("vtq.other").await, 1);
     complete(&s, "kids").await;
     assert_eq!(resume(&s, "q").await, json!({"charge": 7, "labels": [10, 20]}));
 }

@@ -31,13 +31,15 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let names = name::messages(&args.names.words)?;
     let body = args.body.as_deref().map(file::value).transpose()?;
     let vtq = global.connect().await?;
-    let is_changed = args.patch.patch.is_some() || body.is_some() || args.from_start;
+    let is_changed =
+        args.patch.patch.is_some() || body.is_some() || args.from_start || args.from_step.is_some();
     if args.to.is_none() && !is_changed {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;
         return each_of(&vtq, output, names, words, plain).await;
     }
     let now = vtq.now().await?;
-    let mut options = changed(&args.patch, args.to.as_ref(), args.from_start).together(now);
+    let mut options =
+        changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref()).together(now);
     if let Some(body) = body {
         options = options.message(body);
     }
@@ -59,14 +61,22 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     Ok(exit)
 }
 
-/// Builds the redrive options from `--patch`, `--to` and `--from-start`.
-fn changed(patch: &PatchArgs, to: Option<&QueueName>, is_from_start: bool) -> RedriveOptions {
+/// Builds the redrive options from `--patch`, `--to`, `--from-start` and `--from-step`.
+fn changed(
+    patch: &PatchArgs,
+    to: Option<&QueueName>,
+    is_from_start: bool,
+    step: Option<&str>,
+) -> RedriveOptions {
     let mut options = RedriveOptions::new();
     if let Some(patch) = &patch.patch {
         options = options.patch(patch.clone());
     }
     if let Some(to) = to {
         options = options.to(to.clone());
+    }
+    if let Some(step) = step {
+        options = options.from_step(step);
     }
     if is_from_start { options.from_start() } else { options }
 }
@@ -81,10 +91,11 @@ pub(super) async fn all(
     // A message that is dead-lettered again while this command runs must not be retried twice.
     let start = vtq.now().await?;
     let filter = args.filter.until(start)?;
-    let options = changed(&args.patch, args.to.as_ref(), args.from_start);
+    let options = changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref());
     let options = if args.no_undo { options.no_undo() } else { options.together(start) };
     // Mention `vtq undo` only when bodies or steps are changed, so that a plain redrive from cron stays silent.
-    let is_changed = args.patch.patch.is_some() || args.from_start && !args.no_undo;
+    let is_changed =
+        args.patch.patch.is_some() || (args.from_start || args.from_step.is_some()) && !args.no_undo;
     let undo = if is_changed && !args.dry_run { Undo::Together(start) } else { Undo::Never };
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =

@@ -100,15 +100,15 @@ impl Pool {
         });
         // The call keeps the process from here on, but only until it is stuck.
         drop(kept);
-        let Some(Dispatched { attempt, sent, unknown }) = sent else {
+        let Some(Dispatched { attempt, sent, mut unknown }) = sent else {
             return released("no handler process is ready");
         };
-        let (sent, unknown) = match (sent, unknown) {
-            (Some(sent), unknown) => (sent, unknown),
-            (None, unknown) => {
-                self.remote.report_outcome(attempt, context, None).await;
-                return unknown.unwrap_or_else(|| released("no handler process is ready"));
-            }
+        if let Some(unknown) = &mut unknown {
+            unknown.outcome = context.excuse_suspensions(unknown.outcome.clone()).await;
+        }
+        let Some(sent) = sent else {
+            self.remote.report_outcome(attempt, context, None).await;
+            return unknown.unwrap_or_else(|| released("no handler process is ready"));
         };
         let ended = self.follow(Run { sent, is_reported: false }, attempt, context).await;
         let is_unknown = matches!(&ended.outcome, Outcome::Failed(failure) if failure.error_class() == Some("UnknownKind"));
@@ -259,9 +259,7 @@ impl Pool {
             })
         });
         if let Outcome::Failed(failure) = &mut ended.outcome {
-            if failure.is_permanent() {
-                *failure = steps::with_step(failure.clone(), line);
-            }
+            *failure = steps::with_step(failure.clone(), line);
             if let Some(cause) = context.cancelled() {
                 ended = RunResult::cancelled(cause, &reply::error_text(line));
             } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id, context).await {

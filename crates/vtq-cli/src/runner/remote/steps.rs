@@ -17,15 +17,22 @@ struct Reply {
     steps: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<StepRefusal>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stopping: bool,
 }
 
-/// Answers a `load`, `save` or `start` frame in the background. `job` is `None` if its attempt has ended.
+/// Returns whether frames of this type are requests for steps.
+pub(super) fn is_request(kind: &str) -> bool {
+    matches!(kind, "load" | "save" | "start" | "fail" | "check" | "committed" | "discard")
+}
+
+/// Answers a request in the background. `job` is `None` if its attempt has ended.
 pub(super) fn answer(line: &[u8], request: u64, job: Option<Context>, writer: Writer) {
     // The parser's error may quote the line.
     let parsed = serde_json::from_slice::<StepRequest>(line).ok();
     tokio::spawn(async move {
         let refuse = |class, message: &str| Err(StepRefusal { class, message: message.to_owned() });
-        let steps = match (job, parsed) {
+        let steps = match (&job, parsed) {
             (Some(job), Some(parsed)) => job.request_steps(parsed).await,
             (None, _) => refuse("lease_lost", "this attempt has ended"),
             (_, None) => refuse("rejected", "the name and the value of a step must be valid Unicode strings"),
@@ -34,7 +41,8 @@ pub(super) fn answer(line: &[u8], request: u64, job: Option<Context>, writer: Wr
             Ok(steps) => (RawValue::from_string(steps).ok(), None),
             Err(error) => (None, Some(error)),
         };
-        writer.send(&Reply { r#type: "reply", request, steps, error });
+        let stopping = job.is_some_and(|job| job.is_stopping());
+        writer.send(&Reply { r#type: "reply", request, steps, error, stopping });
     });
 }
 
@@ -47,22 +55,25 @@ pub(super) fn suspension(line: &[u8], context: &Context) -> Option<RunResult> {
     serde_json::from_slice::<Frame>(line).ok().filter(|frame| frame.outcome == "suspend")?;
     // A flattened field could not read a fraction, because serde_json keeps all digits of numbers.
     let suspension: Suspension = serde_json::from_slice(line).ok()?;
-    let texts = [&suspension.step, &suspension.kind];
-    if texts.into_iter().chain(suspension.among.iter().flatten()).any(|text| text.contains('\0')) {
+    let failures = suspension.failures.iter().flat_map(|(name, failure)| [name, failure]);
+    let texts = [&suspension.step, &suspension.kind].into_iter().chain(failures);
+    if texts.chain(suspension.among.iter().flatten()).any(|text| text.contains('\0')) {
         return None;
     }
     context.suspend(suspension);
     Some(RunResult::other("suspended", Outcome::defer(std::time::Duration::ZERO)))
 }
 
-/// Adds the step that the frame of a permanent failure names.
-pub(super) fn with_step(failure: Failure, line: &[u8]) -> Failure {
+/// Adds the steps that the frame of a failure names.
+pub(super) fn with_step(mut failure: Failure, line: &[u8]) -> Failure {
     #[derive(Deserialize)]
     struct Frame {
-        step: String,
+        step: Option<String>,
+        reopen: Option<Vec<String>>,
     }
-    match serde_json::from_slice(line) {
-        Ok(Frame { step }) => failure.reopening(&step),
-        Err(_) => failure,
+    let Ok(Frame { step, reopen }) = serde_json::from_slice(line) else { return failure };
+    if let Some(step) = step.filter(|_| failure.is_permanent()) {
+        failure = failure.reopening(&step);
     }
+    reopen.iter().flatten().fold(failure, |failure, step| failure.raised_by(step))
 }

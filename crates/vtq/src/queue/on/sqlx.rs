@@ -128,4 +128,14 @@ impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
     ) -> Result<SignalOutcome> {
         step::signal(&Sqlx::new(self.connection), self.name, id, name, value).await
     }
+
+    /// As [`Queue::signal_by_key`]. Until the transaction ends, no outcome can be recorded for the job.
+    pub async fn signal_by_key(
+        &mut self,
+        unique_key: &str,
+        name: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<(SignalOutcome, Option<MessageId>)> {
+        step::signal_by_key(&Sqlx::new(self.connection), self.name, unique_key, name, value).await
+    }
 }

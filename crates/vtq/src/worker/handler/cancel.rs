@@ -16,6 +16,7 @@ pub(crate) use crate::worker::attempt::CancelCause;
 use crate::worker::attempt::{Actions, Attempt, Event, Rules};
 use crate::worker::ending::Ending;
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::step_errors::StepErrors;
 use crate::worker::mutex::lock;
 
 /// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.
@@ -65,6 +66,7 @@ pub(crate) struct StepState {
     /// The names that the handler has used, each with whether that was in a wait.
     pub(crate) used: HashSet<(String, bool)>,
     pub(crate) suspension: Option<Suspension>,
+    pub(crate) errors: StepErrors,
 }
 
 impl std::ops::Deref for Cancel {

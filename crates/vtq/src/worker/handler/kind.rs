@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::failure::Failure;
 use crate::message::Message;
+use crate::queue::step;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::handler::{AnyHandler, Handler};
@@ -47,6 +48,24 @@ fn unknown(message: &Message, kind: Option<&str>) -> Outcome {
     Outcome::Deferred { delay, reason: Some(reason) }
 }
 
+impl Context {
+    /// Takes the error of [`select_kind`]. Suspensions are deferrals too, but must not count toward its limit.
+    #[doc(hidden)]
+    pub async fn excuse_suspensions(&self, outcome: Outcome) -> Outcome {
+        let (Outcome::Failed(failure), Some(run)) = (&outcome, &self.run) else { return outcome };
+        let last = async {
+            let client = run.vtq.client().await?;
+            client.bounded("list steps", step::last_suspension(&*client, &self.queue, self.lease.id)).await
+        };
+        match last.await {
+            Ok(Some(read_ct)) if i64::from(self.lease.read_ct - read_ct) <= i64::from(MAX_DEFERRALS) => {
+                Outcome::Deferred { delay: MAX_DELAY, reason: Some(failure.message().to_owned()) }
+            }
+            _ => outcome,
+        }
+    }
+}
+
 /// The job types of one queue.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Kinds(pub(crate) Vec<(Option<&'static str>, Arc<dyn AnyHandler>)>);
@@ -68,7 +87,7 @@ impl Handler for Kinds {
                 if message.lease.read_ct == 1 {
                     log::unknown_kind(message.kind().as_deref());
                 }
-                outcome
+                context.excuse_suspensions(outcome).await
             }
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod outcome;
 pub(crate) mod remote;
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 mod sqlx;
+pub(crate) mod step_errors;
 pub(crate) mod step_requests;
 pub(crate) mod steps;
 pub(crate) mod transaction;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use crate::client::Vtq;
 use crate::error::{Error, Result};
@@ -28,8 +29,11 @@ struct Pending {
 }
 
 /// The unsent requests of each queue that has a statement in flight.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct StepRequests(Arc<Mutex<HashMap<QueueName, Vec<Pending>>>>);
+#[derive(Debug, Clone)]
+pub(crate) struct StepRequests {
+    unsent: Arc<Mutex<HashMap<QueueName, Vec<Pending>>>>,
+    stop: CancellationToken,
+}
 
 /// Where requests go.
 #[derive(Debug, Clone)]
@@ -40,9 +44,20 @@ pub(crate) struct Target {
 }
 
 impl StepRequests {
+    /// `stop` is cancelled when the worker begins to stop.
+    pub(crate) fn new(stop: CancellationToken) -> Self {
+        Self { unsent: Arc::default(), stop }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
     pub(crate) async fn send(&self, target: &Target, lease: Lease, request: Arc<StepRequest>) -> Reply {
-        // Sending children can wait for locks, which must not delay other handlers.
-        if matches!(*request, StepRequest::Start { .. }) || request.bytes() > MAX_BYTES {
+        // These can wait for other transactions, which must not delay other handlers.
+        if matches!(*request, StepRequest::Start { .. } | StepRequest::Committed { .. })
+            || request.bytes() > MAX_BYTES
+        {
             return target.send_alone(lease, &request).await;
         }
         loop {
@@ -57,7 +72,7 @@ impl StepRequests {
     async fn send_grouped(&self, target: &Target, lease: Lease, request: Arc<StepRequest>) -> Reply {
         let (reply, replied) = oneshot::channel();
         let pending = Pending { lease, request, reply };
-        match lock(&self.0).entry(target.queue.clone()) {
+        match lock(&self.unsent).entry(target.queue.clone()) {
             Entry::Occupied(mut unsent) => unsent.get_mut().push(pending),
             Entry::Vacant(idle) => {
                 idle.insert(vec![pending]);
@@ -74,7 +89,7 @@ impl StepRequests {
     }
 
     fn next_group(&self, queue: &QueueName) -> Option<Vec<Pending>> {
-        let mut queues = lock(&self.0);
+        let mut queues = lock(&self.unsent);
         let unsent = queues.get_mut(queue)?;
         if unsent.is_empty() {
             queues.remove(queue);

@@ -1,16 +1,17 @@
 //! The steps of a handler: checkpoints, sleeps and waits. `crate::steps` documents them, and adds child jobs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
-use crate::error::Error;
+use crate::error::{Error, chain};
 use crate::failure::Failure;
 use crate::message::payload;
-use crate::queue::step::{StepRequest, Stored, Suspension};
+use crate::queue::step::{ChildFailure, StepRequest, Stored, Suspension};
 use crate::worker::handler::cancel::StepState;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::step_requests::Target;
@@ -20,6 +21,9 @@ use crate::worker::handler::transaction::Transaction;
 pub const TIMED_OUT: &str = "StepTimeout";
 /// The error class of a wait whose child jobs have not all succeeded.
 pub const CHILD_FAILED: &str = "ChildFailed";
+
+/// The limit of `vtq._check_step`.
+const MAX_STEPS: usize = 1000;
 
 /// The time between two tries while the database is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -44,7 +48,7 @@ impl StepRefusal {
 
     fn of(error: &Error) -> Self {
         let is_invalid = error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("54"));
-        Self { class: if is_invalid { "rejected" } else { "failed" }, message: error.to_string() }
+        Self { class: if is_invalid { "rejected" } else { "failed" }, message: chain(error) }
     }
 
     fn into_failure(self) -> Failure {
@@ -66,8 +70,10 @@ impl Context {
     /// `run` must name its error type. For an `async` block that uses `?`, call [`checkpoint`](Self::checkpoint).
     ///
     /// # Errors
-    /// The error of `run`, which saves nothing. A repeated name, a nested step, an exceeded limit and a value that does
-    /// not survive JSON are permanent failures.
+    /// The error of `run`. Once the handler goes on to a new step, that error is saved, and later deliveries return it
+    /// without calling `run`. Only returning it from the handler as an ordinary failure makes `run` run again.
+    ///
+    /// A repeated name, a nested step, an exceeded limit and a value that does not survive JSON are permanent failures.
     pub async fn step<T, E, F>(&self, name: &str, run: impl FnOnce() -> F) -> Result<T, Failure>
     where
         T: Serialize + DeserializeOwned,
@@ -76,6 +82,7 @@ impl Context {
     {
         self.saved_value(name, async {
             let value = encode(name, &run().await.map_err(Into::into)?)?;
+            decode::<T>(name, &value)?;
             self.ask(StepRequest::Save { name: name.to_owned(), value }).await
         })
         .await
@@ -133,6 +140,7 @@ impl Context {
     /// As [`step`](Self::step).
     pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Failure> {
         if self.run.is_none() {
+            self.go_on(name, &self.steps(|steps| steps.errors.unreported.clone())).await?;
             self.steps(|steps| steps.known.insert(name.to_owned(), Stored::done(None, "null".to_owned())));
         }
         self.wait_for(name, "sleep", duration, None).await
@@ -166,6 +174,30 @@ impl Context {
         self.wait_for(name, "any", timeout, Some(among.iter().map(|name| (*name).to_owned()).collect())).await
     }
 
+    /// Returns how each child of a step has ended, after its wait has failed with [`CHILD_FAILED`](crate::steps::CHILD_FAILED).
+    /// For any other step, the list is empty.
+    ///
+    /// # Errors
+    /// A permanent failure if a result cannot be decoded.
+    pub fn child_outcomes<T: DeserializeOwned>(
+        &self,
+        name: &str,
+    ) -> Result<Vec<Result<T, ChildFailure>>, Failure> {
+        let Some(Stored { value, failures: Some(failures), .. }) =
+            self.steps(|steps| steps.known.get(name).cloned())
+        else {
+            return Ok(Vec::new());
+        };
+        let mut failures: HashMap<_, _> =
+            failures.into_iter().map(|failure| (failure.index, failure)).collect();
+        let results: Vec<Box<RawValue>> = decode(name, &value)?;
+        let outcome = |(index, result): (usize, &Box<RawValue>)| match failures.remove(&index) {
+            Some(failure) => Ok(Err(failure)),
+            None => decode(name, result.get()).map(Ok),
+        };
+        results.iter().enumerate().map(outcome).collect()
+    }
+
     /// Sends children, given as the JSON text of their descriptions, unless an earlier delivery has.
     pub(crate) async fn start_children(&self, name: &str, children: String) -> Result<(), Failure> {
         self.add(name, "children", self.ask(StepRequest::Start { name: name.to_owned(), children })).await
@@ -182,8 +214,8 @@ impl Context {
             StepRefusal { class: "failed", .. } => Failure::from(error).class("StepError"),
             refusal => refusal.into_failure(),
         })?;
-        let stored =
-            Stored::done(Some("checkpoint"), stored.ok_or_else(|| StepRefusal::lease_lost().into_failure())?);
+        let stored = stored.ok_or_else(|| self.failure_of(StepRefusal::lease_lost()))?;
+        let stored = Stored::done(Some("checkpoint"), stored);
         self.steps(|steps| steps.known.insert(name.to_owned(), stored));
         Ok(())
     }
@@ -206,19 +238,58 @@ impl Context {
         save: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
         self.claim(name, false)?;
+        let passed = self.steps(|steps| steps.errors.unreported.clone());
         let mut claim = Claim { context: self, name, is_saved: false };
         let saving = async {
-            match self.stored(name, kind).await {
-                Ok(None) => save.await,
-                stored => stored.map(drop),
+            let stored = self.stored(name, kind).await?;
+            if stored.as_ref().is_some_and(|stored| stored.kind.as_deref() != Some("failure")) {
+                return Ok(true);
             }
+            let saved = stored.as_ref().map(|stored| stored.value.as_str());
+            if let Some(failure) = self.steps(|steps| steps.errors.replay(name, saved)) {
+                return Err(failure.raised_by(name));
+            }
+            self.go_on(name, &passed).await?;
+            if kind == "checkpoint" && self.is_stopping() {
+                return Ok(false);
+            }
+            save.await.map(|()| true).map_err(|failure| {
+                if kind == "checkpoint" {
+                    self.steps(|steps| steps.errors.note(name, &failure));
+                }
+                failure.raised_by(name)
+            })
         };
-        let saved = self.delaying_suspension(saving).await;
-        claim.is_saved = saved.is_ok();
-        saved.map_err(|mut failure| {
-            failure.0.is_from_step = true;
-            failure
-        })
+        match self.delaying_suspension(saving).await {
+            Ok(true) => claim.is_saved = true,
+            Ok(false) => return Err(self.suspend_on(name, "release", None, None).await),
+            Err(mut failure) => {
+                failure.0.is_from_step = true;
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the errors that the handler has gone past final, before the step `name` has any effect.
+    async fn go_on(&self, name: &str, passed: &BTreeMap<String, String>) -> Result<(), Failure> {
+        for (step, value) in passed.iter().filter(|(step, _)| *step != name) {
+            self.ask(StepRequest::Fail { name: step.clone(), value: value.clone() }).await?;
+            self.steps(|steps| {
+                steps.errors.unreported.retain(|other, text| (other, &*text) != (step, value))
+            });
+        }
+        // A test context runs its steps even if it is cancelled.
+        let is_cancelled = self.run.is_some() && self.cancelled().is_some();
+        if is_cancelled || self.steps(|steps| steps.errors.is_lease_lost) {
+            return Err(StepRefusal::lease_lost().into_failure());
+        }
+        Ok(())
+    }
+
+    fn failure_of(&self, refusal: StepRefusal) -> Failure {
+        self.steps(|steps| steps.errors.is_lease_lost |= refusal.class == "lease_lost");
+        refusal.into_failure()
     }
 
     async fn wait_for<T: DeserializeOwned>(
@@ -233,21 +304,42 @@ impl Context {
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
         let kind = if kind == "signal" && is_started { "children" } else { kind };
-        if let Some(Stored { state, value, error, .. }) = self.stored(name, kind).await? {
+        if let Some(Stored { state, value, error, .. }) =
+            self.delaying_suspension(self.stored(name, kind)).await?
+        {
             let ended = |class| {
+                self.steps(|steps| steps.errors.note_wait(name));
                 let message =
                     format!("step \"{name}\" cannot continue: {}", error.as_deref().unwrap_or(&state));
                 Err(Failure::permanent(message).class(class).reopening(name))
             };
             match state.as_str() {
                 "open" => {}
-                "done" => return decode(name, &value),
+                "done" => match decode(name, &value) {
+                    // After a retry, a signal that still cannot be decoded is awaited again.
+                    Err(_) if kind == "signal" && error.is_some() => {}
+                    Err(failure) => {
+                        self.steps(|steps| steps.errors.note_wait(name));
+                        return Err(failure.raised_by(name));
+                    }
+                    decoded => return decoded,
+                },
                 "timed_out" => return ended(TIMED_OUT),
                 _ => return ended(CHILD_FAILED),
             }
         }
-        let timeout = Some(timeout.as_secs_f64());
-        let wait = Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among };
+        Err(self.suspend_on(name, kind, Some(timeout.as_secs_f64()), among).await)
+    }
+
+    async fn suspend_on(
+        &self,
+        name: &str,
+        kind: &str,
+        timeout: Option<f64>,
+        among: Option<Vec<String>>,
+    ) -> Failure {
+        let failures = self.steps(|steps| steps.errors.unreported.clone());
+        let wait = Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among, failures };
         match &self.gate {
             Some(gate) => gate.block(&wait).await,
             // Concurrent steps get the chance to begin.
@@ -255,7 +347,7 @@ impl Context {
         }
         // No worker can drop this future: it belongs to a test, or to a task that has outlived its handler.
         self.suspend(wait);
-        Err(suspended())
+        suspended()
     }
 
     async fn delaying_suspension<T>(&self, future: impl Future<Output = T>) -> T {
@@ -290,7 +382,18 @@ impl Context {
     async fn stored(&self, name: &str, kind: &str) -> Result<Option<Stored>, Failure> {
         self.load().await?;
         let stored = self.steps(|steps| steps.known.get(name).cloned());
+        let check = || self.ask(StepRequest::Check { name: name.to_owned(), value: kind.to_owned() });
+        let (is_awaited, is_full) = self
+            .steps(|steps| (steps.used.contains(&(name.to_owned(), true)), steps.known.len() >= MAX_STEPS));
         match stored.as_ref().and_then(|stored| stored.kind.as_deref()) {
+            None if stored.is_none() && is_full => check().await.map(|()| None),
+            Some("failure") if kind == "checkpoint" => Ok(stored),
+            // A signal that the handler has never awaited gives way.
+            Some("signal") if kind != "signal" && !is_awaited => {
+                check().await?;
+                self.steps(|steps| steps.known.remove(name));
+                Ok(None)
+            }
             Some(other) if other != kind => Err(invalid(format!(
                 "step \"{name}\" has the kind {other}, so it cannot be used as the kind {kind}"
             ))),
@@ -306,13 +409,19 @@ impl Context {
     /// Sends a request, and adds the steps of its reply to the known ones.
     async fn ask(&self, request: StepRequest) -> Result<(), Failure> {
         let steps = match (&self.run, request) {
-            (None, StepRequest::Load) => HashMap::new(),
+            (None, StepRequest::Load | StepRequest::Check { .. }) => HashMap::new(),
+            (None, StepRequest::Fail { name, value }) => {
+                let failure = Stored { state: "failed".to_owned(), ..Stored::done(Some("failure"), value) };
+                let is_wait =
+                    self.steps(|steps| steps.known.get(&name).is_some_and(|step| step.kind.is_none()));
+                (!is_wait).then_some((name, failure)).into_iter().collect()
+            }
             (None, StepRequest::Save { name, value }) => {
                 [(name, Stored::done(Some("checkpoint"), value))].into()
             }
-            (_, request) => {
-                Stored::parse_all(&self.request_steps(request).await.map_err(StepRefusal::into_failure)?)?
-            }
+            (_, request) => Stored::parse_all(
+                &self.request_steps(request).await.map_err(|refusal| self.failure_of(refusal))?,
+            )?,
         };
         self.steps(|state| state.known.extend(steps));
         Ok(())
@@ -345,6 +454,11 @@ impl Context {
                 Err(error) => return Err(StepRefusal::of(&error)),
             }
         }
+    }
+
+    /// Returns whether the worker is stopping. The job is then released before its next checkpoint.
+    pub fn is_stopping(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.step_requests.is_stopping())
     }
 
     /// Makes the delivery end with a suspension, unless its handler returns the failure of a step. The first call counts.

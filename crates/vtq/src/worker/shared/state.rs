@@ -144,7 +144,7 @@ impl Shared {
             capsules: slots,
             handlers,
             reports,
-            step_requests: StepRequests::default(),
+            step_requests: StepRequests::new(stop.clone()),
             wake: Wake::default(),
             schedules_changed: Notify::new(),
             stop,

@@ -23,7 +23,12 @@ impl Generator {
     pub(super) fn signal(&mut self, queue: Queue, world: &World) -> Option<Call> {
         let is_former = self.rng.random_bool(0.3);
         let n = if is_former {
-            world.former.iter().filter(|(id, _)| id.0 == queue).map(|(_, f)| f.job.n).choose(&mut self.rng)?
+            world
+                .former
+                .iter()
+                .filter(|(id, _)| id.0 == queue && id.1 > 0)
+                .map(|(_, f)| f.job.n)
+                .choose(&mut self.rng)?
         } else {
             let is_any = self.rng.random_bool(0.3);
             let has_steps = |m: &&Message| is_any || world.steps_of(m.job).next().is_some();

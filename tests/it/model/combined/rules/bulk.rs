@@ -1,5 +1,6 @@
 //! The rules of `run_now`, `cancel_all` and `move_all`.
 
+use super::super::jobs::SLEEP;
 use super::super::step::{Filter, Selection, operation_id};
 use super::super::world::{Id, KeyEvent, Message, Stage, World};
 use super::{Check, Verdict};
@@ -14,6 +15,12 @@ impl Check<'_> {
             };
             if is_selected && self.changes.queued.contains_key(&message.id) {
                 self.make_due(message.id);
+                if self.written_steps(message.id).contains(&SLEEP) {
+                    self.step_mut(message, SLEEP).due = Some(now);
+                } else {
+                    let is_asleep = message.waits_for.contains(&SLEEP);
+                    ensure!(!is_asleep || !self.is_alone, "{} was made due, but sleeps on", message.id);
+                }
             } else {
                 ensure!(!is_selected || !self.is_alone, "{} was not made due", message.id);
             }

@@ -97,9 +97,11 @@ impl<'a> Check<'a> {
             Call::Batch(batch, call) => self.batch(*batch, call)?,
             Call::Handle { request, is_engine, .. } => self.handle(request, *is_engine)?,
             Call::Signal { name, value, .. } => self.signal(name, *value)?,
-            Call::Sweep | Call::DropSteps | Call::ExpireSteps => {}
+            Call::Sweep => self.accept_cancelled_orphans()?,
+            Call::DropSteps | Call::ExpireSteps => {}
             Call::Maintain => {
                 ensure!(self.rows[0].get("errors").is_none(), "maintenance failed: {}", self.rows[0]);
+                self.accept_cancelled_orphans()?;
             }
             Call::SetLimit(limit) => self.after.options[self.queue as usize].exclusive_limit = *limit,
             Call::SetPausing(pauses) => self.after.options[self.queue as usize].pauses_groups = *pauses,
@@ -141,6 +143,7 @@ impl<'a> Check<'a> {
             let is_justified = match statement.call {
                 Call::RenameQueue(name) => check.may_reject_rename(name),
                 Call::StartRedrive { .. } => check.may_reject_start(),
+                Call::Signal { .. } => check.may_reject_signal(),
                 _ => check.may_reject_batch(code),
             };
             ensure!(is_justified, "the call was rejected with {code} without a reason");
@@ -251,17 +254,23 @@ impl<'a> Check<'a> {
         for message in self.before.messages.values() {
             let id = message.id;
             if !after.messages.contains_key(&id) && after.entry(id.0).exists {
-                let former = after.former.entry(id).or_insert(Former { job: message.job, result: None });
+                let had_steps = self.before.steps_of_all_runs(message.job).next().is_some();
+                let former =
+                    after.former.entry(id).or_insert(Former { job: message.job, result: None, had_steps });
                 if has_result && former.result.is_some() {
                     former.result = Some(json!(id.1));
                 }
             }
         }
-        after.former.retain(|id, _| !after.messages.contains_key(id) && after.entries[id.0 as usize].exists);
+        after.former.retain(|id, _| {
+            id.1 < 0 || !after.messages.contains_key(id) && after.entries[id.0 as usize].exists
+        });
     }
 
     fn complete(&mut self, message: &Message) {
-        self.after.former.insert(message.id, Former { job: message.job, result: Some(Value::Null) });
+        self.after
+            .former
+            .insert(message.id, Former { job: message.job, result: Some(Value::Null), had_steps: false });
         self.after.messages.remove(&message.id);
         self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Succeeded)));
         self.record_key_event(message, KeyEvent::Finished(message.id.1));

@@ -55,6 +55,10 @@ impl Check<'_> {
         self.after.messages.retain(|id, _| id.0 != queue);
         self.after.archived.retain(|id, _| id.0 != queue);
         self.after.saved.retain(|(_, id), _| id.0 != queue);
+        // The results of children outlast their queue, but lose their IDs.
+        for (_, former) in self.before.former.iter().filter(|(id, f)| id.0 == queue && f.result.is_some()) {
+            self.after.former.insert(Id(queue, -former.job.n), former.clone());
+        }
         self.after.key_events.extend([0, 1].map(|key| (queue, key, KeyEvent::Dropped)));
         self.after.paced[queue as usize] = None;
         let entry = self.entry_mut();
@@ -81,6 +85,11 @@ impl Check<'_> {
         self.may_have_seen(|world| {
             world.names().contains(&name) || world.queued(self.queue.opposite()).any(|m| m.lease.is_some())
         })
+    }
+
+    /// An ID is ambiguous only if another queue has had the name.
+    pub(super) fn may_reject_signal(&self) -> bool {
+        self.before.entries.iter().any(|entry| entry.rename_ct > 0 || entry.drop_ct > 0)
     }
 
     fn entry_mut(&mut self) -> &mut Entry {

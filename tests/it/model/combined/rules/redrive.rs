@@ -34,6 +34,11 @@ impl<'a> Check<'a> {
             }
         }
         added.iter().for_each(|id| self.displace_head(*id));
+        if let (RedriveFunction::With { operation, .. }, true) = (redrive.function, redrive.is_from_start) {
+            let steps = removed.iter().flat_map(|m| self.before.steps_of(m.job));
+            let batches = steps.filter_map(|(_, step)| step.unfinished_batch()).collect();
+            self.cancel_descendants(batches, Some(operation_id(operation) + 1))?;
+        }
         Ok(removed)
     }
 
@@ -89,7 +94,9 @@ impl<'a> Check<'a> {
     pub(super) fn purge_one(&mut self) -> Verdict {
         let id = self.target();
         if self.rows[0] == 1 {
+            let purged = self.existing(id)?;
             self.after.messages.remove(&id);
+            self.cancel_descendants(self.before.unfinished_batches(purged.job.n), None)?;
         } else {
             ensure!(self.may_miss(|world| world.dead(id.0).any(|m| m.id == id)), "{id} was not purged");
         }
@@ -108,6 +115,8 @@ impl<'a> Check<'a> {
             ensure!(filter.matches(message), "{} was purged, but does not match the filter", message.id);
             self.after.messages.remove(&message.id);
             self.save(operation_id(operation), message, None);
+            let batches = self.before.unfinished_batches(message.job.n);
+            self.cancel_descendants(batches, Some(operation_id(operation) + 1))?;
         }
         Ok(())
     }

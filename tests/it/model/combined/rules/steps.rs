@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::super::change::Row;
-use super::super::jobs::{ANY, JobStep, Name, SLEEP, Shown, StepState};
+use super::super::jobs::{ANY, JobStep, Name, SLEEP, Shown, StepState, kind};
 use super::super::step::Request;
 use super::super::world::{Id, Message, Span, World};
 use super::{Check, Verdict};
@@ -63,7 +63,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn written_steps(&self, id: Id) -> Vec<&'a str> {
+    pub(super) fn written_steps(&self, id: Id) -> Vec<&'a str> {
         let (queue, written) = (self.before.entry(id.0).name, &self.changes.steps);
         written.iter().filter(|step| step.0 == queue && step.1 == id.1).map(|step| &*step.2).collect()
     }
@@ -79,18 +79,24 @@ impl<'a> Check<'a> {
             children: Vec::new(),
             was_awaited: false,
             was_reopened: false,
-            added_to: (message.id, self.before.entry(message.id.0).drop_ct),
+            added_at: self.now,
+            awaited_at: None,
         })
     }
 
     fn load(&mut self, message: &Message, reply: &Value) -> Verdict {
         let (id, job, now) = (message.id, message.job, self.now);
         let loaded: BTreeMap<String, Shown> = serde_json::from_value(reply.clone()).unwrap();
+        // A load fails the steps whose children have ended while the job was away.
+        self.check_ended_children()?;
         let mut steps: Vec<_> = self.before.steps_of(job).collect();
+        steps.retain(|(name, step)| self.after.steps[&(job, *name)].state == step.state);
         steps.sort_by_key(|(name, _)| *name == ANY);
         for (name, step) in steps {
             let is_due = step.due.is_some_and(|due| !due.is_after(now));
-            let ended_at = |world: &World, member| world.steps.get(&(job, member))?.ended_at;
+            let ended_at = |world: &World, member| {
+                world.steps.get(&(job, member)).filter(|step| step.state != StepState::TimedOut)?.ended_at
+            };
             let is_decided =
                 |world: &World| step.among.iter().any(|member| ended_at(world, member).is_some());
             if !self.written_steps(id).contains(&name) {
@@ -151,15 +157,18 @@ impl<'a> Check<'a> {
             step.due.get_or_insert(now.plus(timeout));
             step.among = among.to_vec();
         }
-        let waits_for = [among, &[name]].concat();
+        let mut waits_for = [among, &[name]].concat();
         let retry_until = message.retry_until.filter(|_| message.observed.attempts > 1);
         let deadline = message.expires_at.into_iter().chain(retry_until).min();
         let mut dues: Vec<Span> = deadline.map(Span::at).into_iter().collect();
-        for name in &waits_for {
-            let step = self.step_mut(message, name);
-            step.was_awaited = true;
-            dues.extend(if step.state == StepState::Open { step.due } else { Some(now) });
-        }
+        waits_for.retain(|member| {
+            let step = self.step_mut(message, member);
+            (step.was_awaited, step.awaited_at) = (true, Some(now));
+            // A wait that has timed out never wins.
+            let counts = *member == name || step.state != StepState::TimedOut;
+            dues.extend(if step.state == StepState::Open { step.due } else { counts.then_some(now) });
+            counts
+        });
         let due = dues.into_iter().reduce(Span::earlier).filter(|due| due.is_after(now)).unwrap_or(now);
         let suspended = self.message_mut(id);
         if !message.observed.holds_key {
@@ -187,15 +196,33 @@ impl<'a> Check<'a> {
             let step = world.steps.get(&(message.job, name));
             step.is_some_and(|step| matches!(step.state, StepState::TimedOut | StepState::Failed))
         };
+        let awaited = self.before.steps.get(&(message.job, name)).filter(|step| step.due.is_some());
+        let others = || {
+            let steps = self.before.steps_of(message.job);
+            steps.filter(|(other, step)| *other != name && (step.was_awaited || kind(other) != "signal"))
+        };
+        let ended_at = awaited.and_then(|step| step.ended_at);
+        let has_gone_on = ended_at.is_some_and(|at| others().any(|(_, other)| other.added_at.is_after(at)));
+        let may_have_gone_on = awaited.zip(ended_at).is_some_and(|(step, at)| {
+            let is_later = |at: Span| step.awaited_at.is_some_and(|own| at.is_after(own));
+            others().any(|(_, other)| !at.is_after(other.added_at) || other.awaited_at.is_some_and(is_later))
+        });
         if self.written_steps(id).contains(&name) {
             ensure!(has_failed(self.before), "a step of {id} was reopened, but had not failed");
+            ensure!(
+                !has_gone_on || !self.is_alone,
+                "a step of {id} was reopened after the handler had gone on"
+            );
             let step = self.step_mut(message, name);
             (step.state, step.due, step.was_reopened) = (StepState::Done, None, true);
             if step.value.is_null() {
                 (step.state, step.ended_at) = (StepState::Open, None);
             }
         } else {
-            ensure!(self.may_have_seen(|world| !has_failed(world)), "the step of {id} was not reopened");
+            ensure!(
+                may_have_gone_on || self.may_have_seen(|world| !has_failed(world)),
+                "the step of {id} was not reopened"
+            );
         }
         self.dead_letter(id);
         Ok(())

@@ -1,17 +1,30 @@
 //! The rules of an undo: which messages it restores, and in which state.
 
 use super::super::step::operation_id;
-use super::super::world::{Message, Saved, World};
+use super::super::world::{Id, Message, Saved, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
     pub(super) fn undo(&mut self, operation: i64, qty: usize) -> Verdict {
         self.stop_undone_redrive(operation);
         let operation = operation_id(operation);
-        let ids = self.changes.saved_ids(operation, false);
+        // Descendants return with their ancestor, in any queue. A purge or a restart has saved them under the next ID.
+        let restored = [operation, operation + 1].map(|by| (by, self.changes.saved_ids(by, false)));
+        let restored: Vec<(i64, Id)> =
+            restored.into_iter().flat_map(|(by, ids)| ids.into_iter().map(move |id| (by, id))).collect();
+        let is_counted = |(by, id): &(i64, Id)| *by == operation && id.0 == self.queue;
+        let ids: Vec<Id> = restored.iter().filter(|key| is_counted(key)).map(|key| key.1).collect();
+        let is_child = |key: &&(i64, Id)| {
+            let batch = self.before.saved.get(key).and_then(|saved| saved.message.batch);
+            batch.is_some_and(|batch| self.before.step_of_batch(batch).is_some())
+        };
+        let others: Vec<_> = restored.iter().filter(|key| !is_child(key)).collect();
         self.check_count(&self.rows[0]["restored"], ids.len())?;
-        ensure!(ids.len() <= qty, "the undo restored too many messages");
-        for id in &ids {
+        ensure!(
+            others.len() <= qty && others.into_iter().all(is_counted),
+            "the undo restored too many messages"
+        );
+        for &(operation, ref id) in &restored {
             let Some(mut saved) = self.after.saved.remove(&(operation, *id)) else {
                 return Err(format!("{id} was restored twice"));
             };
@@ -23,6 +36,29 @@ impl Check<'_> {
                 self.may_have_seen(|world| self.is_key_restorable(world, operation, &saved.message));
             ensure!(may_restore, "{id} was restored although another copy has its key");
             let copy = saved.became.and_then(|(copy, ..)| self.after.messages.remove(&copy));
+            if let Some(copy) = copy.as_ref().filter(|copy| copy.job != saved.message.job) {
+                let steps = self.before.steps_of_all_runs(copy.job);
+                let earlier = |batch: &i64| {
+                    self.before.step_of_batch(*batch).is_some_and(|(job, _)| job.run <= saved.message.job.run)
+                };
+                let batches =
+                    steps.filter_map(|(_, step)| step.unfinished_batch()).filter(|batch| !earlier(batch));
+                self.cancel_descendants(batches.collect(), None)?;
+            }
+            if saved.became.is_none() || saved.message.is_dead {
+                let batches = self.before.unfinished_batches(saved.message.job.n);
+                let is_left = |(key, child): (&(i64, Id), &Saved)| {
+                    key.0 / 2 == operation / 2
+                        && !child.message.is_dead
+                        && child.became.is_none()
+                        && child.message.batch.is_some_and(|batch| batches.contains(&batch))
+                        && !restored.contains(key)
+                };
+                ensure!(
+                    !self.is_alone || !self.before.saved.iter().any(is_left),
+                    "{id} was restored without its child"
+                );
+            }
             // In its own queue, a dead letter keeps the last delivery of its copy.
             if let Some(copy) = copy.filter(|copy| copy.id == *id) {
                 saved.message.swept_lease = copy.swept_lease;
@@ -36,7 +72,7 @@ impl Check<'_> {
             }
             self.resume_if_suspended(*id);
         }
-        for id in ids.iter().filter(|id| self.changes.inserted.contains(id)) {
+        for (_, id) in restored.iter().filter(|(_, id)| self.changes.inserted.contains(id)) {
             self.displace_head(*id);
         }
         if self.is_alone && ids.len() < qty {

@@ -12,8 +12,9 @@ impl Request {
     pub(super) fn is_valid(&self, message: &Message, world: &World) -> bool {
         match self {
             Self::Start { children, .. } => children.iter().all(|(queue, item)| {
+                let mut ancestors = std::iter::successors(Some(message), |m| world.parent_of(m));
                 world.entry(*queue).exists
-                    && !(message.is_in_group() && *queue == message.id.0 && item.lane == message.lane)
+                    && !ancestors.any(|m| m.is_in_group() && *queue == m.id.0 && item.lane == m.lane)
             }),
             Self::Suspend { name, among, .. } => (among.iter().chain([name]))
                 .all(|name| !CHILDREN.contains(name) || world.steps.contains_key(&(message.job, *name))),
@@ -25,7 +26,7 @@ impl Request {
 /// The IDs that a signal or a deletion names. They may belong to no message.
 pub(super) fn addresses(queue: Queue, call: &Call, world: &World) -> Option<Vec<Id>> {
     let current = world.messages.values().filter(|m| m.id.0 == queue);
-    let former = world.former.iter().filter(|(id, _)| id.0 == queue);
+    let former = world.former.iter().filter(|(id, _)| id.0 == queue && id.1 > 0);
     Some(match *call {
         Call::Signal { n, is_former: false, .. } => current.filter(|m| m.job.n == n).map(|m| m.id).collect(),
         Call::Signal { n, .. } => former.filter(|(_, f)| f.job.n == n).map(|(id, _)| *id).collect(),

@@ -1,0 +1,150 @@
+-- The signals that end a step.
+--
+-- A signal is never lost to a race. It locks the message FOR KEY SHARE, and a suspension or a move locks it FOR UPDATE, so
+-- the second sees what the first has done. A signal and a suspension also write the same step, so a transaction with an old
+-- snapshot fails with 40001.
+
+-- vtq.signal: sends a named value to a queued message or a dead letter, and resumes it if it waits for signals.
+--   queue, msg_id   the message. A rename is followed, and so is each move before which the message had a step
+--   name     1 to 200 characters
+--   value    any JSON; default null
+--   returns  stored · duplicate: the message already has this signal, which keeps its first value · too_late: the handler
+--            has seen the wait time out · unknown: there is no such message, or it is completed
+--   writes   vtq._step, vtq.<queue>; wakes sleeping workers
+--   index    primary keys, _step_moved
+--   raises   VT001, VT004, VT008, 22023, 40001; VT005 if an earlier queue of this name has issued the ID too
+-- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
+CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
+RETURNS text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    current_name CONSTANT text := vtq._lock_current_name(queue);
+BEGIN
+    IF msg_id IS NULL THEN
+        RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
+    ELSIF current_name = queue AND msg_id <= vtq._last_foreign_id(queue) THEN
+        RAISE EXCEPTION 'message %/% is ambiguous: an earlier queue of that name has issued this ID', queue, msg_id
+            USING ERRCODE = 'VT005', HINT = 'Use a name that only the job''s queue has had, or the job''s unique key.';
+    END IF;
+    IF vtq._forwards() THEN
+        PERFORM vtq_citus.reject_remote(current_name, ARRAY[msg_id]);
+    END IF;
+    RETURN vtq._signal(current_name, msg_id, name, value);
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
+    IS 'Sends a named value to a message, before or while it waits: vtq.signal(''orders'', 7, ''approved'', ''{"by": "ann"}''). Returns `stored`, `duplicate`, `too_late` or `unknown`.';
+
+-- vtq.signal_by_key: like vtq.signal, for the newest message with a unique key. A queued message precedes a dead letter.
+--   queue, name, value   as in vtq.signal
+--   unique_key   the key. With unique_until started, a message has given it up once it is suspended
+--   returns  outcome: as in vtq.signal · msg_id: the message; null if there is none
+--   writes   as vtq.signal
+--   index    _<queue>_unique, _<queue>_freed. If no queued message has the key, it scans the dead letters
+--   raises   VT001, VT004, 22023, 40001
+CREATE OR REPLACE FUNCTION vtq.signal_by_key(
+    queue text,
+    unique_key text,
+    name text,
+    value jsonb DEFAULT NULL,
+    OUT outcome text,
+    OUT msg_id bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+DECLARE
+    tried_id bigint;
+BEGIN
+    queue := vtq._lock_current_name(queue);
+    PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
+    IF unique_key IS NULL THEN
+        RAISE EXCEPTION 'unique_key is null, but must be the unique key of a message' USING ERRCODE = '22023';
+    END IF;
+    outcome := 'unknown';
+    -- A send can supersede the message before it is locked.
+    WHILE outcome = 'unknown' LOOP
+        EXECUTE format($sql$
+            SELECT coalesce(
+                (SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)),
+                (SELECT max(m.msg_id + 0) FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND m.is_key_free),
+                (SELECT max(d.msg_id + 0) FROM vtq.%2$I AS d WHERE d.unique_key = $1)
+            )
+        $sql$, queue, queue || '_dlq') INTO msg_id USING unique_key;
+        EXIT WHEN msg_id IS NULL OR msg_id = tried_id;
+        outcome := vtq._signal(queue, msg_id, name, value);
+        tried_id := msg_id;
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.signal_by_key(text, text, text, jsonb)
+    IS 'Like vtq.signal, for the message with a unique key: vtq.signal_by_key(''orders'', ''order 7'', ''approved'').';
+
+-- vtq._signal: the work of vtq.signal.
+--   queue    its current name, locked by the caller
+CREATE OR REPLACE FUNCTION vtq._signal(queue text, msg_id bigint, name text, value jsonb)
+RETURNS text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    size integer := octet_length(coalesce(value, 'null')::text);
+    address text;
+    run bigint;
+    state text;
+    parked_ct integer;
+BEGIN
+    address := queue || '/' || msg_id;
+    run := vtq._lock_step_owner(queue, msg_id);
+    WHILE run IS NULL LOOP
+        SELECT s.queue, s.msg_id INTO queue, msg_id FROM vtq._readable_step AS s
+        WHERE s.moved_from = address AND (s.queue, s.msg_id) <> (queue, msg_id)
+        LIMIT 1;
+        IF NOT FOUND THEN
+            PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
+            RETURN 'unknown';
+        END IF;
+        run := vtq._lock_step_owner(queue, msg_id);
+        -- A message that has moved again has taken these steps along.
+        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = address) THEN
+            RETURN 'unknown';
+        END IF;
+    END LOOP;
+    LOOP
+        state := vtq._check_step(queue, msg_id, run, name, 'signal', size);
+        IF state = 'done' THEN
+            -- A value that the handler could not decode is replaced.
+            UPDATE vtq._writable_step AS s SET state = 'open', error = NULL
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.error IS NOT NULL
+                AND NOT vtq._has_gone_on(queue, msg_id, run, name);
+            CONTINUE WHEN FOUND;
+        END IF;
+        IF state <> 'open' THEN
+            RETURN CASE state WHEN 'done' THEN 'duplicate' ELSE 'too_late' END;
+        ELSIF state IS NULL THEN
+            INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, ended_at)
+            VALUES (queue, msg_id, run, name, 'signal', 'done', coalesce(value, 'null'), size, clock_timestamp())
+            ON CONFLICT DO NOTHING;
+        ELSE
+            UPDATE vtq._writable_step AS s SET state = 'done', value = coalesce(value, 'null'), bytes = size, ended_at = clock_timestamp()
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.state = 'open'
+            RETURNING s.parked_ct INTO parked_ct;
+        END IF;
+        EXIT WHEN FOUND;
+    END LOOP;
+    -- A new deployment may wait for further signals than the delivery that has suspended the job.
+    SELECT greatest(parked_ct, max(s.parked_ct)) INTO parked_ct FROM vtq._readable_step AS s
+    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.kind = 'signal' AND s.state = 'open';
+    PERFORM vtq._resume(queue, msg_id, parked_ct);
+    RETURN 'stored';
+END;
+$$;
