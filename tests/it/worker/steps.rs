@@ -320,24 +320,27 @@ async fn save_is_repeated_after_its_connection_is_lost() {
 
 #[tokio::test]
 async fn stopping_worker_releases_a_job_between_two_steps() {
+    static STARTED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let f = fixture().await;
     let handler = typed(|(): (), context: Context| async move {
-        let until_stopping = async || {
-            until("the worker is stopping", async || context.is_stopping()).await;
+        let until_stopping = async {
+            STARTED.notify_one();
+            while !context.is_stopping() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             value(1).await
         };
-        context.step("zero", || value(0)).await?;
-        context.step("first", until_stopping).await?;
+        context.step("first", || until_stopping).await?;
         context.step("second", || value(2)).await.map(drop)
     });
     let worker = f.start(handler, |builder| builder.drain_timeout(DAY));
     let id = send(&f, &()).await;
-    until("a step is saved", async || !f.queue.steps(id).await.unwrap().is_empty()).await;
+    STARTED.notified().await;
 
     worker.stop().await;
 
     let names: Vec<_> = f.queue.steps(id).await.unwrap().into_iter().map(|step| step.name).collect();
-    assert!(names == ["zero", "first"] || names == ["zero"], "{names:?}");
+    assert_eq!(names, ["first"]);
     assert_eq!(f.text("SELECT (read_ct - refunded_ct)::text FROM vtq.q").await, "0");
 }
 
