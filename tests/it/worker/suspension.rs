@@ -77,6 +77,22 @@ async fn sleep_suspends_although_buffered_steps_are_not_polled() {
 }
 
 #[tokio::test]
+async fn step_that_was_polled_only_once_blocks_no_other() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let mut early = std::pin::pin!(context.checkpoint("early", async || Ok(1)));
+        assert!(futures_util::FutureExt::now_or_never(&mut early).is_none());
+        context.sleep("pause", Duration::from_millis(10)).await?;
+        context.set_result(&early.await?);
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &()).await).await, json!(1));
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn slow_chain_of_steps_beside_a_wait_is_saved_before_the_suspension() {
     let f = fixture().await;
     let handler = typed(|(): (), context: Context| async move {

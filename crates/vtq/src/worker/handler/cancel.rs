@@ -5,9 +5,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use futures_util::future::{BoxFuture, WeakShared};
 use tokio::sync::futures::Notified;
-use tokio::sync::{Notify, OnceCell, oneshot};
+use tokio::sync::{Notify, oneshot};
 
+use crate::failure::Failure;
 use crate::message::Lease;
 use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::queue::settle::LeaseState;
@@ -62,7 +64,9 @@ pub(crate) struct Output {
 #[derive(Debug, Default)]
 pub(crate) struct StepState {
     pub(crate) known: HashMap<String, Stored>,
-    pub(crate) loaded: Arc<OnceCell<()>>,
+    pub(crate) is_loaded: bool,
+    /// The request for the stored steps, while a step awaits it.
+    pub(crate) loading: Option<WeakShared<BoxFuture<'static, Result<(), Failure>>>>,
     /// The names that the handler has used, each with whether that was in a wait.
     pub(crate) used: HashSet<(String, bool)>,
     pub(crate) suspension: Option<Suspension>,

@@ -50,13 +50,24 @@ impl State {
     }
 }
 
-impl Gate {
+impl Drop for Gate {
+    fn drop(&mut self) {
+        let steps = {
+            let mut state = lock(&self.0.0);
+            (state.is_closed, state.owner) = (true, None);
+            std::mem::take(&mut state.steps)
+        };
+        steps.into_values().for_each(|step| step.waker.wake());
+    }
+}
+
+impl GateHandle {
     /// Returns the first wait, once the handler has nothing else to save.
     ///
     /// A running step is awaited only while the handler polls it. It does not poll the rest of a buffered stream, for
     /// example, so those steps would never end.
-    pub(super) async fn until_blocked(&self) -> Suspension {
-        let state = &self.0.0;
+    pub(super) async fn until_blocked(self) -> Suspension {
+        let state = &self.0;
         loop {
             self.until(|state| state.first_wait().is_some()).await;
             // Other branches of the handler may be ready, or about to begin a step.
@@ -83,29 +94,16 @@ impl Gate {
 
     async fn until(&self, condition: impl Fn(&mut State) -> bool) {
         poll_fn(|task| {
-            let mut state = lock(&self.0.0);
+            let mut state = lock(&self.0);
             state.owner = Some(task.waker().clone());
             if condition(&mut state) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
-}
 
-impl Drop for Gate {
-    fn drop(&mut self) {
-        let steps = {
-            let mut state = lock(&self.0.0);
-            (state.is_closed, state.owner) = (true, None);
-            std::mem::take(&mut state.steps)
-        };
-        steps.into_values().for_each(|step| step.waker.wake());
-    }
-}
-
-impl GateHandle {
     /// Runs a future that a suspension must not cut short.
     pub(super) async fn run<T>(&self, future: impl Future<Output = T>) -> T {
-        let (place, mut future) = (self.place(), pin!(future));
+        let (place, mut future) = (Place { state: &self.0, number: self.next_turn() }, pin!(future));
         poll_fn(|task| {
             place.record(task.waker(), None);
             future.as_mut().poll(task)
@@ -114,16 +112,17 @@ impl GateHandle {
     }
 
     /// Blocks on a wait. This completes only in a task that outlives the handler, which would otherwise leak.
-    pub(super) async fn block(&self, wait: &Suspension) {
-        let place = self.place();
+    pub(super) async fn block(&self, turn: u64, wait: &Suspension) {
+        let place = Place { state: &self.0, number: turn };
         poll_fn(|task| if place.record(task.waker(), Some(wait)) { Poll::Pending } else { Poll::Ready(()) })
             .await;
     }
 
-    fn place(&self) -> Place<'_> {
+    /// A wait takes its turn when it begins, because concurrent waits can block in another order.
+    pub(super) fn next_turn(&self) -> u64 {
         let mut state = lock(&self.0);
         state.next += 1;
-        Place { state: &self.0, number: state.next }
+        state.next
     }
 }
 

@@ -20,12 +20,16 @@ use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::task::{self, Poll};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::message::{Message, payload, precision};
+use crate::queue::step::Suspension;
+use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::gate::Gate;
 use crate::worker::handler::outcome::{IntoOutcome, Outcome};
@@ -136,29 +140,44 @@ pub(crate) fn typed<T: DeserializeOwned>(
 
 /// A type-erased handler, so that each worker pool can have a different handler type.
 pub(crate) trait AnyHandler: Send + Sync {
-    fn start(&self, message: Message, context: Context)
-    -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>>;
+    fn boxed(&self, message: Message, context: Context) -> BoxFuture<'_, Outcome>;
 }
 
 impl<H: Handler> AnyHandler for H {
-    fn start(
-        &self,
-        message: Message,
-        mut context: Context,
-    ) -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>> {
-        let (gate, cancel) = (Gate::default(), context.cancel.clone());
+    fn boxed(&self, message: Message, context: Context) -> BoxFuture<'_, Outcome> {
+        Box::pin(self.handle(message, context))
+    }
+}
+
+impl dyn AnyHandler {
+    pub(crate) fn start(&self, message: Message, mut context: Context) -> Running<'_> {
+        let (gate, attempt) = (Gate::default(), context.cancel.clone());
         context.gate = Some(gate.0.clone());
-        let handler = Box::pin(self.handle(message, context));
-        // A suspension drops the handler's future, so that none of its branches can take it for a result.
-        Box::pin(async move {
-            tokio::select! {
-                biased;
-                outcome = handler => outcome,
-                wait = gate.until_blocked() => {
-                    cancel.output().steps.get_or_insert_default().suspension.get_or_insert(wait);
-                    Outcome::defer(Duration::ZERO)
-                }
-            }
+        Running { handler: self.boxed(message, context), blocked: None, gate, attempt }
+    }
+}
+
+/// A call of a handler. A suspension ends it, so that none of the handler's branches can take that for a result.
+pub(crate) struct Running<'a> {
+    handler: BoxFuture<'a, Outcome>,
+    /// `None` until the handler has had to wait.
+    blocked: Option<BoxFuture<'static, Suspension>>,
+    gate: Gate,
+    attempt: Cancel,
+}
+
+impl Future for Running<'_> {
+    type Output = Outcome;
+
+    fn poll(self: Pin<&mut Self>, task: &mut task::Context<'_>) -> Poll<Outcome> {
+        let Self { handler, blocked, gate, attempt } = self.get_mut();
+        if let Poll::Ready(outcome) = handler.as_mut().poll(task) {
+            return Poll::Ready(outcome);
+        }
+        let blocked = blocked.get_or_insert_with(|| Box::pin(gate.0.clone().until_blocked()));
+        blocked.as_mut().poll(task).map(|wait| {
+            attempt.output().steps.get_or_insert_default().suspension.get_or_insert(wait);
+            Outcome::defer(Duration::ZERO)
         })
     }
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::{OptionFuture, WeakShared};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -14,6 +16,7 @@ use crate::message::payload;
 use crate::queue::step::{ChildFailure, StepRequest, Stored, Suspension};
 use crate::worker::handler::cancel::StepState;
 use crate::worker::handler::context::Context;
+use crate::worker::handler::gate::GateHandle;
 use crate::worker::handler::step_requests::Target;
 use crate::worker::handler::transaction::Transaction;
 
@@ -262,7 +265,7 @@ impl Context {
         };
         match self.delaying_suspension(saving).await {
             Ok(true) => claim.is_saved = true,
-            Ok(false) => return Err(self.suspend_on(name, "release", None, None).await),
+            Ok(false) => return Err(self.suspend_on(self.next_turn(), name, "release", None, None).await),
             Err(mut failure) => {
                 failure.0.is_from_step = true;
                 return Err(failure);
@@ -300,6 +303,7 @@ impl Context {
         among: Option<Vec<String>>,
     ) -> Result<T, Failure> {
         self.claim(name, kind == "signal")?;
+        let turn = self.next_turn();
         self.delaying_suspension(self.load()).await?;
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
@@ -328,11 +332,16 @@ impl Context {
                 _ => return ended(CHILD_FAILED),
             }
         }
-        Err(self.suspend_on(name, kind, Some(timeout.as_secs_f64()), among).await)
+        Err(self.suspend_on(turn, name, kind, Some(timeout.as_secs_f64()), among).await)
+    }
+
+    fn next_turn(&self) -> u64 {
+        self.gate.as_ref().map_or(0, GateHandle::next_turn)
     }
 
     async fn suspend_on(
         &self,
+        turn: u64,
         name: &str,
         kind: &str,
         timeout: Option<f64>,
@@ -341,7 +350,7 @@ impl Context {
         let failures = self.steps(|steps| steps.errors.unreported.clone());
         let wait = Suspension { step: name.to_owned(), kind: kind.to_owned(), timeout, among, failures };
         match &self.gate {
-            Some(gate) => gate.block(&wait).await,
+            Some(gate) => gate.block(turn, &wait).await,
             // Concurrent steps get the chance to begin.
             None => tokio::task::yield_now().await,
         }
@@ -401,9 +410,26 @@ impl Context {
         }
     }
 
+    /// Concurrent steps share one request. Each of them drives it, because the handler may stop polling any one.
     async fn load(&self) -> Result<(), Failure> {
-        let loaded = self.steps(|steps| steps.loaded.clone());
-        loaded.get_or_try_init(|| self.ask(StepRequest::Load)).await.copied()
+        let loading = self.steps(|steps| {
+            if steps.is_loaded {
+                return None;
+            }
+            let running = steps.loading.as_ref().and_then(WeakShared::upgrade);
+            Some(running.unwrap_or_else(|| {
+                let loading = self.clone().load_alone().boxed().shared();
+                steps.loading = loading.downgrade();
+                loading
+            }))
+        });
+        OptionFuture::from(loading).await.unwrap_or(Ok(()))
+    }
+
+    async fn load_alone(self) -> Result<(), Failure> {
+        let loaded = self.ask(StepRequest::Load).await;
+        self.steps(|steps| (steps.is_loaded, steps.loading) = (loaded.is_ok(), None));
+        loaded
     }
 
     /// Sends a request, and adds the steps of its reply to the known ones.
