@@ -19,7 +19,7 @@ const RULE: &str = "a queue name is 1 to 47 bytes of a-z, 0-9, `_` and `-`, begi
 /// is cheap to clone.
 #[derive(derive_more::Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[debug("{_0:?}")]
-pub struct QueueName(Arc<str>);
+pub struct QueueName(pub(crate) Arc<str>);
 
 impl QueueName {
     /// Validates a name.

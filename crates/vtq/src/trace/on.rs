@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
+use std::sync::Arc;
 
 use opentelemetry_0_33::propagation::TextMapPropagator;
 use opentelemetry_0_33::trace::{
@@ -66,17 +67,17 @@ pub(crate) struct RunSpan {
 }
 
 impl RunSpan {
-    pub(crate) fn start(queue: &QueueName, message: &Message, worker_id: &str) -> Self {
+    pub(crate) fn start(queue: &QueueName, message: &Message, worker_id: &Arc<str>) -> Self {
         let (sender, invalid_header) = sender(message);
-        let mut span = SpanBuilder::from_name(format!("process {queue}"))
+        let mut span = SpanBuilder::from_name(["process ", queue.as_str()].concat())
             .with_kind(SpanKind::Consumer)
             .with_attributes([
                 KeyValue::new("messaging.system", "vtq"),
                 KeyValue::new("messaging.operation.name", "process"),
                 KeyValue::new("messaging.operation.type", "process"),
-                KeyValue::new("messaging.destination.name", queue.to_string()),
+                KeyValue::new("messaging.destination.name", queue.0.clone()),
                 KeyValue::new("messaging.message.id", message.id().to_string()),
-                KeyValue::new("messaging.client.id", worker_id.to_owned()),
+                KeyValue::new("messaging.client.id", worker_id.clone()),
                 KeyValue::new("messaging.vtq.message.delivery_count", i64::from(message.lease.read_ct)),
                 KeyValue::new("messaging.vtq.message.attempt", i64::from(message.attempt)),
             ]);
@@ -120,7 +121,7 @@ impl RunSpan {
 /// Extracts the sender's trace context from the headers of a message. Also returns the name of an invalid header.
 fn sender(message: &Message) -> (Context, Option<&'static str>) {
     let headers = message.headers.as_deref().and_then(|headers| serde_json::from_str(headers.get()).ok());
-    let headers: HashMap<String, &RawValue> = headers.unwrap_or_default();
+    let Some::<HashMap<String, &RawValue>>(headers) = headers else { return (Context::new(), None) };
     let header = |wanted: &str| {
         let (_, value) = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
         // A value that is not a string is validated as its JSON text, and so is rejected.

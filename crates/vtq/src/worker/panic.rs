@@ -33,7 +33,8 @@ pub(super) fn record_locations() {
 }
 
 pub(crate) fn catch<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
-    LOCATION.set(None);
+    // `resume_unwind` calls no hook, and must not get the location of an earlier panic.
+    LOCATION.take();
     std::panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| match payload.downcast::<Panic>() {
         Ok(resumed) => *resumed,
         Err(payload) => Panic { text: panic_text(&*payload), location: LOCATION.take() },

@@ -95,8 +95,9 @@ pub(crate) async fn execute(
     let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
     let result = wants_result.then(|| cancel.output().result.take().unwrap_or_default());
-    shared
-        .report_run(&cancel, Ended { result, has_steps, suspension, ..Ended::of(&cancel, &state, outcome) });
+    let now = Instant::now();
+    let ended = Ended { result, has_steps, suspension, ..Ended::of(&cancel, &state, outcome, now) };
+    shared.report_run(&cancel, ended, now);
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {

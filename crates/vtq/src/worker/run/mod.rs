@@ -210,9 +210,9 @@ mod tests {
         for id in 1..=200 {
             let attempt = shared.hold(HeldDelivery::example(id));
             assert!(shared.begin(&attempt));
-            let ended = Ended::of(&attempt, &attempt.state(), Outcome::Done);
+            let ended = Ended::of(&attempt, &attempt.state(), Outcome::Done, Instant::now());
             std::thread::scope(|scope| {
-                scope.spawn(|| shared.report_run(&attempt, ended));
+                scope.spawn(|| shared.report_run(&attempt, ended, Instant::now()));
                 while attempt.state().is_awaited() {}
                 assert!(outcomes.try_recv().is_ok(), "the {id}th run has ended, and its outcome is nowhere");
             });

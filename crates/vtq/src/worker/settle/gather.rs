@@ -105,7 +105,7 @@ mod tests {
 
     fn ended(id: i64, outcome: Outcome) -> Report {
         let attempt = HeldDelivery::example(id).cancel;
-        Report::Ended(Ended::of(&attempt, &attempt.state(), outcome))
+        Report::Ended(Ended::of(&attempt, &attempt.state(), outcome, std::time::Instant::now()))
     }
 
     /// An engine with `count` messages in flight. With `has_lane` the first of them is in a lane.

@@ -12,6 +12,7 @@ use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::{Ended, Report, ran};
 use crate::worker::shared::slots::Slots;
 use crate::worker::shared::state::Shared;
@@ -19,14 +20,18 @@ use crate::worker::shared::state::Shared;
 impl Shared {
     /// Applies an event other than [`Event::Returned`].
     pub(crate) fn apply(&self, attempt: &Cancel, event: Event) -> Actions {
-        let actions = attempt.step(event, Instant::now(), |state, actions| {
+        self.apply_at(attempt, event, Instant::now())
+    }
+
+    fn apply_at(&self, attempt: &Cancel, event: Event, now: Instant) -> Actions {
+        let actions = attempt.step(event, now, |state, actions| {
             let outcome = match actions.record {
                 Some(Record::Released(why)) => Outcome::released(why),
                 Some(Record::TimedOut) => Outcome::Failed(self.timed_out(state.rules.timeout)),
                 Some(Record::CutOff) => self.cut_off(),
                 Some(Record::Returned | Record::Late) | None => return,
             };
-            self.send(Ended::of(attempt, state, outcome));
+            self.send(Ended::of(attempt, state, outcome, now));
         });
         let (queue, lease) = (attempt.queue, attempt.lease);
         let name = || self.queues[queue].name.clone();
@@ -42,7 +47,7 @@ impl Shared {
             self.events.emit(WorkerEvent::Cancelled { queue: name(), id: lease.id, cause });
         }
         if actions.report_stuck {
-            let (kind, ran) = (attempt.kind.as_deref().map(str::to_owned), ran(&attempt.state()));
+            let (kind, ran) = (attempt.kind.as_deref().map(str::to_owned), ran(&attempt.state(), now));
             self.events.emit(WorkerEvent::HandlerStuck {
                 queue: name(),
                 lease,
@@ -65,16 +70,18 @@ impl Shared {
 
     /// Returns whether the handler may run. Otherwise the lease is lost or released.
     pub(crate) fn begin(&self, attempt: &Cancel) -> bool {
+        let now = Moment::now();
         let may_have_expired =
-            self.deliveries().get(attempt.queue, attempt.lease).is_none_or(|held| held.may_have_expired());
+            self.deliveries().get(attempt.queue, attempt.lease).is_none_or(|held| held.may_have_expired(now));
         let is_orphaned = self.is_orphaned.load(Ordering::SeqCst);
-        self.apply(attempt, if is_orphaned { Event::Orphaned } else { Event::Begin { may_have_expired } }).run
+        let event = if is_orphaned { Event::Orphaned } else { Event::Begin { may_have_expired } };
+        self.apply_at(attempt, event, now.instant()).run
     }
 
     /// Records the outcome of a handler, unless the attempt already has one.
-    pub(crate) fn report_run(&self, attempt: &Cancel, ended: Ended) {
+    pub(crate) fn report_run(&self, attempt: &Cancel, ended: Ended, now: Instant) {
         let mut ended = Some(ended);
-        let actions = attempt.step(Event::Returned, Instant::now(), |_, actions| {
+        let actions = attempt.step(Event::Returned, now, |_, actions| {
             ended
                 .take_if(|_| actions.record == Some(Record::Returned))
                 .into_iter()

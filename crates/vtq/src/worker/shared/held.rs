@@ -36,8 +36,8 @@ pub(crate) struct HeldDelivery {
 
 impl HeldDelivery {
     /// Whether the lease may have expired, as far as this process knows.
-    pub(crate) fn may_have_expired(&self) -> bool {
-        self.leased_at.elapsed() >= self.leased_for
+    pub(crate) fn may_have_expired(&self, now: Moment) -> bool {
+        now.since(self.leased_at) >= self.leased_for
     }
 
     /// How long the message had been due when it was passed to its handler; `None` before that.

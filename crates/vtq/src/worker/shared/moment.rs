@@ -18,7 +18,16 @@ impl Moment {
 
     /// How long ago it was.
     pub(crate) fn elapsed(self) -> Duration {
-        self.at.elapsed().max(self.time_of_day.elapsed().unwrap_or_default())
+        Self::now().since(self)
+    }
+
+    pub(crate) fn since(self, earlier: Self) -> Duration {
+        let by_wall_clock = self.time_of_day.duration_since(earlier.time_of_day).unwrap_or_default();
+        self.at.saturating_duration_since(earlier.at).max(by_wall_clock)
+    }
+
+    pub(crate) fn instant(self) -> Instant {
+        self.at
     }
 
     /// This moment as it would look if the machine had been suspended for `duration` since.

@@ -1,6 +1,6 @@
 //! Reports to the settler: deliveries that ended, and suspects that are about to start.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -46,8 +46,9 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    pub(crate) fn of(attempt: &Cancel, state: &Attempt, outcome: Outcome) -> Self {
-        let (queue, lease, ran, blame) = (attempt.queue, attempt.lease, ran(state), attempt.output().blame);
+    pub(crate) fn of(attempt: &Cancel, state: &Attempt, outcome: Outcome, now: Instant) -> Self {
+        let (queue, lease, ran, blame) =
+            (attempt.queue, attempt.lease, ran(state, now), attempt.output().blame);
         let (result, is_late, has_steps, suspension) = Default::default();
         Self {
             queue,
@@ -65,6 +66,6 @@ impl Ended {
 }
 
 /// Returns how long a handler has run.
-pub(crate) fn ran(state: &Attempt) -> Duration {
-    state.started_at.map_or(Duration::ZERO, |at| at.elapsed())
+pub(crate) fn ran(state: &Attempt, now: Instant) -> Duration {
+    state.started_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at))
 }

@@ -74,8 +74,11 @@ async fn extend(shared: &Shared, session: &mut Session, queue: usize, attempts: 
         if matches!(lease, LeaseState::Held | LeaseState::Interrupted) {
             (held.leased_at, held.leased_for) = (asked_at, duration);
         }
-        let event =
-            Event::Renewed { lease, with_start: *with_start, may_have_expired: held.may_have_expired() };
+        let event = Event::Renewed {
+            lease,
+            with_start: *with_start,
+            may_have_expired: held.may_have_expired(Moment::now()),
+        };
         drop(deliveries);
         shared.apply(attempt, event);
     }

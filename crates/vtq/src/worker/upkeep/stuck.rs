@@ -86,7 +86,7 @@ impl StuckHandlers {
         let entry = |attempt: &Cancel| {
             json!({
                 "queue": shared.queues[attempt.queue].name.as_str(), "msg_id": attempt.lease.id,
-                "kind": attempt.kind.as_deref(), "attempt": attempt.number, "seconds": ran(&attempt.state()).as_secs_f64(),
+                "kind": attempt.kind.as_deref(), "attempt": attempt.number, "seconds": ran(&attempt.state(), Instant::now()).as_secs_f64(),
             })
         };
         let (what, list) = ("record stuck handlers", &Value::from_iter(stuck.iter().map(entry)).to_string());
