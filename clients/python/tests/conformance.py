@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import signal
 import sys
 import time
 from functools import partial
@@ -202,6 +203,9 @@ def disturb(ctx, how):
         raise OSError("the attempt fails between two steps")
     if how == "crash":
         os._exit(70)
+    if how == "shutdown":
+        os.kill(os.getpid(), signal.SIGTERM)
+        return
     with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as conn:
         conn.execute("SELECT vtq.interrupt(%s, %s)", [ctx.queue, ctx.msg_id])
 

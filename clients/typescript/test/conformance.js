@@ -153,7 +153,8 @@ function effect(log, name, fails) {
 async function disturb(ctx, how) {
   if (how === 'fail') throw new Error('the attempt fails between two steps');
   if (how === 'crash') process.exit(70);
-  await transaction('COMMIT', (client) => client.query('SELECT vtq.interrupt($1, $2)', [ctx.queue, ctx.msgId]));
+  if (how === 'shutdown') process.kill(process.pid, 'SIGTERM');
+  else await transaction('COMMIT', (client) => client.query('SELECT vtq.interrupt($1, $2)', [ctx.queue, ctx.msgId]));
 }
 
 function takeKey({ key_file: file }, ctx) {

@@ -82,7 +82,6 @@ fn main() -> ExitCode {
         "rust::interrupted_handler_that_hangs_is_stopped_and_runs_again",
         "rust::reload_runs_new_code_and_uses_no_attempt",
         "rust::test_helper_gives_the_same_outcomes_as_a_worker",
-        "rust::test_helper_takes_the_same_branches",
         "rust::test_helper_runs_steps_skips_sleeps_and_leaves_waits",
     ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));

@@ -1,21 +1,25 @@
 //! A property test of whole handlers. The kind `program` interprets a generated program, and returns its trace.
 //!
 //! A step with `fails` fails only in its first call, so a failure that vtq forgets changes the trace. Each call of a step's
-//! function is appended to the file `log`. A `disturb` node fails the attempt, interrupts it or ends the process, once.
+//! function is appended to the file `log`. A `disturb` node fails the attempt, interrupts it, crashes the process or stops the
+//! worker, once.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use vtq::testing::Delivery;
 
 use crate::program::{Language, Process};
+use crate::rust;
 use crate::stage::Stage;
 
 const SEEDS: u64 = 16;
-/// Each crash restarts a process, so only the first seeds have them.
+/// Each crash or shutdown restarts a process, so only the first seeds have them.
 const CRASHING_SEEDS: u64 = 2;
 
 /// Writes a program, together with what it must do.
@@ -24,14 +28,35 @@ struct Writer {
     /// The disturbances have their own generator, so that they do not change the rest of the program.
     chance: StdRng,
     disturbances: &'static [&'static str],
+    /// Rust's test helper cannot make a child fail.
+    may_children_fail: bool,
     name_ct: usize,
     trace: Vec<String>,
     signals: Vec<String>,
+    timeouts: Vec<String>,
+    calls: Vec<String>,
     /// The steps whose function must run exactly once.
     saved: BTreeSet<String>,
 }
 
 impl Writer {
+    fn new(seed: u64, disturbances: &'static [&'static str]) -> Self {
+        let (rng, chance) = (StdRng::seed_from_u64(seed), StdRng::seed_from_u64(!seed));
+        let (name_ct, trace, signals, timeouts, calls, saved) = Default::default();
+        Self {
+            rng,
+            chance,
+            disturbances,
+            may_children_fail: true,
+            name_ct,
+            trace,
+            signals,
+            timeouts,
+            calls,
+            saved,
+        }
+    }
+
     fn name(&mut self, prefix: &str) -> String {
         self.name_ct += 1;
         format!("{prefix}{}", self.name_ct)
@@ -69,10 +94,12 @@ impl Writer {
                     fails.then(|| format!("failed.{name}"))
                 }
                 "wait" => {
-                    self.signals.extend((!fails).then(|| name.clone()));
+                    if fails { &mut self.timeouts } else { &mut self.signals }.push(name.clone());
                     fails.then(|| "StepTimeout".to_owned())
                 }
                 "call" => {
+                    let fails = fails && self.may_children_fail;
+                    self.calls.push(name.clone());
                     let last =
                         json!({"do": if fails { "die_first" } else { "step" }, "name": "work", "seconds": 0});
                     node["children"] = json!([[], [last]]);
@@ -110,17 +137,9 @@ struct Sent {
 }
 
 async fn send(stage: &Stage, seed: u64, disturbances: &'static [&'static str]) -> Sent {
-    let mut writer = Writer {
-        rng: StdRng::seed_from_u64(seed),
-        chance: StdRng::seed_from_u64(!seed),
-        disturbances,
-        name_ct: 0,
-        trace: Vec::new(),
-        signals: Vec::new(),
-        saved: BTreeSet::new(),
-    };
+    let mut writer = Writer::new(seed, disturbances);
     let body = json!(writer.block(0, false, false).0);
-    let log = stage.path(&format!("{seed}-{}", disturbances.len()));
+    let log = stage.path(&format!("{seed}-{}", disturbances.join("-")));
     fs::write(&log, "").unwrap();
     let description = json!({
         "queue": "conformance", "kind": "program", "payload": {"body": body, "log": log}, "keep_result": true,
@@ -144,21 +163,26 @@ async fn check(stage: &Stage, programs: Vec<Sent>) {
         let ended = stage.wait_for(&ended).await;
         assert_eq!(ended["result"], json!(writer.trace), "seed {seed}: {ended} {body}");
 
-        let log = fs::read_to_string(log).unwrap();
-        let calls: Vec<&str> = log.lines().filter(|line| line.starts_with("step")).collect();
-        let cut_ct = body.to_string().matches("interrupt").count();
-        let distinct: BTreeSet<String> = calls.iter().map(|name| (*name).to_owned()).collect();
-        assert_eq!(distinct, writer.saved, "seed {seed}: {body}");
-        assert!(calls.len() <= distinct.len() + cut_ct, "seed {seed}: {calls:?} {body}");
+        check_calls(seed, &log, &body, &writer);
     }
+}
+
+/// Only a step that an interruption has cut may run twice.
+fn check_calls(seed: u64, log: &Path, body: &Value, writer: &Writer) {
+    let log = fs::read_to_string(log).unwrap();
+    let calls: Vec<&str> = log.lines().filter(|line| line.starts_with("step")).collect();
+    let cut_ct = body.to_string().matches("interrupt").count();
+    let distinct: BTreeSet<String> = calls.iter().map(|name| (*name).to_owned()).collect();
+    assert_eq!(distinct, writer.saved, "seed {seed}: {body}");
+    assert!(calls.len() <= distinct.len() + cut_ct, "seed {seed}: {calls:?} {body}");
 }
 
 pub(crate) async fn disturbed_programs_take_the_same_branches(language: Language) {
     let stage = Stage::new(language).await;
     let mut programs = Vec::new();
     // These run alone, because a crash also cuts the steps of the other jobs in its process.
-    for seed in 0..CRASHING_SEEDS {
-        let sent = send(&stage, seed, &["crash"]).await;
+    for (seed, how) in (0..CRASHING_SEEDS).flat_map(|seed| [(seed, &["crash"]), (seed, &["shutdown"])]) {
+        let sent = send(&stage, seed, how).await;
         loop {
             let mut worker = stage.work();
             tokio::select! {
@@ -170,6 +194,9 @@ pub(crate) async fn disturbed_programs_take_the_same_branches(language: Language
         }
         programs.push(sent);
     }
+    for how in ["crash", "shutdown"] {
+        assert!(programs.iter().any(|sent| sent.body.to_string().contains(how)), "no program has a {how}");
+    }
     for seed in 0..SEEDS {
         programs.push(send(&stage, seed, &[]).await);
         programs.push(send(&stage, seed, &["fail", "interrupt"]).await);
@@ -180,6 +207,9 @@ pub(crate) async fn disturbed_programs_take_the_same_branches(language: Language
 }
 
 pub(crate) async fn test_helper_takes_the_same_branches(language: Language) {
+    if language == Language::Rust {
+        return replay_without_a_database().await;
+    }
     let stage = Stage::new(language).await;
     let mut programs = Vec::new();
     for seed in 0..SEEDS {
@@ -190,4 +220,24 @@ pub(crate) async fn test_helper_takes_the_same_branches(language: Language) {
     assert!(helper.exit().await.success());
 
     check(&stage, programs).await;
+}
+
+async fn replay_without_a_database() {
+    for seed in 0..SEEDS {
+        let mut writer = Writer { may_children_fail: false, ..Writer::new(seed, &["fail"]) };
+        let (body, log) = (json!(writer.block(0, false, false).0), NamedTempFile::new().unwrap());
+        let payload = json!({"body": body, "log": log.path()});
+        let mut delivery = writer.signals.iter().fold(Delivery::of(&()), |given, name| given.step(name, &()));
+        delivery = writer.timeouts.iter().fold(delivery, |given, name| given.timed_out(name));
+        delivery = writer.calls.iter().fold(delivery, |given, name| given.step(name, &[(), ()]));
+
+        for _ in 0..body.to_string().matches(r#""fail""#).count() {
+            assert!(rust::program(&payload, &delivery.context()).await.is_err(), "seed {seed}: {body}");
+            delivery = delivery.replay();
+        }
+        rust::program(&payload, &delivery.context()).await.unwrap();
+
+        assert_eq!(delivery.result(), Some(json!(writer.trace)), "seed {seed}: {body}");
+        check_calls(seed, log.path(), &body, &writer);
+    }
 }

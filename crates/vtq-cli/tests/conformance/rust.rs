@@ -247,7 +247,7 @@ async fn act(action: &Value, context: &Context) -> Result<Value, Failure> {
 }
 
 /// See `programs.rs`.
-async fn program(payload: &Value, context: &Context) -> Result<(), Failure> {
+pub(crate) async fn program(payload: &Value, context: &Context) -> Result<(), Failure> {
     let mut trace = Vec::new();
     interpret(&payload["body"], Path::new(payload["log"].as_str().unwrap()), context, &mut trace).await?;
     context.set_result(&trace);
@@ -317,6 +317,8 @@ async fn disturb(how: &Value, context: &Context) -> Result<(), Failure> {
         return Err(Failure::new("the attempt fails between two steps"));
     } else if how == "crash" {
         return crash(how, context).await;
+    } else if how == "shutdown" {
+        return Ok(nix::sys::signal::kill(nix::unistd::getpid(), nix::sys::signal::SIGTERM)?);
     }
     let tx = context.transaction().await?;
     tx.execute("SELECT vtq.interrupt('conformance', $1)", &[&context.lease().id]).await?;
