@@ -536,7 +536,7 @@ def test_a_suspension_inside_the_transaction_of_a_step_is_rejected(app, db, url)
 def test_a_malformed_signal_is_corrected_by_key_and_a_stray_one_gives_way(app, db):
     seen = []
 
-    @app.job(unique_key=lambda: "order 7")
+    @app.job(unique_key="order 7")
     def fulfil(ctx: vtq.Context):
         ctx.step("charge", lambda: seen.append("charged"))
         seen.append(ctx.wait("paid", returns=int))
@@ -549,6 +549,23 @@ def test_a_malformed_signal_is_corrected_by_key_and_a_stray_one_gives_way(app, d
     assert fulfil.signal_by_key(db, "order 7", "paid", 1990) == "stored"
     drain_until(app, lambda: 1990 in seen)
     assert seen == ["charged", 1990]
+
+
+def test_a_final_failure_handler_reads_the_saved_steps(app, db):
+    seen = []
+
+    @app.job(max_attempts=1)
+    def fulfil(ctx: vtq.Context):
+        ctx.step("charge", lambda: {"payment": 7})
+        ctx.step("log", lambda: None)
+        ctx.step("ship", lambda: 1 // 0)
+
+    fulfil.on_dead_letter(lambda failure: seen.append(fulfil.saved_steps(db, failure.context.msg_id)))
+
+    msg_id = fulfil.enqueue(db)
+    assert fulfil.saved_steps(db, msg_id) == {}
+    assert testing.drain(app) == vtq.Summary(dead=1)
+    assert seen == [{"charge": {"payment": 7}, "log": None}]
 
 
 def test_child_failed_has_the_results_and_the_failures(app, db):

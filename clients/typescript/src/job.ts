@@ -26,7 +26,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type Scope, signal, type SignalOutcome } from './operations.js';
+import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -106,6 +106,8 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean>;
   /** Sends a named value to a job, before or while it waits for that name. It commits with the open transaction of `connection`. */
   signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome>;
+  /** Returns the stored JSON of each step that a queued, running or dead job has finished, by the step's name. */
+  savedSteps(connection: Connection, msgId: string): Promise<Map<string, unknown>>;
   /** Returns a page of this kind's dead letters, newest first. */
   deadLetters(connection: Connection, options?: DeadLetterOptions): Promise<JobInfo[]>;
   /** Retries the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
@@ -229,6 +231,10 @@ export class Definition implements Job {
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {
     return signal(connection, this.queueName(), target, name, value);
+  }
+
+  async savedSteps(connection: Connection, msgId: string): Promise<Map<string, unknown>> {
+    return savedSteps(connection, this.queueName(), msgId);
   }
 
   async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {

@@ -68,6 +68,7 @@ const CANCEL = 'SELECT vtq.cancel($1::text, f.msg_id) AS cancelled FROM vtq.find
 
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
 const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';
+const SAVED_STEPS = "SELECT name, coalesce(value::text, 'null') AS value FROM vtq.steps($1::text, $2::text::bigint) WHERE state = 'done'";
 
 /** Repeats a call, which handles at most 10,000 dead letters, until none remains. */
 const repeatSql = (call: string): string => `WITH RECURSIVE repeated (n) AS (SELECT ${call} UNION ALL SELECT ${call} FROM repeated WHERE n > 0)
@@ -95,6 +96,11 @@ export async function signal(connection: Connection, queue: string, target: unkn
   const values = [queue, job, name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false)];
   const [{ outcome }] = (await query(connection, statement, values)) as [{ outcome: SignalOutcome }];
   return outcome;
+}
+
+export async function savedSteps(connection: Connection, queue: string, msgId: string): Promise<Map<string, unknown>> {
+  const rows = await query<{ name: string; value: string }>(connection, SAVED_STEPS, [queue, checkId('msgId', msgId)]);
+  return new Map(rows.map(({ name, value }) => [name, parse(value)]));
 }
 
 export async function deadLetters(connection: Connection, scope: Scope, options: DeadLetterOptions): Promise<JobInfo[]> {

@@ -324,7 +324,7 @@ test('a wait suspends the job if the handler ignores the error of a concurrent s
   const { app, msgId } = await setUp('ignored', (ctx) => Promise.allSettled([ctx.wait('a'), ctx.step('mail', () => assert.fail('no mail'))]));
 
   assert.deepEqual(await drain(app), { done: 0, retried: 0, dead: 0, released: 1 });
-  assert.deepEqual(await stepsOf('ignored', msgId), ['a open']);
+  assert.deepEqual(await stepsOf('ignored', msgId), ['a open', 'mail failed']);
 });
 
 test('a timeout reopens its step beside a wait, in an AggregateError, and as a cause', async () => {
@@ -383,6 +383,7 @@ test('a sleep until a past time ends, and no step function runs after the lease 
 });
 
 class CarrierDown extends RangeError {
+  name = 'CarrierDown';
   code = 'carrier.down';
   status = 503;
 }
@@ -437,6 +438,19 @@ test('a malformed signal is corrected by unique key, and ChildFailed has what th
   await finish();
 
   assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), [[19, null], [[1, 'repairs', true]]]);
+});
+
+test('the saved steps of a dead letter can be read', async () => {
+  const { job, finish } = await setUp('saved_steps', async (ctx, payload) => {
+    if (payload !== 'order') return;
+    await ctx.step('charge', () => ({ payment: 7 }));
+    await ctx.step('__proto__', () => undefined);
+    await ctx.step('ship', () => Promise.reject(new PermanentError('no carrier')));
+  });
+  const { msgId } = await job.enqueue(pool, 'order');
+  await finish();
+
+  assert.deepEqual([...(await job.savedSteps(pool, msgId))], [['charge', { payment: 7 }], ['__proto__', null]]);
 });
 
 test('a suspension inside the transaction of a step is rejected', async () => {

@@ -203,6 +203,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         request = self._requests().signal_by_key(unique_key, name, value)
         return cast(SignalOutcome, await _drivers.awrite(conn, _operate.SIGNAL_BY_KEY, request))
 
+    def saved_steps(self, conn: Connection, msg_id: int, /) -> dict[str, Any]:
+        """Returns the JSON value of each step that a queued, running or dead job has finished, by the step's name."""
+        return _operate.parse_steps(_drivers.fetch(conn, _operate.SAVED_STEPS, self._requests().steps(msg_id)))
+
+    async def asaved_steps(self, conn: Connection, msg_id: int, /) -> dict[str, Any]:
+        """Like `saved_steps`, for an asynchronous connection."""
+        return _operate.parse_steps(await _drivers.afetch(conn, _operate.SAVED_STEPS, self._requests().steps(msg_id)))
+
     def dead_letters(self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None) -> list[JobInfo]:
         """Returns a page of this kind's dead letters, newest first.
 

@@ -43,6 +43,11 @@ SIGNAL_BY_KEY = """
 SELECT s.outcome FROM jsonb_to_record($1::text::jsonb) AS a (queue text, unique_key text, name text, value text),
     vtq.signal_by_key(a.queue, a.unique_key, a.name, a.value::jsonb) AS s
 """
+SAVED_STEPS = """
+SELECT coalesce(json_object_agg(s.name, s.value ORDER BY s.ended_at), '{}')::text
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint), vtq.steps(a.queue, a.msg_id) AS s
+WHERE s.state = 'done'
+"""
 SignalOutcome = Literal["stored", "duplicate", "too_late", "unknown"]
 
 DEAD_LETTERS = f"""
@@ -127,6 +132,9 @@ class Requests:
         key = _options.typed("unique_key", unique_key, str)
         return json.dumps({"queue": self._queue, "unique_key": key, "name": name, "value": text})
 
+    def steps(self, msg_id: int) -> str:
+        return json.dumps({"queue": self._queue, "msg_id": _id("msg_id", msg_id)})
+
     def page(self, limit: int, before: JobInfo | int | None) -> str:
         _options.typed("limit", limit, int)
         if not 1 <= limit <= 10_000:
@@ -150,6 +158,10 @@ class Requests:
 def parse_one(text: str) -> JobInfo | None:
     row = json.loads(text)
     return _info(row) if row else None
+
+
+def parse_steps(text: str) -> dict[str, Any]:
+    return dict(_json.loads(text))
 
 
 def parse_page(text: str, before: JobInfo | int | None) -> list[JobInfo]:

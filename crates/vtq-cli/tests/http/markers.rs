@@ -126,7 +126,7 @@ async fn tool_calls(site: &Site) -> Vec<(String, String)> {
 fn expand(route: &str) -> Vec<String> {
     let line =
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
-    let line = line.replace("{name}", "go").replace("{unique_key}", "order-7");
+    let line = line.replace("{name}", "go").replace("{unique_key}", "MK_KEY2");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
     // Changes need only dead letters, and a completed, a retrying and a running message.
     let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };
