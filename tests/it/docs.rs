@@ -15,6 +15,7 @@ macro_rules! page {
 
 mod clock;
 mod developing;
+mod examples;
 mod filters;
 mod guarantees;
 mod links;
@@ -25,7 +26,7 @@ mod psql;
 mod send_options;
 mod tables;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use vtq_tests::TestDb;
@@ -38,10 +39,14 @@ struct Page {
     text: &'static str,
 }
 
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
 /// Runs the SQL of a page, and compares the results with the page or writes them into it.
 async fn check(page: &Page, open: impl AsyncFnOnce(TestDb) -> Session) {
     let is_writing = env::var("VTQ_DOCS").is_ok_and(|mode| mode == "write");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page.name);
+    let path = repository().join("docs").join(page.name);
     let text = if is_writing { fs::read_to_string(&path).unwrap() } else { page.text.to_owned() };
     let mut session = open(TestDb::new().await).await;
 

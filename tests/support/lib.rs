@@ -17,8 +17,6 @@ mod events;
 mod log;
 mod markdown;
 mod message;
-#[cfg(doctest)]
-mod pages;
 mod pgmq;
 mod plan;
 mod pooler;

@@ -88,6 +88,28 @@ def python():
 
 
 @pytest.fixture
+def container(url, tmp_path):
+    """Starts Python as process 1 of a new process table. Returns `unshare`, and the outer ID of process 1."""
+    processes = []
+
+    def start(*arguments):
+        as_root = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
+        command = ["unshare", *as_root, "--pid", "--fork", "--mount-proc", "--kill-child", sys.executable, *arguments]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        processes.append(
+            process := subprocess.Popen(command, env=os.environ | {"DATABASE_URL": url}, cwd=tmp_path, **pipes)
+        )
+        children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
+        wait_until(children.read_text)
+        return process, int(children.read_text())
+
+    yield start
+    for process in processes:
+        with process:
+            process.kill()
+
+
+@pytest.fixture
 def plugin(tmp_path_factory, monkeypatch):
     """Registers the package's pytest plugin for other processes, as an installation does."""
     project = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())["project"]

@@ -1,84 +1,199 @@
-"""Runs the Python code in the manual and the README."""
+"""Runs the Python code in the manual and the README. docs/internals/writing.md describes the form of a page."""
 
+import json
+import os
 import re
+import runpy
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import urllib.request
 from pathlib import Path
 
-from conftest import finish, rows, wait_until
+import pytest
+from conftest import finish, rows
+
+import vtq.testing
 
 ROOT = Path(__file__).parents[3]
+MANUAL = ROOT / "docs/manual"
+FILE_NAME = re.compile(r"# (\w+\.py)\n")
+PROGRAMS = [
+    page.stem
+    for page in sorted(MANUAL.glob("*.md"))
+    if "```python\nimport" in page.read_text() and "```text output" in page.read_text()
+]
 
 
-def blocks(page):
-    return re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+def blocks(page, language="python"):
+    path = ROOT / "README.md" if page == "README" else MANUAL / f"{page}.md"
+    return re.findall(rf"^```{language}\n(.*?)^```", path.read_text(), re.MULTILINE | re.DOTALL)
 
 
-def code(page):
-    return "\n".join(blocks(page))
-
-
-def test_the_guide_runs(url, db, python, tmp_path, plugin):
-    db.execute("CREATE TABLE purchase (id integer); CREATE TABLE receipt (purchase integer)")
-    # A block that starts with a file name begins that file, or continues it. The others continue shop.py.
-    for block in blocks("docs/manual/python.md"):
-        name = re.match(r"# (\w+\.py)\n", block)
-        with open(tmp_path / (name[1] if name else "shop.py"), "a") as file:
+def save(page, directory):
+    """A block that starts with a file name begins that file. Any other block continues the previous one."""
+    name = "example.py"
+    for block in blocks(page):
+        name = named[1] if (named := FILE_NAME.match(block)) else name
+        with open(directory / name, "a") as file:
             file.write(block)
-    uses = """
-import accounts, os, psycopg, shop, vtq.testing
-with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
-    shop.charge_later(conn, 1), shop.withdraw(conn, 1), shop.charge_all(conn, [2, 3]), shop.refund(conn, 2)
-    shop.write_receipt.enqueue(conn, 4), accounts.welcome.enqueue(conn, "ann@example.com"), shop.retry_declined(conn)
-    shop.export_now(conn, "acme"), shop.subscribe(conn, "acme"), shop.unsubscribe(conn, "acme")
-    shop.pause_exports(conn), shop.resume_exports(conn)
-"""
-
-    finish(python(url, "-m", "vtq", "migrate", "shop", cwd=tmp_path))
-    finish(python(url, "-m", "vtq", "migrate", "accounts", cwd=tmp_path))
-    assert "2 passed" in finish(python(url, "-m", "pytest", cwd=tmp_path))
-    finish(python(url, "-c", uses, cwd=tmp_path))
-    assert "Welcome, ann" in finish(python(url, "-m", "vtq", "start", "accounts", "--once", cwd=tmp_path))
-    worker = python(url, "-m", "vtq", "start", "shop", cwd=tmp_path)
-    finish(python(url, "-c", f"{uses.split('shop.charge_later')[0]}assert shop.quote(conn, 100) == 119", cwd=tmp_path))
-    wait_until(lambda: not rows(db, "SELECT FROM vtq.metrics_all() AS m, vtq.find(m.queue_name)"))
-    worker.terminate()
-
-    output = finish(worker)
-    assert output.count("charging ") == 2 and "exporting acme" in output and "purchase.refunded: 2" in output
-    assert "closing the clients" in output
-    assert "all purchases are charged" in output and rows(db, "SELECT * FROM receipt") == [(4,)]
 
 
-def test_the_first_example_needs_no_other(url, python, tmp_path):
-    (tmp_path / "shop.py").write_text(blocks("docs/manual/python.md")[0])
+def commands(page):
+    """Returns the arguments of each `python` command."""
+    lines = "".join(blocks(page, "console")).splitlines()
+    return [shlex.split(line)[2:] for line in lines if line.startswith("$ python ")]
 
-    finish(python(url, "-m", "vtq", "migrate", "shop", cwd=tmp_path))
+
+def stdout_of(process):
+    stdout, stderr = process.communicate(timeout=120)
+    assert process.returncode == 0, stdout + stderr
+    return stdout
 
 
-def test_the_page_about_steps_runs(url, db, python):
-    uses = """
-import os, psycopg, vtq.testing
-charge = lambda order: {"parcels": [1, 2]}
-app.migrate()
-with psycopg.connect(os.environ["DATABASE_URL"]) as conn:
-    approve(conn, fulfil.enqueue(conn, 7)), chain.enqueue(conn), graph.enqueue(conn), deliver.enqueue(conn, 8)
-    late = review.enqueue(conn)
-    vtq.testing.run_jobs(conn, app)
-    conn.execute("UPDATE vtq._step SET due_at = now() WHERE name = 'first day'")
-    conn.execute("SELECT vtq.run_now('default', %s)", [int(late)])
-    vtq.testing.run_jobs(conn, app)
-    review.signal(conn, late, "approved", "late")
-    vtq.testing.run_jobs(conn, app)
-"""
+@pytest.fixture
+def run_page(url, tmp_path, monkeypatch):
+    """Runs a page's program in this process, which saves the imports. Returns its variables."""
+    monkeypatch.setenv("DATABASE_URL", url)
+    programs = []
 
-    output = finish(python(url, "-c", code("docs/manual/steps.md") + uses))
+    def run(page):
+        save(page, tmp_path)
+        programs.append(runpy.run_path(tmp_path / "example.py"))
+        return programs[-1]
 
-    assert "ann ['label 1', 'label 2']" in output and "chain: ['resize(fetch())']" in output
-    assert "Please approve\nreview: late" in output
+    yield run
+    for program in programs:
+        program["conn"].close()
+
+
+@pytest.mark.parametrize("page", [page for page in PROGRAMS if page not in ("python", "retries", "steps")])
+def test_a_page_prints_what_it_shows(run_page, capsys, page):
+    run_page(page)
+
+    assert capsys.readouterr().out == blocks(page, "text output")[0]
+
+
+def test_the_page_about_retries_retries_and_completes_in_a_transaction(run_page, db, capsys):
+    db.execute("CREATE TABLE receipt (purchase integer)")
+    page = run_page("retries")
+    page["write_receipt"].enqueue(db, 4)
+    vtq.testing.drain(page["app"])
+
+    assert capsys.readouterr().out == blocks("retries", "text output")[0]
+    assert rows(db, "SELECT * FROM receipt") == [(4,)]
+    for status, outcome in {410: vtq.PermanentError, 429: vtq.Defer, 503: vtq.RetryAfter}.items():
+        pytest.raises(outcome, page["check"], status)
+
+
+def test_the_page_about_steps_runs(run_page, db, capsys):
+    page = run_page("steps")
+    assert capsys.readouterr().out == blocks("steps", "text output")[0]
+    page["chain"].enqueue(db), page["graph"].enqueue(db), page["deliver"].enqueue(db, 8)
+    late = page["review"].enqueue(db)
+
+    vtq.testing.run_jobs(db, page["app"])
+    db.execute("UPDATE vtq._step SET due_at = now() WHERE name = 'first day'")
+    db.execute("SELECT vtq.run_now('default', %s)", [int(late)])
+    vtq.testing.run_jobs(db, page["app"])
+    page["review"].signal(db, late, "approved", "late")
+    vtq.testing.run_jobs(db, page["app"])
+
+    output = capsys.readouterr().out
+    assert "chain: ['resize(fetch())']" in output and "Please approve\nreview: late" in output
     assert output.count("Refunded payment 8") == output.count("Sorry: the carrier is down") == 1
     assert "graph: publish(resize(fetch()), scan(fetch()))" in output
 
 
-def test_the_readme_snippet_runs(url, db, python):
-    db.execute("CREATE TABLE account (email text)")
+@pytest.mark.parametrize("page", ["README", "python"])
+def test_a_first_example_runs_twice_in_an_empty_project(empty_url, python, tmp_path, page):
+    (tmp_path / "example.py").write_text(blocks(page)[0])
+    shown = "Welcome, joe@example.com\n" if page == "README" else blocks(page, "text output")[0]
 
-    assert "Welcome, joe@example.com" in finish(python(url, "-c", code("README.md")))
+    for _ in range(2):
+        assert stdout_of(python(empty_url, "example.py", cwd=tmp_path)) == shown
+
+
+def test_the_first_job_runs_twice_in_an_empty_project(empty_url, python, tmp_path):
+    save("quick-start", tmp_path)
+
+    for _ in range(2):
+        output = [stdout_of(python(empty_url, *command, cwd=tmp_path)) for command in commands("quick-start")]
+        assert output[-1] == blocks("quick-start", "text output")[0]
+
+
+def test_the_guide_runs_a_job_that_another_module_declares(url, db, python, tmp_path):
+    save("python", tmp_path)
+    migrate, start = commands("python")
+    finish(python(url, *migrate, cwd=tmp_path))
+    db.execute("""SELECT vtq.enqueue('{"queue": "mails", "kind": "welcome", "payload": {"email": "ann"}}')""")
+
+    assert stdout_of(python(url, *start, cwd=tmp_path)) == "Welcome, ann\n"
+
+
+def test_the_tests_of_the_page_about_testing_pass(url, python, tmp_path, plugin):
+    save("testing", tmp_path)
+
+    assert "3 passed" in finish(python(url, "-m", "pytest", cwd=tmp_path))
+
+
+def test_the_flask_guide_welcomes_a_customer(url, python, tmp_path):
+    save("flask", tmp_path)
+    url = re.sub(r"^\w+:", "postgresql+psycopg:", url)
+    migrate, start = commands("flask")
+    request = "import shop; assert shop.web.test_client().post('/customers', json={'email': 'ann'}).status_code == 201"
+
+    finish(python(url, *migrate, cwd=tmp_path))
+    finish(python(url, "-c", request, cwd=tmp_path))
+
+    assert stdout_of(python(url, *start, "--once", cwd=tmp_path)) == "Welcome, ann\n"
+
+
+@pytest.fixture
+def deployed_job(db, tmp_path):
+    """Saves the module that the page about deployment uses, and enqueues its job."""
+    save("quick-start", tmp_path)
+    db.execute("SELECT vtq.create_queue('emails')")
+    db.execute("""SELECT vtq.enqueue('{"queue": "emails", "kind": "welcome", "payload": {"to": "ann"}}')""")
+
+
+def test_the_container_command_serves_its_probes_and_stops(deployed_job, container, monkeypatch):
+    dockerfile, (manifest,) = blocks("deploy-worker", "dockerfile")[0], blocks("deploy-worker", "yaml")
+    variables = dict(pair.split("=") for pair in re.search(r"^ENV (.*)", dockerfile, re.MULTILINE)[1].split())
+    program, *arguments = json.loads(re.search(r"^CMD (.*)", dockerfile, re.MULTILINE)[1])
+    probes = re.findall(r"path: (\S+), port: (\d+)", manifest)
+    assert program == "python" and {f"0.0.0.0:{port}" for _, port in probes} == {variables["VTQ_HTTP"]}
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    for name, value in (variables | {"VTQ_HTTP": address}).items():
+        monkeypatch.setenv(name, value)
+
+    worker, init = container(*arguments)
+
+    assert worker.stdout.readline() == "Welcome, ann\n"
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for path, _ in probes:
+        direct.open(f"http://{address}{path}").close()
+    os.kill(init, signal.SIGTERM)
+    finish(worker)
+
+
+def test_the_systemd_unit_is_valid_and_its_command_stops(deployed_job, url, python, tmp_path, monkeypatch):
+    assert shutil.which("systemd-analyze"), "systemd-analyze is missing: install the package systemd"
+    unit = blocks("deploy-worker", "ini")[0].replace("/srv/shop/.venv/bin/python", sys.executable)
+    (tmp_path / "shop-worker.service").write_text(unit)
+    settings = dict(re.findall(r"^(\w+)=(.*)", unit, re.MULTILINE))
+    monkeypatch.setenv(*settings["Environment"].split("="))
+
+    verify = ["systemd-analyze", "verify", "--man=no", tmp_path / "shop-worker.service"]
+    verified = subprocess.run(verify, capture_output=True, text=True, check=False)
+    worker = python(url, *shlex.split(settings["ExecStart"])[1:], cwd=tmp_path)
+
+    # An unknown setting is only a warning.
+    assert verified.returncode == 0 and "shop-worker" not in verified.stderr, verified.stderr
+    assert worker.stdout.readline() == "Welcome, ann\n"
+    worker.terminate()
+    finish(worker)

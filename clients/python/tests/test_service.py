@@ -3,12 +3,9 @@
 import os
 import select
 import signal
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
-from conftest import finish, rows, send, wait_until
+from conftest import finish, rows, send
 
 JOBS = """
 import asyncio, os, sys, time
@@ -51,28 +48,6 @@ SLOW_IMPORT = "import os, time\nos.write(1, b'importing\\n')\ntime.sleep(600)"
 MANAGE = "from django.conf import settings\nsettings.configure(INSTALLED_APPS=['vtq.django', 'slow'])\n"
 MANAGE += "from django.core.management import execute_from_command_line\nexecute_from_command_line()"
 COMMAND = ("-m", "vtq", "start", "jobs")
-
-
-@pytest.fixture
-def container(url, tmp_path):
-    """Starts Python as process 1 of a new process table. Returns `unshare`, and the outer ID of process 1."""
-    processes = []
-
-    def start(*arguments):
-        as_root = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
-        command = ["unshare", *as_root, "--pid", "--fork", "--mount-proc", "--kill-child", sys.executable, *arguments]
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        processes.append(
-            process := subprocess.Popen(command, env=os.environ | {"DATABASE_URL": url}, cwd=tmp_path, **pipes)
-        )
-        children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
-        wait_until(children.read_text)
-        return process, int(children.read_text())
-
-    yield start
-    for process in processes:
-        with process:
-            process.kill()
 
 
 @pytest.mark.parametrize("command", [("-m", "vtq", "start", "slow"), ("manage.py", "vtq_worker")])

@@ -1,7 +1,10 @@
 //! Checks the relative links in the Markdown files, and the table of contents of the book.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use super::repository;
 
 #[test]
 fn every_link_leads_to_a_file_and_its_heading() {
@@ -41,8 +44,37 @@ fn the_book_lists_every_page() {
     }
 }
 
-fn pages_in(folder: &str) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder)).unwrap();
+/// Each line of `published_headings.txt` has a page, and the anchors that it has had in a release.
+#[test]
+fn published_headings_exist_or_are_redirected() {
+    let manual = repository().join("docs/manual");
+    let redirects: HashMap<_, _> = page!("book.toml")
+        .text
+        .lines()
+        .filter_map(|line| line.strip_prefix("\"/manual/")?.strip_suffix('"')?.split_once("\" = \""))
+        .collect();
+    let exists = |link: &str| {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let page = manual.join(file).with_extension("md");
+        page.exists() && (anchor.is_empty() || has_heading(&page, anchor))
+    };
+
+    for line in include_str!("published_headings.txt").lines() {
+        let (page, anchors) = line.split_once(' ').unwrap();
+        for link in anchors.split(' ').map(|anchor| format!("{page}.html#{anchor}")) {
+            assert!(
+                exists(&link) || redirects.contains_key(&*link),
+                "add a redirect for {link} to book.toml"
+            );
+        }
+    }
+    for (from, to) in redirects {
+        assert!(!exists(from) && exists(to), "the redirect from {from} to {to} is out of date");
+    }
+}
+
+pub(super) fn pages_in(folder: &str) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(repository().join(folder)).unwrap();
     entries
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|ending| ending == "md"))

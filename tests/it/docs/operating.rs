@@ -48,6 +48,16 @@ async fn reference_page_is_current() {
 }
 
 #[tokio::test]
+async fn options_page_is_current() {
+    check(&page!("manual/options.md"), Session::plain).await;
+}
+
+#[tokio::test]
+async fn backups_page_is_current() {
+    check(&page!("manual/backups.md"), Session::plain).await;
+}
+
+#[tokio::test]
 async fn schedule_design_notes_are_current() {
     check(&page!("internals/schedules.md"), Session::plain).await;
 }

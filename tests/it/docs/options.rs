@@ -55,7 +55,7 @@ const OPTIONS: &[[&str; 3]] = &[
     [
         "archive_retention",
         "1 s to 36,500 days, or null",
-        "How long completed messages are [kept](deployment.md#maintenance).",
+        "How long completed messages are [kept](backups.md#maintenance).",
     ],
     [
         "attempts_retention",
@@ -66,9 +66,9 @@ const OPTIONS: &[[&str; 3]] = &[
     [
         "auto_ddl",
         "boolean",
-        "Whether maintenance may run [DDL](deployment.md#logical-replication-and-bluegreen-deployments).",
+        "Whether maintenance may run [DDL](backups.md#logical-replication-and-bluegreen-deployments).",
     ],
-    ["compaction", "boolean", "Enables [compaction](deployment.md#compaction), which puts backups at risk."],
+    ["compaction", "boolean", "Enables [compaction](backups.md#compaction), which puts backups at risk."],
     [
         "unlogged",
         "boolean, fixed at creation",

@@ -9,7 +9,7 @@ use vtq_tests::{connect, own_cluster};
 
 use super::dumps::{RELEASE_0_2_0, restore};
 
-const DEPLOYMENT: &str = include_str!("../../../docs/manual/deployment.md");
+const MANUAL: &str = include_str!("../../../docs/manual/backups.md");
 
 /// Runs a command line with the server's programs, in a directory that is removed with the server.
 pub(crate) fn shell(cluster: &Cluster, variables: &[(&str, String)], line: &str) {
@@ -117,7 +117,7 @@ async fn restore_of_the_manual_replaces_an_existing_database() {
         .await
         .unwrap();
 
-    let commands = DEPLOYMENT.split("```").find(|block| block.contains("$ pg_restore")).unwrap();
+    let commands = MANUAL.split("```").find(|block| block.contains("$ pg_restore")).unwrap();
     let commands = commands.trim_start_matches("console").replace("\n$ ", "\n");
     shell(&cluster, &url, &commands.replace("vtq CASCADE", "vtq, pgmq CASCADE"));
 

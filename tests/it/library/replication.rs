@@ -11,7 +11,7 @@ use super::backup::shell;
 use super::dumps::{FORMAT_3, FORMAT_4, restore};
 use crate::sql::internals::shared_tables;
 
-const DEPLOYMENT: &str = include_str!("../../../docs/manual/deployment.md");
+const MANUAL: &str = include_str!("../../../docs/manual/backups.md");
 
 /// The databases `old` and `new` on one server.
 struct Pair {
@@ -232,7 +232,7 @@ async fn sequences_behind(pair: &Pair) -> Vec<String> {
 async fn cutover_of_the_manual_uses_no_id_twice() {
     let pair = replicated().await;
 
-    let command = DEPLOYMENT.split("```").find(|block| block.contains("pg_sequences")).unwrap();
+    let command = MANUAL.split("```").find(|block| block.contains("pg_sequences")).unwrap();
     pair.shell(command.trim_start_matches("console").trim().trim_start_matches("$ "));
     assert_eq!(pair.vtq("new").await.migrate().await.unwrap().remarks, [""; 0]);
 

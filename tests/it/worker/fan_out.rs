@@ -32,7 +32,7 @@ fn members(payloads: &[i32]) -> Vec<Outgoing> {
 }
 
 #[tokio::test]
-async fn the_example_in_the_manual_sends_one_mail_after_all_photos() {
+async fn the_example_sends_one_mail_after_all_photos() {
     let f = Fixture::new(QueueOptions::new()).await;
 
     example::fan_out(&f.vtq).await.unwrap();
@@ -41,9 +41,6 @@ async fn the_example_in_the_manual_sends_one_mail_after_all_photos() {
         f.text("SELECT headers #>> '{vtq_batch_summary,succeeded}' FROM vtq.mails_archive").await,
         "100"
     );
-    let source = include_str!("../../../crates/vtq/examples/fan_out.rs");
-    let shown = &vtq_tests::code_blocks(include_str!("../../../docs/manual/batches.md"), "rust")[0];
-    assert!(source.lines().map(str::trim).collect::<Vec<_>>().join("\n").contains(shown), "{shown}");
 }
 
 #[tokio::test]
