@@ -135,7 +135,9 @@ fn default_features_are_those_of_release_0_2() {
 
 #[test]
 fn documented_dependencies_turn_the_default_features_off() {
-    for page in ["README.md", "docs/manual/installation.md", "crates/vtq/README.md", "examples/axum/Cargo.toml"] {
+    for page in
+        ["README.md", "docs/manual/installation.md", "crates/vtq/README.md", "examples/axum/Cargo.toml"]
+    {
         let text = fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
         let adds =
             |line: &&str| ["cargo add vtq ", "cargo add vtq-web "].iter().any(|add| line.contains(add));
