@@ -1,6 +1,7 @@
 """Uses `django.tasks` on Python 3.12 and later, and its backport on Python 3.11."""
 
 import re
+import shlex
 import shutil
 from pathlib import Path
 
@@ -135,10 +136,14 @@ TASKS = {{"default": {{"BACKEND": "vtq.django.Backend"}}}}
 
 
 @pytest.fixture
-def example(empty_url, tmp_path, monkeypatch):
-    """A copy of examples/django, which takes its database from libpq's variables."""
+def libpq_variables(empty_url, monkeypatch):
     for name, value in conninfo_to_dict(empty_url).items():
         monkeypatch.setenv("PGDATABASE" if name == "dbname" else f"PG{name.upper()}", value)
+
+
+@pytest.fixture
+def example(libpq_variables, tmp_path):
+    """A copy of examples/django, which takes its database from libpq's variables."""
     return shutil.copytree(ROOT / "examples/django", tmp_path / "example")
 
 
@@ -148,8 +153,22 @@ def test_the_example_passes_its_tests(example, python):
     assert "4 passed" in finish(python("", "-m", "pytest", "-p", "pytest_vtq", cwd=example))
 
 
-def test_the_guide_runs(example, python):
-    page = (ROOT / "docs/manual/django.md").read_text()
+def test_the_first_example_of_the_guide_runs_twice_in_an_empty_project(libpq_variables, python, tmp_path):
+    page = (ROOT / "docs/manual/django.md").read_text().split("\n## ")[0]
+    set_up, run = (re.findall(r"\$ python (.*)", block) for block in re.findall(r"```console(.*?)```", page, re.DOTALL))
+    for command in set_up:
+        finish(python("", *shlex.split(command), cwd=tmp_path))
+    for name, code in re.findall(r"^```python\n# (\S+)\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
+        with open(tmp_path / name, "a") as file:
+            file.write(code.replace("django.tasks", "django.tasks" if VERSION >= (6, 0) else "django_tasks"))
+
+    for _ in range(2):
+        output = [finish(python("", *shlex.split(command), cwd=tmp_path)) for command in run]
+        assert output[-1].count("Hello, Ann\n") == 1
+
+
+def test_the_rest_of_the_guide_runs(example, python):
+    page = (ROOT / "docs/manual/django.md").read_text().split("\n## ", 1)[1]
     for name, code in re.findall(r"^```python\n# (\S+)\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
         (example / name).write_text(((example / name).read_text() if name == "settings.py" else "") + code)
     # The example's view imports a task that the guide has replaced.
@@ -159,5 +178,3 @@ def test_the_guide_runs(example, python):
 
     assert page.count("```python") == page.count("```python\n# ")
     assert "1 passed" in finish(python("", "-m", "pytest", "-p", "pytest_vtq", cwd=example))
-    for command in re.findall(r"^\$ python (.*)", page, re.MULTILINE):
-        finish(python("", *command.split(), *(["--once"] if "vtq_worker" in command else []), cwd=example))

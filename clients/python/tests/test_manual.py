@@ -140,9 +140,9 @@ def test_the_tests_of_the_page_about_testing_pass(url, python, tmp_path, plugin)
     assert "3 passed" in finish(python(url, "-m", "pytest", cwd=tmp_path))
 
 
-def test_the_flask_guide_welcomes_a_customer(url, python, tmp_path):
+def test_the_flask_guide_runs_in_an_empty_project(empty_url, python, tmp_path):
     save("flask", tmp_path)
-    url = re.sub(r"^\w+:", "postgresql+psycopg:", url)
+    url = re.sub(r"^\w+:", "postgresql+psycopg:", empty_url)
     migrate, start = commands("flask")
     request = "import shop; assert shop.web.test_client().post('/customers', json={'email': 'ann'}).status_code == 201"
 
