@@ -311,4 +311,12 @@ pub enum WorkerEvent {
         /// How many handlers are running.
         running: usize,
     },
+    /// Outcomes cannot be recorded until other transactions release their locks on the messages. Emitted once per outcome.
+    #[non_exhaustive]
+    OutcomesLocked {
+        /// The queue.
+        queue: QueueName,
+        /// The messages.
+        ids: Vec<MessageId>,
+    },
 }

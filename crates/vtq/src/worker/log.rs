@@ -163,6 +163,9 @@ pub(super) fn write(event: &WorkerEvent) {
         E::Settled { queue, lease, attempt, ending, ran } => {
             debug!(target: TARGET, event = "settled", %queue, msg_id = lease.id, id = lease.id, attempt, %ending, ?ran, "attempt finished");
         }
+        E::OutcomesLocked { queue, ids } => {
+            warn!(target: TARGET, event = "outcomes_locked", %queue, msg_id = ids.first(), count = ids.len(), "outcomes wait for open transactions that have locked their messages");
+        }
         E::LeaseLost { queue, id } => {
             warn!(target: TARGET, event = "lease_lost", %queue, msg_id = id, id, "lease lost: the message was redelivered, dead-lettered or cancelled");
         }

@@ -60,6 +60,15 @@ pub(super) fn line(
         .with("worker", worker_id.to_string())
         .with("serves", format!("{queues} by {handler}")),
         WorkerEvent::RunStarted { .. } | WorkerEvent::Settled { .. } => return run(log, event),
+        WorkerEvent::OutcomesLocked { queue, ids, .. } => {
+            let (id, count) = (*ids.first()?, ids.len());
+            let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+            let text = format!(
+                "{queue}/{id}{others}: the outcome cannot be recorded, because an open transaction has locked the \
+                 message. Check that handlers and senders of signals commit"
+            );
+            Line::warn("outcomes_locked", text).queue(queue).with("msg_id", id).with("count", count)
+        }
         WorkerEvent::LeaseLost { queue, id } => {
             let text =
                 format!("{queue}/{id}: lease lost; the message was redelivered, dead-lettered or cancelled");

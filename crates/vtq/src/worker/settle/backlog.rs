@@ -7,6 +7,7 @@ use crate::queue::settle;
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::ending::Ending;
+use crate::worker::event::WorkerEvent;
 use crate::worker::settle::finish::{Recorded, account_for};
 use crate::worker::settle::record::Recorder;
 use crate::worker::shared::report::Ended;
@@ -98,7 +99,12 @@ impl Backlog {
             Vec::new()
         });
         let is_locked = |ended: &Ended| locked_ids.contains(&ended.lease.id);
-        let has_found_more = self.waiting.iter().any(is_locked);
+        let ids: Vec<_> = self.waiting.iter().filter(|ended| is_locked(ended)).map(|ended| ended.lease.id).collect();
+        let has_found_more = !ids.is_empty();
+        if has_found_more {
+            let queue = shared.queues[self.queue].name.clone();
+            shared.events.emit(WorkerEvent::OutcomesLocked { queue, ids });
+        }
         (self.locked, self.waiting) =
             self.locked.drain(..).chain(self.waiting.drain(..)).partition(is_locked);
         self.check_locks_at = (!self.locked.is_empty()).then(|| Instant::now() + BETWEEN_LOCK_CHECKS);
