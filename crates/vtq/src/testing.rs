@@ -82,7 +82,7 @@ use crate::queue::step::Stored;
 use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::RawJson;
-use crate::worker::{Cancel, CancelCause, Context, Event};
+use crate::worker::{AttemptRecord, CancelCause, Context, Event};
 
 /// Creates a context without a database, for tests in which the message does not matter.
 pub fn context() -> Context {
@@ -94,7 +94,7 @@ pub fn context() -> Context {
 pub struct Delivery {
     queue: QueueName,
     message: Message,
-    cancel: Cancel,
+    record: AttemptRecord,
 }
 
 impl Delivery {
@@ -105,7 +105,7 @@ impl Delivery {
     pub fn of(body: &(impl Serialize + ?Sized)) -> Self {
         let body = to_raw_value(body).expect("the body can be written as JSON");
         let queue = QueueName::new("test").expect("`test` is a name for a queue");
-        Self { queue, message: Message::fake(1, body), cancel: Cancel::default() }
+        Self { queue, message: Message::fake(1, body), record: AttemptRecord::default() }
     }
 
     /// Sets the queue.
@@ -155,7 +155,7 @@ impl Delivery {
 
     /// Returns the next delivery of the same job. It has the steps that this one has saved, and shows what runs again.
     pub fn replay(&self) -> Self {
-        let mut next = Self { cancel: Cancel::default(), ..self.clone() };
+        let mut next = Self { record: AttemptRecord::default(), ..self.clone() };
         next.message.lease.read_ct += 1;
         let known = self.context().steps(|steps| steps.known.clone());
         next.context().steps(|steps| steps.known = known);
@@ -167,7 +167,7 @@ impl Delivery {
     /// # Panics
     /// If that result cannot be stored.
     pub fn result(&self) -> Option<Value> {
-        let result = self.cancel.output().result.clone()?;
+        let result = self.record.output().result.clone()?;
         assert_eq!(result.error, None, "the result cannot be stored");
         Some(serde_json::from_str(&result.json?).expect("the result is JSON"))
     }
@@ -179,12 +179,12 @@ impl Delivery {
 
     /// Returns the context to pass to a handler. It has no database, so [`Context::transaction`] fails.
     pub fn context(&self) -> Context {
-        Context::fake(self.queue.clone(), self.message(), self.cancel.clone())
+        Context::fake(self.queue.clone(), self.message(), self.record.clone())
     }
 
     /// Cancels this delivery's context, as a worker would.
     pub fn cancel(&self, cause: CancelCause) {
-        self.cancel.report(Event::Cancel(cause));
+        self.record.report(Event::Cancel(cause));
     }
 }
 

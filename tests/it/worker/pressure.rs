@@ -41,7 +41,8 @@ async fn fetching_resumes_once_pending_outcomes_are_recorded() {
     })
     .await;
     assert!(last < MESSAGES, "nothing held the worker back: {last} in flight");
-    let is_report = |event: &WorkerEvent| matches!(event, WorkerEvent::OutcomesLocked { ids, .. } if ids.len() == 1);
+    let is_report =
+        |event: &WorkerEvent| matches!(event, WorkerEvent::OutcomesLocked { ids, .. } if ids.len() == 1);
     until("the lock to be reported", async || worker.events.count(is_report) == 1).await;
 
     locker.batch_execute("ROLLBACK").await.unwrap();

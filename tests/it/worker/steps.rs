@@ -319,6 +319,30 @@ async fn save_is_repeated_after_its_connection_is_lost() {
 }
 
 #[tokio::test]
+async fn step_in_a_transaction_keeps_the_cause_of_a_failed_commit_and_commits_no_undecodable_value() {
+    let f = fixture().await;
+    let table = "CREATE TABLE receipt (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)";
+    f.client.batch_execute(table).await.unwrap();
+    let handler = typed(|(): (), context: Context| async move {
+        let twice = context.step_in_transaction("twice", async |tx| {
+            Ok(tx.execute("INSERT INTO receipt VALUES (1), (1)", &[]).await?)
+        });
+        let twice = twice.await.unwrap_err();
+        let not_a_number = context.step_in_transaction("nan", async |tx| {
+            tx.execute("INSERT INTO receipt VALUES (2)", &[]).await?;
+            Ok(f64::NAN)
+        });
+        context.set_result(&[twice.error_code(), not_a_number.await.unwrap_err().error_class()]);
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &()).await).await, json!(["23505", "InvalidStep"]));
+
+    assert_eq!(f.number("SELECT count(*) FROM receipt").await, 0);
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn stopping_worker_releases_a_job_between_two_steps() {
     static STARTED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let f = fixture().await;

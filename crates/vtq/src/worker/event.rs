@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use crate::message::{BatchId, Lease, MessageId};
 use crate::name::QueueName;
 use crate::worker::ending::Ending;
-use crate::worker::handler::cancel::CancelCause;
+use crate::worker::handler::record::CancelCause;
 
 /// An event in a worker. Events never contain a payload, a header or a password.
 ///

@@ -41,14 +41,14 @@ pub use builder::{Capsule, WakeUp, WorkerBuilder};
 pub use ending::Ending;
 pub use event::WorkerEvent;
 pub use handler::batch::batch_fn;
-#[doc(hidden)]
-pub use handler::cancel::Blame;
-pub(crate) use handler::cancel::Cancel;
 pub use handler::context::Context;
 #[doc(hidden)]
 pub use handler::kind::select_kind;
 pub use handler::middleware::Next;
 pub use handler::outcome::{IntoOutcome, Outcome};
+pub(crate) use handler::record::AttemptRecord;
+#[doc(hidden)]
+pub use handler::record::Blame;
 #[doc(hidden)]
 pub use handler::remote::{ISOLATED_PROCESSES, Readiness};
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use crate::worker::attempt::{Attempt, Event, Location};
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::handler::remote::Readiness;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
@@ -74,7 +74,7 @@ struct Runtime {
 
 impl Runtime {
     /// Excuses the handlers that wait for a blocked runtime, and stops the worker if that does not end.
-    fn check(&mut self, shared: &Shared, handlers: &[Cancel], elapsed: Duration, now: Instant) {
+    fn check(&mut self, shared: &Shared, handlers: &[AttemptRecord], elapsed: Duration, now: Instant) {
         self.probe.take_if(|(probe, _)| probe.is_finished());
         let blocked_for = self.probe.as_ref().map(|(_, spawned_at)| now - *spawned_at);
         for attempt in handlers {
@@ -84,7 +84,7 @@ impl Runtime {
                 shared.apply(attempt, Event::Excused(elapsed));
             }
         }
-        let is_overdue = |attempt: &&Cancel| {
+        let is_overdue = |attempt: &&AttemptRecord| {
             let state = attempt.state();
             blocked_for.is_some_and(|time| {
                 state.stuck_since().is_some() || state.stuck_at().is_some_and(|at| now + time >= at)

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::queue::read::Claimed;
 use crate::queue::settle::LeaseState;
 use crate::worker::attempt::{Attempt, Event, Rules};
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::slots::Delivery;
@@ -30,10 +30,10 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
             rules,
             Some(read_at + if is_last_attempt { LAST_ATTEMPT_WAIT } else { PREFETCH_WAIT }),
         );
-        let attempt = Cancel::new(queue, lease, message.attempt, message.parsed_kind.clone(), state);
+        let attempt = AttemptRecord::new(queue, lease, message.attempt, message.parsed_kind.clone(), state);
         let due_for = message.last_read_at.unwrap_or(message.ready_at) - message.ready_at;
         let held = HeldDelivery {
-            cancel: attempt.clone(),
+            record: attempt.clone(),
             enqueued_at: message.enqueued_at,
             ready_at: message.ready_at,
             is_last_attempt,

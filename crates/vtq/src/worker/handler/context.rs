@@ -8,8 +8,8 @@ use crate::client::Vtq;
 use crate::message::{Lease, Message};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ProgressReport};
-use crate::worker::handler::cancel::{Cancel, CancelCause};
 use crate::worker::handler::gate::GateHandle;
+use crate::worker::handler::record::{AttemptRecord, CancelCause};
 use crate::worker::handler::step_requests::StepRequests;
 
 /// Information about an attempt, passed to the handler with its message.
@@ -21,7 +21,7 @@ pub struct Context {
     pub(crate) message: Option<Message>,
     pub(crate) lease: Lease,
     pub(crate) wants_result: bool,
-    pub(crate) cancel: Cancel,
+    pub(crate) record: AttemptRecord,
     /// `None` in a test context.
     pub(crate) run: Option<Run>,
     /// Set when the handler starts. `None` if a test calls the handler itself.
@@ -41,7 +41,7 @@ pub(crate) struct Run {
 
 impl Context {
     /// Creates a test context, which has no worker and no database.
-    pub(crate) fn fake(queue: QueueName, message: Message, cancel: Cancel) -> Self {
+    pub(crate) fn fake(queue: QueueName, message: Message, record: AttemptRecord) -> Self {
         Self {
             queue,
             worker_id: "test".into(),
@@ -49,7 +49,7 @@ impl Context {
             lease: message.lease,
             message: Some(message),
             wants_result: true,
-            cancel,
+            record,
             run: None,
             gate: None,
         }
@@ -95,14 +95,14 @@ impl Context {
     pub fn set_result(&self, value: &(impl Serialize + ?Sized)) {
         if self.wants_result {
             let result = Box::new(HandlerResult::of(value));
-            self.cancel.output().result = Some(result);
+            self.record.output().result = Some(result);
         }
     }
 
     /// Records why the handler's result cannot be stored. For `vtq start`.
     #[doc(hidden)]
     pub fn reject_result(&self, reason: String) {
-        self.cancel.output().result = Some(Box::new(HandlerResult::invalid(reason)));
+        self.record.output().result = Some(Box::new(HandlerResult::invalid(reason)));
     }
 
     /// Reports how far the attempt has got, for `vtq explain` and the web UI. `percent` is clamped to the range 0 to 100,
@@ -111,17 +111,17 @@ impl Context {
     /// The call does not wait for the database. The worker stores the latest report about once per second.
     pub fn report_progress(&self, percent: impl Into<Option<f64>>, note: &str) {
         if let Some(report) = ProgressReport::new(percent.into(), note) {
-            self.cancel.output().progress = Some(Box::new(report));
+            self.record.output().progress = Some(Box::new(report));
         }
     }
 
     /// Returns why the attempt was cancelled, or `None` if it was not.
     pub fn cancelled(&self) -> Option<CancelCause> {
-        self.cancel.cause()
+        self.record.cause()
     }
 
     /// Waits until the attempt is cancelled. Select on this future in handlers that wait for a long time.
     pub async fn until_cancelled(&self) -> CancelCause {
-        self.cancel.wait().await
+        self.record.wait().await
     }
 }

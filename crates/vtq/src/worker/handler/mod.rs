@@ -1,13 +1,13 @@
 //! Handlers: the user's code that runs for each message.
 
 pub(crate) mod batch;
-pub(crate) mod cancel;
 pub(crate) mod context;
 pub(crate) mod dead_letter_hook;
 pub(crate) mod gate;
 pub(crate) mod kind;
 pub(crate) mod middleware;
 pub(crate) mod outcome;
+pub(crate) mod record;
 pub(crate) mod remote;
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 mod sqlx;
@@ -29,10 +29,10 @@ use serde::de::DeserializeOwned;
 use crate::failure::Failure;
 use crate::message::{Message, payload, precision};
 use crate::queue::step::Suspension;
-use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::gate::Gate;
 use crate::worker::handler::outcome::{IntoOutcome, Outcome};
+use crate::worker::handler::record::AttemptRecord;
 
 /// Processes messages. Handlers run on the runtime that calls [`Worker::run`](crate::worker::Worker::run), up to the
 /// worker pool's concurrency.
@@ -151,7 +151,7 @@ impl<H: Handler> AnyHandler for H {
 
 impl dyn AnyHandler {
     pub(crate) fn start(&self, message: Message, mut context: Context) -> Running<'_> {
-        let (gate, attempt) = (Gate::default(), context.cancel.clone());
+        let (gate, attempt) = (Gate::default(), context.record.clone());
         context.gate = Some(gate.0.clone());
         Running { handler: self.boxed(message, context), blocked: None, gate, attempt }
     }
@@ -163,7 +163,7 @@ pub(crate) struct Running<'a> {
     /// `None` until the handler has had to wait.
     blocked: Option<BoxFuture<'static, Suspension>>,
     gate: Gate,
-    attempt: Cancel,
+    attempt: AttemptRecord,
 }
 
 impl Future for Running<'_> {

@@ -9,9 +9,9 @@ use tokio::sync::oneshot;
 
 use crate::worker::attempt::Event;
 use crate::worker::ending::Ending;
-use crate::worker::handler::cancel::Blame;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::record::Blame;
 
 /// Whether a handler process could start a job now. The worker reads only while one could.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,43 +31,43 @@ pub const ISOLATED_PROCESSES: usize = 2;
 impl Context {
     /// Begins the attempt and its timeout.
     pub fn set_started(&self, at: Instant) {
-        self.cancel.step(Event::Started, at, |_, _| {});
+        self.record.step(Event::Started, at, |_, _| {});
     }
 
     /// Returns whether the handler's start has been reported.
     pub fn has_started(&self) -> bool {
-        self.cancel.state().started_at.is_some()
+        self.record.state().started_at.is_some()
     }
 
     /// Postpones the timeout, because something else has kept the handler from running.
     pub fn excuse(&self, time: Duration) {
-        self.cancel.report(Event::Excused(time));
+        self.record.report(Event::Excused(time));
     }
 
     /// Returns when the handler becomes stuck, unless it ends or is excused.
     pub fn stuck_at(&self) -> Option<Instant> {
-        self.cancel.state().stuck_at()
+        self.record.state().stuck_at()
     }
 
     /// Returns when the handler has outlived its cancellation and the grace period.
     pub fn stuck_since(&self) -> Option<Instant> {
-        self.cancel.state().stuck_since()
+        self.record.state().stuck_since()
     }
 
     /// Waits until the handler is stuck.
     pub async fn until_stuck(&self) {
-        self.cancel.until(|state| state.stuck_since()).await;
+        self.record.until(|state| state.stuck_since()).await;
     }
 
     /// Reports the attempt's part in the end of its process.
     pub fn set_blame(&self, blame: Option<Blame>) {
-        self.cancel.output().blame = blame;
+        self.record.output().blame = blame;
     }
 
     /// Returns a receiver for the recorded outcome. If none is recorded, it fails once all copies of the context are dropped.
     pub fn on_recorded(&self) -> oneshot::Receiver<(Ending, Outcome)> {
         let (sender, receiver) = oneshot::channel();
-        self.cancel.output().on_recorded = Some(sender);
+        self.record.output().on_recorded = Some(sender);
         receiver
     }
 

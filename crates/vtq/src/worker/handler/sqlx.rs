@@ -36,13 +36,13 @@ impl Context {
     /// Not cancel safe. If the future is dropped, the commit may still succeed.
     pub async fn done_in_sqlx(&self, mut transaction: impl SqlxTransaction) -> Result<()> {
         if let Some(run) = &self.run {
-            acknowledge(&Sqlx::new(&mut transaction), &self.queue, self.lease, run.worker, &self.cancel)
+            acknowledge(&Sqlx::new(&mut transaction), &self.queue, self.lease, run.worker, &self.record)
                 .await?;
         }
         transaction.vtq_commit().await?;
         // A nested transaction can still be rolled back, so a worker asks the database whether the job is done.
         if self.run.is_none() {
-            self.cancel.settle();
+            self.record.settle();
         }
         Ok(())
     }

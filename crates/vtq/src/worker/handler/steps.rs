@@ -14,9 +14,9 @@ use crate::error::{Error, chain};
 use crate::failure::Failure;
 use crate::message::payload;
 use crate::queue::step::{ChildFailure, StepRequest, Stored, Suspension};
-use crate::worker::handler::cancel::StepState;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::gate::GateHandle;
+use crate::worker::handler::record::StepState;
 use crate::worker::handler::step_requests::Target;
 use crate::worker::handler::transaction::Transaction;
 
@@ -454,7 +454,7 @@ impl Context {
     }
 
     pub(crate) fn steps<T>(&self, change: impl FnOnce(&mut StepState) -> T) -> T {
-        change(self.cancel.output().steps.get_or_insert_default())
+        change(self.record.output().steps.get_or_insert_default())
     }
 }
 

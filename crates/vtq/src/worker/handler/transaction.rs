@@ -12,8 +12,8 @@ use crate::name::QueueName;
 use crate::queue::on::AsClient;
 use crate::queue::{result, settle, step};
 use crate::sql::call::Driver;
-use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::Context;
+use crate::worker::handler::record::AttemptRecord;
 
 /// How long the rollback of a dropped transaction may take before its connection is closed instead.
 const ROLLBACK_LIMIT: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ pub struct Transaction {
     lease: Lease,
     worker: i32,
     #[debug(skip)]
-    cancel: Cancel,
+    record: AttemptRecord,
 }
 
 impl Context {
@@ -71,7 +71,7 @@ impl Context {
             queue: self.queue.clone(),
             lease: self.lease,
             worker: run.worker,
-            cancel: self.cancel.clone(),
+            record: self.record.clone(),
         })
     }
 }
@@ -87,9 +87,9 @@ impl Transaction {
     /// # Cancel safety
     /// Not cancel safe. If the future is dropped, the commit may still succeed.
     pub async fn done(mut self) -> Result<()> {
-        acknowledge(&self.client().caller(), &self.queue, self.lease, self.worker, &self.cancel).await?;
+        acknowledge(&self.client().caller(), &self.queue, self.lease, self.worker, &self.record).await?;
         self.end().await?;
-        self.cancel.settle();
+        self.record.settle();
         Ok(())
     }
 
@@ -130,16 +130,16 @@ pub(super) async fn acknowledge(
     queue: &QueueName,
     lease: Lease,
     worker: i32,
-    cancel: &Cancel,
+    record: &AttemptRecord,
 ) -> Result<()> {
-    if cancel.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
+    if record.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
         let message = format!(
             "message {} of queue `{queue}` is suspended, so the transaction is rolled back",
             lease.id
         );
         return Err(Error::new(ErrorKind::Refused, message));
     }
-    let result = cancel.output().result.clone();
+    let result = record.output().result.clone();
     let settled = match result {
         Some(value) => result::ack_results(client, queue, &[(lease, &value)], worker).await?,
         None => settle::ack(client, queue, &[lease], Some(worker)).await?,

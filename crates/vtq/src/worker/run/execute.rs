@@ -15,9 +15,9 @@ use crate::name::QueueName;
 use crate::trace::RunSpan;
 use crate::worker::attempt::{CancelCause, Event, Location};
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::log;
 use crate::worker::mutex::lock;
 use crate::worker::panic::{self, Panic};
@@ -37,9 +37,9 @@ pub(crate) async fn execute(
     delivery: Delivery,
     on_stuck: impl FnMut(),
 ) {
-    let Delivery { attempt: cancel, message, seat: _seat, .. } = delivery;
-    let (queue, lease, attempt, timeout) = (cancel.queue, message.lease, message.attempt, message.timeout);
-    if !shared.begin(&cancel) {
+    let Delivery { attempt: record, message, seat: _seat, .. } = delivery;
+    let (queue, lease, attempt, timeout) = (record.queue, message.lease, message.attempt, message.timeout);
+    if !shared.begin(&record) {
         return;
     }
     let name = &shared.queues[queue].name;
@@ -54,7 +54,7 @@ pub(crate) async fn execute(
         gate: None,
         lease,
         wants_result,
-        cancel: cancel.clone(),
+        record: record.clone(),
         run: Some(Run {
             vtq: shared.vtq.clone(),
             worker: shared.holder(),
@@ -71,10 +71,10 @@ pub(crate) async fn execute(
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
     let returned = match panic::catch(start) {
-        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &cancel, on_stuck).await,
+        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &record, on_stuck).await,
         Err(panic) => Returned::Panic(panic),
     };
-    let steps = cancel.output().steps.as_ref().map(|steps| steps.suspension.clone());
+    let steps = record.output().steps.as_ref().map(|steps| steps.suspension.clone());
     let has_failed_step =
         matches!(&returned, Returned::Outcome(Outcome::Failed(failure)) if failure.0.is_from_step);
     let (has_steps, suspension) =
@@ -84,7 +84,7 @@ pub(crate) async fn execute(
         Returned::Outcome(_) if suspension.is_some() => Returned::Outcome(Outcome::defer(Duration::ZERO)),
         other => other,
     };
-    let state = cancel.state();
+    let state = record.state();
     let may_be_innocent = state.rules.location != Location::Local && state.stuck_since().is_none();
     let outcome = match returned {
         // Another job has kept it from finishing, so its timeout does not count.
@@ -94,10 +94,10 @@ pub(crate) async fn execute(
     // The return value is ignored if the handler has acknowledged the message itself.
     let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
-    let result = wants_result.then(|| cancel.output().result.take().unwrap_or_default());
+    let result = wants_result.then(|| record.output().result.take().unwrap_or_default());
     let now = Instant::now();
-    let ended = Ended { result, has_steps, suspension, ..Ended::of(&cancel, &state, outcome, now) };
-    shared.report_run(&cancel, ended, now);
+    let ended = Ended { result, has_steps, suspension, ..Ended::of(&record, &state, outcome, now) };
+    shared.report_run(&record, ended, now);
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {
@@ -121,7 +121,7 @@ enum Returned {
 async fn supervise(
     shared: &Shared,
     future: impl Future<Output = Outcome>,
-    attempt: &Cancel,
+    attempt: &AttemptRecord,
     mut on_stuck: impl FnMut(),
 ) -> Returned {
     let mut future = pin!(Some(future));
@@ -166,7 +166,7 @@ async fn supervise(
 }
 
 /// Runs code of the handler, which may block or panic.
-fn enter<T>(attempt: &Cancel, call: impl FnOnce() -> T) -> Result<T, Panic> {
+fn enter<T>(attempt: &AttemptRecord, call: impl FnOnce() -> T) -> Result<T, Panic> {
     attempt.is_polled.store(true, Ordering::Relaxed);
     let result = panic::catch(call);
     attempt.is_polled.store(false, Ordering::Relaxed);

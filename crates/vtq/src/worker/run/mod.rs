@@ -10,7 +10,7 @@ use futures_util::future::select_all;
 use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 
 use crate::worker::attempt::{Event, Location};
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::run::execute::execute;
 use crate::worker::run::suspect::Isolation;
 use crate::worker::shared::gate::Pass;
@@ -125,7 +125,7 @@ impl Slot<'_> {
 }
 
 /// Keeps a message, without a slot, until a handler of this worker has given up its key.
-fn wait_for_key(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, holders: Vec<Cancel>) {
+fn wait_for_key(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, holders: Vec<AttemptRecord>) {
     let (engine, attempt, since) = (shared.clone(), delivery.attempt.clone(), Instant::now());
     park(shared, capsule, delivery, async move {
         select_all(

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::message::Message;
 use crate::worker::attempt::{Attempt, Event, Location};
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::run::execute::execute;
 use crate::worker::shared::gate::Pass;
 use crate::worker::shared::report::{Report, Starting};
@@ -62,7 +62,7 @@ pub(crate) fn needs_isolation(message: &Message) -> bool {
 }
 
 /// Records the start of a suspect that leaves the gate open. Returns `false` if the suspect is not to run.
-pub(crate) async fn start_beside(shared: &Shared, attempt: &Cancel, isolation: Isolation) -> bool {
+pub(crate) async fn start_beside(shared: &Shared, attempt: &AttemptRecord, isolation: Isolation) -> bool {
     shared.apply(attempt, Event::Parked { deadline: None });
     if !matches!(timeout(BRIEF_ISOLATION, record_start(shared, attempt)).await, Ok(Some(()))) {
         shared.apply(attempt, Event::Release("its start could not be recorded"));
@@ -106,7 +106,7 @@ pub(crate) async fn stand_aside(shared: &Shared, delivery: Delivery) {
 }
 
 /// Prepares the process for a suspect. Returns `None` if the suspect is not to run.
-async fn isolate<'a>(shared: &'a Shared, attempt: &Cancel, is_strict: bool) -> Option<Pass<'a>> {
+async fn isolate<'a>(shared: &'a Shared, attempt: &AttemptRecord, is_strict: bool) -> Option<Pass<'a>> {
     let closed = shared.gate.close(|| attempt.state().is_prefetched()).await?;
     shared.apply(attempt, Event::Parked { deadline: None });
     timeout(BRIEF_ISOLATION, release_others(shared, Some(attempt))).await.ok()?;
@@ -118,7 +118,7 @@ async fn isolate<'a>(shared: &'a Shared, attempt: &Cancel, is_strict: bool) -> O
 }
 
 /// Names the running handlers for which a message waits, if there are any.
-fn report_wait(shared: &Shared, waiting: &Cancel) {
+fn report_wait(shared: &Shared, waiting: &AttemptRecord) {
     let mut running = Vec::new();
     for engine in shared.of_other_shards().iter().map(|other| &**other).chain([shared]) {
         let attempts = engine.deliveries().attempts(Attempt::has_handler);
@@ -132,7 +132,10 @@ fn report_wait(shared: &Shared, waiting: &Cancel) {
 }
 
 /// Returns `None` if the message is released or loses its lease first.
-pub(super) async fn while_prefetched<T>(attempt: &Cancel, future: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn while_prefetched<T>(
+    attempt: &AttemptRecord,
+    future: impl Future<Output = T>,
+) -> Option<T> {
     tokio::select! {
         biased;
         () = attempt.until(|state| (!state.is_prefetched()).then_some(())) => None,
@@ -146,14 +149,14 @@ fn is_last_attempt_running(shared: &Shared) -> bool {
 }
 
 /// Waits for any claim in progress, and releases the waiting messages of all shards except the suspect.
-async fn release_others(shared: &Shared, suspect: Option<&Cancel>) {
+async fn release_others(shared: &Shared, suspect: Option<&AttemptRecord>) {
     release_waiting(shared, suspect).await;
     let others = shared.of_other_shards();
     let _ = timeout(OTHER_SHARDS, join_all(others.iter().map(|other| release_others_on(other)))).await;
 }
 
 /// Returns when the start of the suspect and all earlier outcomes are recorded.
-async fn record_start(shared: &Shared, attempt: &Cancel) -> Option<()> {
+async fn record_start(shared: &Shared, attempt: &AttemptRecord) -> Option<()> {
     let (recorded, is_recorded) = oneshot::channel();
     shared.reports.send(Report::Starting(Starting { attempt: attempt.clone(), recorded })).ok()?;
     while_prefetched(attempt, is_recorded).await?.ok()
@@ -169,7 +172,7 @@ async fn release_others_on(other: &Shared) {
 }
 
 /// Releases all waiting messages except the suspect, and returns their leases.
-async fn release_waiting(shared: &Shared, suspect: Option<&Cancel>) -> Vec<Cancel> {
+async fn release_waiting(shared: &Shared, suspect: Option<&AttemptRecord>) -> Vec<AttemptRecord> {
     // Wait for a claim in progress, so that its messages are released too. The next claim begins when the gate reopens.
     drop(shared.claiming.lock().await);
     shared.release_waiting(suspect, "made way for a suspect")

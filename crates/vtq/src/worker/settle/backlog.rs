@@ -99,7 +99,8 @@ impl Backlog {
             Vec::new()
         });
         let is_locked = |ended: &Ended| locked_ids.contains(&ended.lease.id);
-        let ids: Vec<_> = self.waiting.iter().filter(|ended| is_locked(ended)).map(|ended| ended.lease.id).collect();
+        let ids: Vec<_> =
+            self.waiting.iter().filter(|ended| is_locked(ended)).map(|ended| ended.lease.id).collect();
         let has_found_more = !ids.is_empty();
         if has_found_more {
             let queue = shared.queues[self.queue].name.clone();

@@ -63,9 +63,9 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
         shared.wake_for(queue, News::Unblocked);
     }
     if let Some(waited) = delivery.waited() {
-        lock(&shared.stats).count(queue, delivery.cancel.kind.as_deref(), Attempt { ending, waited, ran });
+        lock(&shared.stats).count(queue, delivery.record.kind.as_deref(), Attempt { ending, waited, ran });
     }
-    if let Some(listener) = delivery.cancel.output().on_recorded.take() {
+    if let Some(listener) = delivery.record.output().on_recorded.take() {
         // This fails if the handler no longer waits.
         let _ = listener.send((ending, ended.outcome.clone()));
     }

@@ -104,7 +104,7 @@ mod tests {
     use crate::worker::shared::held::HeldDelivery;
 
     fn ended(id: i64, outcome: Outcome) -> Report {
-        let attempt = HeldDelivery::example(id).cancel;
+        let attempt = HeldDelivery::example(id).record;
         Report::Ended(Ended::of(&attempt, &attempt.state(), outcome, std::time::Instant::now()))
     }
 

@@ -10,8 +10,8 @@ use crate::message::MessageId;
 use crate::worker::attempt::{Actions, Attempt, CancelCause, Event, Record};
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
-use crate::worker::handler::cancel::Cancel;
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::{Ended, Report, ran};
 use crate::worker::shared::slots::Slots;
@@ -19,11 +19,11 @@ use crate::worker::shared::state::Shared;
 
 impl Shared {
     /// Applies an event other than [`Event::Returned`].
-    pub(crate) fn apply(&self, attempt: &Cancel, event: Event) -> Actions {
+    pub(crate) fn apply(&self, attempt: &AttemptRecord, event: Event) -> Actions {
         self.apply_at(attempt, event, Instant::now())
     }
 
-    fn apply_at(&self, attempt: &Cancel, event: Event, now: Instant) -> Actions {
+    fn apply_at(&self, attempt: &AttemptRecord, event: Event, now: Instant) -> Actions {
         let actions = attempt.step(event, now, |state, actions| {
             let outcome = match actions.record {
                 Some(Record::Released(why)) => Outcome::released(why),
@@ -37,7 +37,7 @@ impl Shared {
         let name = || self.queues[queue].name.clone();
         if actions.lose {
             let mut deliveries = self.deliveries();
-            if deliveries.get(queue, lease).is_some_and(|held| held.cancel.is(attempt)) {
+            if deliveries.get(queue, lease).is_some_and(|held| held.record.is(attempt)) {
                 deliveries.remove(queue, lease);
             }
             drop(deliveries);
@@ -60,7 +60,11 @@ impl Shared {
     }
 
     /// Applies an event to every attempt whose state meets a condition, and returns those attempts.
-    pub(crate) fn apply_to_all(&self, is_wanted: impl Fn(&Attempt) -> bool, event: Event) -> Vec<Cancel> {
+    pub(crate) fn apply_to_all(
+        &self,
+        is_wanted: impl Fn(&Attempt) -> bool,
+        event: Event,
+    ) -> Vec<AttemptRecord> {
         let attempts = self.deliveries().attempts(is_wanted);
         for attempt in &attempts {
             self.apply(attempt, event);
@@ -69,7 +73,7 @@ impl Shared {
     }
 
     /// Returns whether the handler may run. Otherwise the lease is lost or released.
-    pub(crate) fn begin(&self, attempt: &Cancel) -> bool {
+    pub(crate) fn begin(&self, attempt: &AttemptRecord) -> bool {
         let now = Moment::now();
         let may_have_expired =
             self.deliveries().get(attempt.queue, attempt.lease).is_none_or(|held| held.may_have_expired(now));
@@ -79,7 +83,7 @@ impl Shared {
     }
 
     /// Records the outcome of a handler, unless the attempt already has one.
-    pub(crate) fn report_run(&self, attempt: &Cancel, ended: Ended, now: Instant) {
+    pub(crate) fn report_run(&self, attempt: &AttemptRecord, ended: Ended, now: Instant) {
         let mut ended = Some(ended);
         let actions = attempt.step(Event::Returned, now, |_, actions| {
             ended
@@ -94,7 +98,11 @@ impl Shared {
     }
 
     /// Releases all deliveries that have not started, apart from `except`, and returns them.
-    pub(crate) fn release_waiting(&self, except: Option<&Cancel>, why: &'static str) -> Vec<Cancel> {
+    pub(crate) fn release_waiting(
+        &self,
+        except: Option<&AttemptRecord>,
+        why: &'static str,
+    ) -> Vec<AttemptRecord> {
         self.capsules.iter().for_each(Slots::clear);
         let mut waiting = self.deliveries().attempts(Attempt::is_prefetched);
         waiting.retain(|attempt| except.is_none_or(|except| !attempt.is(except)));

@@ -9,13 +9,13 @@ use chrono::{DateTime, Utc};
 
 use crate::message::{BatchId, Lease, MessageId};
 use crate::worker::attempt::Attempt;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::moment::Moment;
 
 /// A message that this process has leased.
 #[derive(Debug)]
 pub(crate) struct HeldDelivery {
-    pub(crate) cancel: Cancel,
+    pub(crate) record: AttemptRecord,
     /// Distinguishes two messages with the same lease, after their queue was dropped and created again.
     pub(crate) enqueued_at: DateTime<Utc>,
     /// When it was due, by the database's clock.
@@ -42,7 +42,7 @@ impl HeldDelivery {
 
     /// How long the message had been due when it was passed to its handler; `None` before that.
     pub(crate) fn waited(&self) -> Option<Duration> {
-        Some(self.due_for + self.cancel.state().begun_at?.saturating_duration_since(self.read_at))
+        Some(self.due_for + self.record.state().begun_at?.saturating_duration_since(self.read_at))
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct HeldDeliveries {
     /// gets the result of recording its failure. Only that result shows whether the lease was lost.
     overtaken: HashMap<(usize, Lease), HeldDelivery>,
     /// The attempts whose handlers have outlived their leases.
-    unleased: Vec<Cancel>,
+    unleased: Vec<AttemptRecord>,
     /// The batches of the members that were removed since the settler last checked.
     left_batches: BTreeSet<BatchId>,
     /// Whether the settler has taken batches from `left_batches` that it has not checked yet.
@@ -95,13 +95,13 @@ impl HeldDeliveries {
     ///
     /// The same delivery can arrive twice if a server crash rolled back its claim. The first handler continues, and the
     /// second delivery is an error. The same lease belongs to a different message if the queue was dropped and recreated.
-    pub(crate) fn begin(&mut self, delivery: HeldDelivery) -> Result<Option<Cancel>, AlreadyHeld> {
-        let (queue, lease) = (delivery.cancel.queue, delivery.cancel.lease);
+    pub(crate) fn begin(&mut self, delivery: HeldDelivery) -> Result<Option<AttemptRecord>, AlreadyHeld> {
+        let (queue, lease) = (delivery.record.queue, delivery.record.lease);
         if self.get(queue, lease).is_some_and(|older| older.enqueued_at == delivery.enqueued_at) {
             return Err(AlreadyHeld);
         }
         let Some(older) = self.queues[queue].insert(lease.id, delivery) else { return Ok(None) };
-        let attempt = older.cancel.clone();
+        let attempt = older.record.clone();
         if attempt.lease == lease {
             self.unleased.push(attempt.clone());
         } else {
@@ -113,13 +113,13 @@ impl HeldDeliveries {
     /// Removes a delivery. Returns `None` if it is no longer registered.
     pub(crate) fn remove(&mut self, queue: usize, lease: Lease) -> Option<HeldDelivery> {
         let removed = match self.queues[queue].entry(lease.id) {
-            Entry::Occupied(delivery) if delivery.get().cancel.lease == lease => delivery.remove(),
+            Entry::Occupied(delivery) if delivery.get().record.lease == lease => delivery.remove(),
             _ => self.overtaken.remove(&(queue, lease))?,
         };
         self.left_batches.extend(removed.batch_id);
-        if removed.cancel.state().has_handler() {
+        if removed.record.state().has_handler() {
             self.unleased.retain(|attempt| attempt.state().has_handler());
-            self.unleased.push(removed.cancel.clone());
+            self.unleased.push(removed.record.clone());
         }
         Some(removed)
     }
@@ -147,18 +147,18 @@ impl HeldDeliveries {
 
     /// Returns a registered delivery.
     pub(crate) fn get(&self, queue: usize, lease: Lease) -> Option<&HeldDelivery> {
-        let latest = self.queues[queue].get(&lease.id).filter(|delivery| delivery.cancel.lease == lease);
+        let latest = self.queues[queue].get(&lease.id).filter(|delivery| delivery.record.lease == lease);
         latest.or_else(|| self.overtaken.get(&(queue, lease)))
     }
 
     /// Returns the latest delivery of a message, if it has this lease.
     pub(crate) fn get_mut(&mut self, queue: usize, lease: Lease) -> Option<&mut HeldDelivery> {
-        self.queues[queue].get_mut(&lease.id).filter(|delivery| delivery.cancel.lease == lease)
+        self.queues[queue].get_mut(&lease.id).filter(|delivery| delivery.record.lease == lease)
     }
 
     /// Whether the handler has acknowledged the message itself.
     pub(crate) fn is_settled(&self, queue: usize, lease: Lease) -> bool {
-        self.get(queue, lease).is_some_and(|delivery| delivery.cancel.state().is_acknowledged)
+        self.get(queue, lease).is_some_and(|delivery| delivery.record.state().is_acknowledged)
     }
 
     pub(crate) fn in_queue(&self, queue: usize) -> impl Iterator<Item = &HeldDelivery> {
@@ -166,13 +166,13 @@ impl HeldDeliveries {
     }
 
     /// Returns the attempts whose state meets a condition, including handlers that have outlived their leases.
-    pub(crate) fn attempts(&self, is_wanted: impl Fn(&Attempt) -> bool) -> Vec<Cancel> {
-        let held = self.all().chain(self.overtaken.values()).map(|delivery| &delivery.cancel);
+    pub(crate) fn attempts(&self, is_wanted: impl Fn(&Attempt) -> bool) -> Vec<AttemptRecord> {
+        let held = self.all().chain(self.overtaken.values()).map(|delivery| &delivery.record);
         held.chain(&self.unleased).filter(|attempt| is_wanted(&attempt.state())).cloned().collect()
     }
 
     pub(crate) fn is_last_attempt_running(&self) -> bool {
-        self.all().any(|delivery| delivery.is_last_attempt && delivery.cancel.state().is_awaited())
+        self.all().any(|delivery| delivery.is_last_attempt && delivery.record.state().is_awaited())
     }
 
     /// Returns the number of leased messages in these queues.
@@ -209,7 +209,7 @@ mod tests {
 
         fn of(lease: Lease) -> Self {
             Self {
-                cancel: Cancel::new(0, lease, 1, None, Attempt::new(Rules::default(), None)),
+                record: AttemptRecord::new(0, lease, 1, None, Attempt::new(Rules::default(), None)),
                 enqueued_at: Utc::now(),
                 ready_at: Utc::now(),
                 is_last_attempt: false,
@@ -224,8 +224,8 @@ mod tests {
     }
 
     impl Shared {
-        pub(crate) fn hold(&self, delivery: HeldDelivery) -> Cancel {
-            let attempt = delivery.cancel.clone();
+        pub(crate) fn hold(&self, delivery: HeldDelivery) -> AttemptRecord {
+            let attempt = delivery.record.clone();
             self.deliveries().begin(delivery).unwrap();
             attempt
         }

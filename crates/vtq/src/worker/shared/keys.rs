@@ -5,24 +5,24 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 use crate::queue::read::Key;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::mutex::lock;
 
 /// The attempts that have each key, by the queue's index and the key's name.
 #[derive(Debug, Default)]
-pub(crate) struct Keys(Mutex<HashMap<(usize, String), Vec<Cancel>>>);
+pub(crate) struct Keys(Mutex<HashMap<(usize, String), Vec<AttemptRecord>>>);
 
 /// Gives the key up when it is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldKey<'a> {
     keys: &'a Keys,
     entry: (usize, String),
-    attempt: Cancel,
+    attempt: AttemptRecord,
 }
 
 impl Keys {
     /// Takes a key for an attempt, or returns the attempts that have it.
-    pub(crate) fn take(&self, key: &Key, attempt: &Cancel) -> Result<HeldKey<'_>, Vec<Cancel>> {
+    pub(crate) fn take(&self, key: &Key, attempt: &AttemptRecord) -> Result<HeldKey<'_>, Vec<AttemptRecord>> {
         let entry = (attempt.queue, key.name.clone());
         let mut all = lock(&self.0);
         let holders = all.entry(entry.clone()).or_default();

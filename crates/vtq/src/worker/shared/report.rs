@@ -8,8 +8,8 @@ use crate::message::Lease;
 use crate::queue::result::HandlerResult;
 use crate::queue::step::Suspension;
 use crate::worker::attempt::Attempt;
-use crate::worker::handler::cancel::{Blame, Cancel};
 use crate::worker::handler::outcome::Outcome;
+use crate::worker::handler::record::{AttemptRecord, Blame};
 
 /// Something for the settler to record.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) enum Report {
 /// A suspect that waits until its start is recorded in the database.
 #[derive(Debug)]
 pub(crate) struct Starting {
-    pub(crate) attempt: Cancel,
+    pub(crate) attempt: AttemptRecord,
     /// Signalled when the start is recorded.
     pub(crate) recorded: oneshot::Sender<()>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    pub(crate) fn of(attempt: &Cancel, state: &Attempt, outcome: Outcome, now: Instant) -> Self {
+    pub(crate) fn of(attempt: &AttemptRecord, state: &Attempt, outcome: Outcome, now: Instant) -> Self {
         let (queue, lease, ran, blame) =
             (attempt.queue, attempt.lease, ran(state, now), attempt.output().blame);
         let (result, is_late, has_steps, suspension) = Default::default();

@@ -10,7 +10,7 @@ use crate::message::Message;
 use crate::queue::read::Key;
 use crate::worker::attempt::Location;
 use crate::worker::handler::AnyHandler;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::permits::Permits;
@@ -63,7 +63,7 @@ struct SlotState {
 /// A message on its way to a handler.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    pub(crate) attempt: Cancel,
+    pub(crate) attempt: AttemptRecord,
     pub(crate) message: Message,
     pub(crate) key: Option<Key>,
     /// Set for a suspect that may run in an extra handler process.
@@ -71,7 +71,7 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(crate) fn new(attempt: Cancel, message: Message) -> Self {
+    pub(crate) fn new(attempt: AttemptRecord, message: Message) -> Self {
         Self { attempt, message, key: None, seat: None }
     }
 }
@@ -272,7 +272,7 @@ mod tests {
         let mut messages: Vec<_> = (0..20).map(|id| Message::example(id, chrono::Utc::now(), 0)).collect();
         messages.iter_mut().for_each(|message| message.max_attempts = 5);
         change(&mut messages[5]);
-        slots.accept(messages.into_iter().map(|message| Delivery::new(Cancel::default(), message)));
+        slots.accept(messages.into_iter().map(|message| Delivery::new(AttemptRecord::default(), message)));
         std::iter::from_fn(|| slots.take_slot()).count()
     }
 

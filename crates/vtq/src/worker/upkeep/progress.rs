@@ -8,7 +8,7 @@ use crate::worker::shared::state::Shared;
 pub(super) async fn flush(shared: &Shared, session: &mut Session) {
     for queue in shared.queues.indexes() {
         let report_of =
-            |held: &HeldDelivery| Some((held.cancel.lease, *held.cancel.output().progress.take()?));
+            |held: &HeldDelivery| Some((held.record.lease, *held.record.output().progress.take()?));
         let reports: Vec<_> = shared.deliveries().in_queue(queue).filter_map(report_of).collect();
         if reports.is_empty() {
             continue;

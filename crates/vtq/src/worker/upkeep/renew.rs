@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::queue::settle::{self, LeaseState};
 use crate::worker::attempt::Event;
 use crate::worker::connection::Session;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::report::Starting;
@@ -38,7 +38,7 @@ impl Renewal {
         for queue in shared.queues.indexes() {
             let needs_check = shared.settings.renew_interval.is_none();
             let to_renew = |held: &HeldDelivery| {
-                let state = held.cancel.state();
+                let state = held.record.state();
                 let is_wanted = match state.started_at {
                     _ if is_due => true,
                     _ if state.is_start_recorded => {
@@ -48,7 +48,7 @@ impl Renewal {
                 };
                 // If the lease of a finished attempt expires, that counts as an attempt too.
                 let has_started = state.started_at.is_some() || !state.needs_outcome();
-                (is_wanted && !state.is_acknowledged).then(|| (held.cancel.clone(), has_started))
+                (is_wanted && !state.is_acknowledged).then(|| (held.record.clone(), has_started))
             };
             let leases: Vec<_> = shared.deliveries().in_queue(queue).filter_map(to_renew).collect();
             all_went_through &= leases.is_empty() || extend(shared, session, queue, &leases).await;
@@ -60,7 +60,12 @@ impl Renewal {
 }
 
 /// Extends the leases of attempts, each with whether it has started. Returns `false` if the statement failed.
-async fn extend(shared: &Shared, session: &mut Session, queue: usize, attempts: &[(Cancel, bool)]) -> bool {
+async fn extend(
+    shared: &Shared,
+    session: &mut Session,
+    queue: usize,
+    attempts: &[(AttemptRecord, bool)],
+) -> bool {
     let (name, duration) = (&shared.queues[queue].name, shared.visibility_timeout(queue));
     let leases: &[_] =
         &attempts.iter().map(|(attempt, started)| (attempt.lease, *started)).collect::<Vec<_>>();

@@ -9,7 +9,7 @@ use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::Json;
 use crate::worker::connection::Session;
-use crate::worker::handler::cancel::Cancel;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::report::ran;
 use crate::worker::shared::state::Shared;
 
@@ -44,7 +44,7 @@ impl StuckHandlers {
     }
 
     /// Stops the worker if the same obstacle has lasted for too long.
-    fn check_progress(&mut self, shared: &Shared, stuck: &[Cancel]) {
+    fn check_progress(&mut self, shared: &Shared, stuck: &[AttemptRecord]) {
         let Some(first) = stuck.iter().find(|attempt| !attempt.state().can_be_killed()) else {
             return self.obstacle = None;
         };
@@ -74,7 +74,7 @@ impl StuckHandlers {
     }
 
     /// Stores the list for `vtq.stuck_handlers`, if it has changed.
-    async fn record(&mut self, shared: &Shared, session: &mut Session, stuck: &[Cancel]) {
+    async fn record(&mut self, shared: &Shared, session: &mut Session, stuck: &[AttemptRecord]) {
         let leases: Vec<Lease> = stuck.iter().map(|attempt| attempt.lease).collect();
         let is_current = match &self.recorded {
             Some((recorded, at)) => *recorded == leases && at.elapsed() < RECORD_INTERVAL,
@@ -83,7 +83,7 @@ impl StuckHandlers {
         if is_current {
             return;
         }
-        let entry = |attempt: &Cancel| {
+        let entry = |attempt: &AttemptRecord| {
             json!({
                 "queue": shared.queues[attempt.queue].name.as_str(), "msg_id": attempt.lease.id,
                 "kind": attempt.kind.as_deref(), "attempt": attempt.number, "seconds": ran(&attempt.state(), Instant::now()).as_secs_f64(),
@@ -99,7 +99,7 @@ impl StuckHandlers {
     }
 }
 
-fn stuck_attempts(shared: &Shared) -> Vec<Cancel> {
+fn stuck_attempts(shared: &Shared) -> Vec<AttemptRecord> {
     let mut stuck = shared.deliveries().attempts(|state| state.stuck_since().is_some());
     stuck.sort_by_key(|attempt| (attempt.queue, attempt.lease.id));
     stuck

@@ -32,10 +32,10 @@ pub enum Blame {
 
 /// A handle to the only record of an attempt.
 #[derive(Debug, Clone)]
-pub(crate) struct Cancel(Arc<Record>);
+pub(crate) struct AttemptRecord(Arc<Fields>);
 
 #[derive(Debug)]
-pub(crate) struct Record {
+pub(crate) struct Fields {
     /// The index in `Shared::queues`.
     pub(crate) queue: usize,
     pub(crate) lease: Lease,
@@ -73,16 +73,16 @@ pub(crate) struct StepState {
     pub(crate) errors: StepErrors,
 }
 
-impl std::ops::Deref for Cancel {
-    type Target = Record;
+impl std::ops::Deref for AttemptRecord {
+    type Target = Fields;
 
-    fn deref(&self) -> &Record {
+    fn deref(&self) -> &Fields {
         &self.0
     }
 }
 
 /// A running attempt without a worker, for tests of handlers.
-impl Default for Cancel {
+impl Default for AttemptRecord {
     fn default() -> Self {
         let record = Self::new(0, Lease { id: 1, read_ct: 1 }, 1, None, Attempt::new(Rules::default(), None));
         record.report(Event::Begin { may_have_expired: false });
@@ -90,7 +90,7 @@ impl Default for Cancel {
     }
 }
 
-impl Cancel {
+impl AttemptRecord {
     pub(crate) fn new(
         queue: usize,
         lease: Lease,
@@ -99,7 +99,7 @@ impl Cancel {
         state: Attempt,
     ) -> Self {
         let (is_polled, changed, output) = Default::default();
-        Self(Arc::new(Record {
+        Self(Arc::new(Fields {
             queue,
             lease,
             number,
