@@ -50,6 +50,24 @@ CREATE OR REPLACE FUNCTION vtq._is_unawaited(s anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT s.kind = 'signal' AND s.parked_ct IS NULL AND s.due_at IS NULL $$;
 
+-- vtq._has_gone_on: whether the handler has added a step, or has suspended its job, after a step ended.
+--   index    _step_pk
+CREATE OR REPLACE FUNCTION vtq._has_gone_on(queue text, msg_id bigint, run bigint, name text)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT EXISTS (
+        SELECT FROM vtq._readable_step AS s, vtq._readable_step AS later
+        WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4
+            AND later.queue = $1 AND later.msg_id = $2 AND later.run = $3 AND later.name <> $4
+            AND NOT vtq._is_unawaited(later) AND (later.created_at > s.ended_at OR later.parked_ct > s.parked_ct)
+    )
+$$;
+
 -- vtq._max_step_bytes: the limit for the values of one message's steps.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._max_step_bytes()
@@ -368,6 +386,10 @@ BEGIN
         FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place BETWEEN 1 AND parent.child_ct;
         DELETE FROM vtq._writable_step AS s WHERE s.batch_id = batch_id AND s.place > 0;
     END IF;
+    -- The children have been repaired before the handler has seen them fail.
+    UPDATE vtq._writable_step AS s SET state = 'done', error = NULL
+    WHERE s.batch_id = batch_id AND s.place = 0 AND failure IS NULL AND s.state = 'failed' AND s.among IS NULL
+        AND NOT (s.due_at IS NOT NULL AND vtq._has_gone_on(s.queue, s.msg_id, s.run, s.name));
     UPDATE vtq._writable_step AS s
     SET value = results, bytes = coalesce(octet_length(results::text), 0),
         state = CASE WHEN s.state <> 'open' THEN s.state WHEN failure IS NULL THEN 'done' ELSE 'failed' END,

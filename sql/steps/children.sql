@@ -168,10 +168,11 @@ $$;
 
 -- vtq._outcomes_of_children: what vtq.step_load adds to a step whose children have failed.
 --   results  the value of the step, which it has if all children have succeeded since
+--   final    the failures that the handler has gone past, which later retries of the children do not change
 --   returns  an object. results: an element for each child, null unless it has succeeded. All are null beyond the limit
 --            for steps · failures: the index from 0, the queue, the msg_id as text and the error of each of the others
 --   index    _step_children
-CREATE OR REPLACE FUNCTION vtq._outcomes_of_children(batch_id bigint, child_ct integer, results jsonb)
+CREATE OR REPLACE FUNCTION vtq._outcomes_of_children(batch_id bigint, child_ct integer, results jsonb, final text[])
 RETURNS jsonb
 LANGUAGE sql
 STABLE
@@ -184,22 +185,24 @@ AS $$
             (c.state = 'done' AND c.error IS NULL) IS TRUE AS has_succeeded,
             CASE WHEN c.name = '' THEN c.queue END AS queue, CASE WHEN c.name = '' THEN c.msg_id END AS msg_id,
             coalesce(c.error, 'no outcome is recorded') AS error
-        FROM generate_series(1, $2) AS p (place)
+        FROM generate_series(1, coalesce($2, jsonb_array_length($3))) AS p (place)
         LEFT JOIN LATERAL (
             SELECT s.* FROM vtq._readable_step AS s WHERE s.batch_id = $1 AND s.place = p.place OFFSET 0
         ) AS c ON true
-        WHERE $3 IS NULL
     )
     SELECT jsonb_build_object(
-        'results', coalesce(
-            $3, jsonb_agg(CASE WHEN c.bytes <= vtq._max_step_bytes() THEN c.value END ORDER BY c.place), '[]'
-        ),
-        'failures', coalesce(jsonb_agg(
+        'results', coalesce(jsonb_agg(CASE
+            WHEN f.place IS NOT NULL THEN NULL
+            WHEN $3 IS NOT NULL THEN $3 -> c.place - 1
+            WHEN c.bytes <= vtq._max_step_bytes() THEN c.value
+        END ORDER BY c.place), '[]'),
+        'failures', coalesce(to_jsonb($4::jsonb[]), jsonb_agg(
             jsonb_build_object('index', c.place - 1, 'queue', c.queue, 'msg_id', c.msg_id::text, 'error', c.error)
             ORDER BY c.place
-        ) FILTER (WHERE NOT c.has_succeeded), '[]')
+        ) FILTER (WHERE NOT c.has_succeeded AND $3 IS NULL), '[]')
     )
     FROM child AS c
+    LEFT JOIN (SELECT DISTINCT (e::jsonb ->> 'index')::integer + 1 FROM unnest($4) AS e) AS f (place) USING (place)
 $$;
 
 -- vtq._keep_child_results: stores the outcomes of the children that have ended in a queue under their parents.

@@ -4,7 +4,8 @@
 -- functions here decide what that makes final, and what a retry reopens.
 
 -- vtq._save_failure: records that the handler has gone on after a step raised an error.
---   failure  an object with the keys class, message and code. The library can add what it needs to rebuild the error
+--   failure  an object with the keys class, message and code. The library can add what it needs to rebuild the error.
+--            For child jobs it has the key failures, as the handler has loaded it. The column among keeps that list
 --   writes   vtq._step
 --   raises   22023
 -- The row has its own kind, because a library of release 0.2.0 would take any checkpoint for a success.
@@ -23,6 +24,13 @@ BEGIN
     IF jsonb_typeof(failure) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'the failure of step "%" must be a JSON object', name USING ERRCODE = '22023';
     END IF;
+    IF jsonb_typeof(failure -> 'failures') = 'array' THEN
+        UPDATE vtq._writable_step AS s
+        SET among = ARRAY(SELECT jsonb_array_elements_text(failure -> 'failures')), state = 'failed',
+            error = coalesce(s.error, 'some of its children had failed when the job went on')
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'children'
+            AND s.state IN ('failed', 'done') AND s.among IS NULL;
+    END IF;
     -- A wait already has its outcome. If it did not suspend the job, due_at now shows that the handler has reached it.
     UPDATE vtq._writable_step AS s SET due_at = coalesce(s.due_at, s.ended_at)
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name
@@ -38,24 +46,6 @@ BEGIN
         ON CONFLICT DO NOTHING;
     END IF;
 END;
-$$;
-
--- vtq._has_gone_on: whether the handler has added a step, or has suspended its job, after a step ended.
---   index    _step_pk
-CREATE OR REPLACE FUNCTION vtq._has_gone_on(queue text, msg_id bigint, run bigint, name text)
-RETURNS boolean
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-    SELECT EXISTS (
-        SELECT FROM vtq._readable_step AS s, vtq._readable_step AS later
-        WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4
-            AND later.queue = $1 AND later.msg_id = $2 AND later.run = $3 AND later.name <> $4
-            AND NOT vtq._is_unawaited(later) AND (later.created_at > s.ended_at OR later.parked_ct > s.parked_ct)
-    )
 $$;
 
 -- vtq._reopen_steps: prepares the steps of a leased message for a retry, because their errors have ended its attempt.
@@ -113,7 +103,8 @@ DECLARE
 BEGIN
     UPDATE vtq._writable_step AS s
     SET state = CASE WHEN s.value IS NULL THEN 'open' ELSE 'done' END,
-        ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END, error = NULL, due_at = NULL
+        ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END, error = NULL, due_at = NULL,
+        among = CASE WHEN s.kind <> 'children' THEN s.among END
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name
         AND s.state IN ('timed_out', 'failed') AND s.kind <> 'failure'
         AND (s.kind <> 'children' OR s.batch_id IS NOT NULL)
@@ -168,5 +159,35 @@ BEGIN
     END LOOP;
     RAISE EXCEPTION 'step "%" cannot suspend the job inside the transaction of step "%": commit it first',
         name, uncommitted USING ERRCODE = '22023';
+END;
+$$;
+
+-- vtq._verify_checkpoints: what has become of the checkpoints whose transactions have ended.
+--   transactions   as in vtq._check_committed
+--   returns  an object with the state done or rolled_back for each of them
+--   index    _step_pk
+-- The row decides, because a transaction can commit after a rollback to a savepoint.
+CREATE OR REPLACE FUNCTION vtq._verify_checkpoints(queue text, msg_id bigint, run bigint, transactions jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    -- The next statement has a later snapshot, so it sees what these have committed.
+    ended CONSTANT text[] := ARRAY(
+        SELECT t.key FROM jsonb_each_text(transactions) AS t
+        WHERE pg_xact_status(t.value::xid8) <> 'in progress' OR t.value::xid8 = pg_current_xact_id_if_assigned()
+    );
+BEGIN
+    RETURN (
+        SELECT coalesce(jsonb_object_agg(e.name, jsonb_build_object('state', CASE WHEN EXISTS (
+            SELECT FROM vtq._readable_step AS s
+            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = e.name AND s.state = 'done'
+        ) THEN 'done' ELSE 'rolled_back' END)), '{}')
+        FROM unnest(ended) AS e (name)
+    );
 END;
 $$;

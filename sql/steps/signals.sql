@@ -40,7 +40,7 @@ COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
 
 -- vtq.signal_by_key: like vtq.signal, for the newest message with a unique key. A queued message precedes a dead letter.
 --   queue, name, value   as in vtq.signal
---   unique_key   the key. With unique_until started, a message has given it up once it is suspended
+--   unique_key   the key. With unique_until started, a message has given it up once it is suspended or dead
 --   returns  outcome: as in vtq.signal · msg_id: the message; null if there is none
 --   writes   as vtq.signal
 --   index    _<queue>_unique, _<queue>_freed. If no queued message has the key, it scans the dead letters
@@ -73,7 +73,8 @@ BEGIN
             SELECT coalesce(
                 (SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)),
                 (SELECT max(m.msg_id + 0) FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND m.is_key_free),
-                (SELECT max(d.msg_id + 0) FROM vtq.%2$I AS d WHERE d.unique_key = $1)
+                (SELECT max(d.msg_id + 0) FROM vtq.%2$I AS d
+                    WHERE d.unique_key = $1 AND d.unique_until IS DISTINCT FROM 'started')
             )
         $sql$, queue, queue || '_dlq') INTO msg_id USING unique_key;
         EXIT WHEN msg_id IS NULL OR msg_id = tried_id;

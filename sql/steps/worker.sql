@@ -63,6 +63,8 @@ BEGIN
                         AND s.kind = 'checkpoint';
             END CASE;
             steps := '{}';
+        ELSIF types[i] = 'verify' THEN
+            steps := vtq._verify_checkpoints(queue, msg_ids[i], lease.run, contents[i]::jsonb);
         ELSIF types[i] = 'start' THEN
             CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s

@@ -101,7 +101,7 @@ BEGIN
             'message', 'the attempt exceeded its timeout of ' || vtq._span(vtq._interval((job ->> 'timeout')::numeric))
         );
     END IF;
-    IF requested IN ('retry', 'permanent') AND jsonb_typeof(result -> 'reopen') = 'array'
+    IF requested IN ('retry', 'defer', 'permanent') AND jsonb_typeof(result -> 'reopen') = 'array'
         AND result -> 'timed_out' IS DISTINCT FROM 'true'
     THEN
         PERFORM vtq._reopen_steps(

@@ -3,11 +3,14 @@
 import asyncio
 import logging
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import partial
+from http import HTTPStatus
+from urllib.error import HTTPError
 
 import psycopg
 import pytest
@@ -549,6 +552,82 @@ def test_a_malformed_signal_is_corrected_by_key_and_a_stray_one_gives_way(app, d
     assert fulfil.signal_by_key(db, "order 7", "paid", 1990) == "stored"
     drain_until(app, lambda: 1990 in seen)
     assert seen == ["charged", 1990]
+
+
+@pytest.mark.parametrize("cause", ["commit", "savepoint", "deferral"])
+def test_a_step_without_a_result_stays_failed_once_the_handler_goes_on(app, db, url, cause):
+    calls = []
+
+    def ship(conn):
+        calls.append("ship")
+        if cause == "deferral":
+            raise vtq.Defer(0)
+        conn.execute("CREATE TEMPORARY TABLE parcel (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+        conn.execute("INSERT INTO parcel VALUES (1), (1)")
+
+    @app.job
+    def fulfil(ctx: vtq.Context):
+        try:
+            with psycopg.connect(url) as conn, conn.transaction(), suppress(KeyError), conn.transaction():
+                ctx.step("ship", lambda: ship(conn), conn=conn)
+                if cause == "savepoint":
+                    raise KeyError
+            raise vtq.StepError
+        except (psycopg.errors.UniqueViolation, vtq.Defer, vtq.StepError) as error:
+            ctx.step("refund", lambda: calls.append("refund"))
+            ctx.sleep("pause", 0)
+            calls.append(type(error).__name__)
+
+    fulfil.enqueue(db)
+    drain_until(app, lambda: len(calls) >= 3)
+    assert calls == ["ship", "refund", {"commit": "UniqueViolation", "savepoint": "StepError"}.get(cause, "Defer")]
+
+
+def test_a_deferral_reopens_its_cause_and_a_shared_error_only_its_last_step(app, db):
+    calls, shared = [], ConnectionError("no token")
+
+    def call(name):
+        calls.append(name)
+        if calls.count(name) == 1:
+            raise shared
+
+    @app.job(backoff=AT_ONCE)
+    def fulfil(ctx: vtq.Context):
+        with suppress(ConnectionError):
+            ctx.step("ship", lambda: call("ship"))
+        try:
+            ctx.step("mail", lambda: call("mail"))
+        except ConnectionError as error:
+            ctx.step("alert", lambda: calls.append("alert"))
+            raise vtq.Defer(0) from error
+
+    fulfil.enqueue(db)
+    drain_until(app, lambda: len(calls) >= 4)
+    assert calls == ["ship", "mail", "alert", "mail"]
+
+
+class Slotted(Exception):
+    __slots__ = ("status",)
+
+
+def test_a_replayed_error_keeps_what_handlers_branch_on():
+    slotted = Slotted("down")
+    slotted.status, slotted.__cause__ = HTTPStatus.BAD_GATEWAY, ConnectionResetError(104, "reset")
+
+    def ship():
+        raise ExceptionGroup("carriers", [slotted, HTTPError("http://carrier", 503, "down", {}, None)])
+
+    ctx = testing.context()
+    with pytest.raises(ExceptionGroup):
+        ctx.step("ship", ship)
+    ctx.step("refund", int)
+
+    with pytest.raises(ExceptionGroup) as replayed:
+        ctx.replay().step("ship", int)
+    first, second = replayed.value.exceptions
+    assert type(first) is Slotted and first.status is HTTPStatus.BAD_GATEWAY and first.__cause__.errno == 104
+    assert isinstance(second, HTTPError) and second.code == 503
+    assert "HTTP Error 503: down" in "".join(traceback.format_exception(replayed.value))
 
 
 def test_a_final_failure_handler_reads_the_saved_steps(app, db):

@@ -55,8 +55,8 @@ export class Defer extends Error {
   override name = this.constructor.name;
   readonly seconds: number;
 
-  constructor(delay: Duration, reason?: string) {
-    super(reason);
+  constructor(delay: Duration, reason?: string, options?: ErrorOptions) {
+    super(reason, options);
     this.seconds = seconds('delay', delay);
     tag(this, { outcome: 'defer', seconds: this.seconds });
   }

@@ -14,7 +14,7 @@ export function outcomeOf(thrown: unknown, reopen?: string[]): Outcome {
   // A wait's error takes precedence over other errors, because a retry would repeat it.
   const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(membersOf(thrown).find(isOfWait)) ?? {};
   const error = reportOf(thrown);
-  if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined };
+  if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined, reopen };
   return { outcome, retry_after: seconds, error, reopen, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };
 }
 

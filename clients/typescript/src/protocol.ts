@@ -70,7 +70,7 @@ export type StepKind = 'checkpoint' | 'sleep' | 'signal' | 'children' | 'any';
 
 export interface StoredStep {
   kind: StepKind | 'failure';
-  state: 'open' | 'done' | 'timed_out' | 'failed';
+  state: 'open' | 'done' | 'timed_out' | 'failed' | 'rolled_back';
   /** JSON text. */
   value: string;
   error: string | null;
@@ -80,7 +80,7 @@ export interface StoredStep {
 
 export type StepRequest =
   | { type: 'load' }
-  | { type: 'save' | 'fail' | 'check' | 'committed'; name: string; value: string }
+  | { type: 'save' | 'fail' | 'check' | 'committed' | 'verify'; name: string; value: string }
   | { type: 'start'; name: string; children: string };
 
 export interface ReplyFrame {
@@ -115,4 +115,4 @@ export interface ErrorReport {
 export type Outcome =
   | { outcome: 'retry' | 'permanent' | 'undecodable'; error: ErrorReport; retry_after?: number; step?: string; reopen?: string[] }
   | Suspension
-  | { outcome: 'defer'; delay: number; reason?: string };
+  | { outcome: 'defer'; delay: number; reason?: string; reopen?: string[] };

@@ -1,15 +1,16 @@
 // The errors that steps have thrown in one delivery, and the form in which a failure is saved.
 
-import { InvalidStep, PermanentError, requestOf } from './errors.js';
+import { Defer, InvalidStep, PermanentError, RetryAfter } from './errors.js';
 import { UNSTORABLE } from './json.js';
 import { causesOf, reportOf } from './outcome.js';
 
 const LONGEST = 4000;
 const MAX_PROPERTIES = 20;
+const MAX_ERRORS = 20;
 const UNSTORABLES = new RegExp(UNSTORABLE, 'gu');
 /** JavaScript cannot find other classes by their names. Subclasses come first. */
 const CLASSES: Record<string, { prototype: Error } & (abstract new (...args: never[]) => Error)> = {
-  InvalidStep, PermanentError, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, Error,
+  InvalidStep, PermanentError, RetryAfter, Defer, AggregateError, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, Error,
 };
 
 /** An error that a step has thrown. */
@@ -21,6 +22,8 @@ export interface Thrown {
   isReplayed: boolean;
   /** Whether the handler has called a step since. */
   isPassed: boolean;
+  /** Whether one of those later steps has thrown the same value, as a shared promise would. */
+  isSuperseded?: boolean;
 }
 
 interface Saved {
@@ -28,7 +31,7 @@ interface Saved {
   message?: string;
   code?: string | null;
   tries?: number;
-  javascript?: { base?: string; properties?: object; thrown?: unknown };
+  javascript?: { base?: string; properties?: object; thrown?: unknown; causes?: Saved[]; members?: Saved[] };
 }
 
 /**
@@ -37,35 +40,50 @@ interface Saved {
  */
 export function toReopen(thrown: Thrown[], error: unknown): string[] {
   const causes = causesOf(error);
-  return [...new Set(thrown.filter((one) => causes.includes(one.error) && (one.isPassed || !one.isReplayed)).map((one) => one.name))];
+  const current = thrown.filter((one) => !one.isSuperseded && (one.isPassed || !one.isReplayed));
+  return [...new Set(current.filter((one) => causes.includes(one.error)).map((one) => one.name))];
 }
 
 /** Returns the JSON text of a failure. `tries` is the number of calls of the step that have failed. */
 export function describeFailure(error: unknown, tries: number): string {
+  return JSON.stringify({ ...recordOf(error, { left: MAX_ERRORS }), tries });
+}
+
+/** `room` limits the causes and members of the whole failure. */
+function recordOf(error: unknown, room: { left: number }): Saved {
   const report = reportOf(error);
-  const saved: Saved = { class: storable(report.class), message: storable(report.message), code: report.code && storable(report.code), tries };
-  if (typeof error !== 'object' || error === null) return JSON.stringify({ ...saved, javascript: isPlain(error) ? { thrown: error } : {} });
-  const entries = Object.entries({ name: (error as Error).name, ...error }).filter(([key, value]) => key !== 'stack' && isPlain(key) && isPlain(value));
+  const saved: Saved = { class: storable(report.class), message: storable(report.message), code: report.code && storable(report.code) };
+  if (typeof error !== 'object' || error === null) return { ...saved, javascript: isPlain(error) ? { thrown: error } : {} };
+  const recordsOf = (errors: unknown[]): Saved[] => {
+    const kept = errors.slice(0, room.left);
+    room.left -= kept.length;
+    return kept.map((one) => recordOf(one, room));
+  };
+  // A DOMException has its name and code in getters.
+  const { name, code, cause } = error as Error & { code?: unknown };
+  const entries = Object.entries({ name, code, ...error }).filter(([key, value]) => key !== 'stack' && isPlain(key) && isPlain(value));
   const base = Object.entries(CLASSES).find(([, known]) => error instanceof known)?.[0];
-  return JSON.stringify({ ...saved, javascript: { base, properties: Object.fromEntries(entries.slice(0, MAX_PROPERTIES)) } });
+  const properties = Object.fromEntries(entries.slice(0, MAX_PROPERTIES));
+  const causes = recordsOf(cause === undefined ? [] : [cause]);
+  return { ...saved, javascript: { base, properties, causes, members: error instanceof AggregateError ? recordsOf(error.errors) : undefined } };
 }
 
 export function triesOf(text: string): number {
   return (JSON.parse(text) as Saved).tries ?? 1;
 }
 
-/** Returns an error with the saved name, message, code and plain properties. Its class extends the nearest known one. */
+/** Returns an error with the saved name, message, code, cause and plain properties. Its class extends the nearest known one. */
 export function rebuildFailure(text: string): unknown {
-  const { class: name = 'Error', message, code, javascript = { properties: { name } } } = JSON.parse(text) as Saved;
+  return rebuilt(JSON.parse(text) as Saved);
+}
+
+function rebuilt({ class: name = 'Error', message, code, javascript = { properties: { name } } }: Saved): unknown {
   if ('thrown' in javascript) return javascript.thrown;
   const base = CLASSES[javascript.base ?? 'Error'] ?? Error;
   const named = name === base.name ? base : Object.defineProperty(class extends base {}, 'name', { value: name });
-  return Object.assign(Reflect.construct(Error, [message], named) as Error, code ? { code } : {}, javascript.properties);
-}
-
-/** A deferral is not a failure. */
-export function isFailure(error: unknown): boolean {
-  return requestOf(error)?.outcome !== 'defer';
+  const [options] = (javascript.causes ?? []).map((cause) => ({ cause: rebuilt(cause) }));
+  const error = Reflect.construct(Error, [message, options], named) as Error;
+  return Object.assign(error, code ? { code } : {}, javascript.members && { errors: javascript.members.map(rebuilt) }, javascript.properties);
 }
 
 function storable(text: string): string {

@@ -17,7 +17,7 @@ import { causesOf } from './outcome.js';
 import { Codec } from './payload.js';
 import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from './protocol.js';
 import { describe } from './send.js';
-import { describeFailure, isFailure, rebuildFailure, type Thrown, toReopen, triesOf } from './step-errors.js';
+import { describeFailure, rebuildFailure, type Thrown, toReopen, triesOf } from './step-errors.js';
 import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
 
 const MAX_STEPS = 1000;
@@ -60,6 +60,8 @@ export class Steps {
   readonly #awaited = new Set<string>();
   /** The transaction of each checkpoint that was saved in one. The handler may repeat it after a rollback. */
   readonly #inTransaction = new Map<string, string>();
+  /** Those whose transaction may still roll back, with the length of `#thrown` at the save. */
+  readonly #unverified = new Map<string, number>();
   readonly #thrown: Thrown[] = [];
   readonly #tries = new Map<string, number>();
   #isLeaseLost = false;
@@ -128,7 +130,8 @@ export class Steps {
       this.#tries.set(name, tries);
       // The function runs again only if the handler now tries the step more often than it did.
       if (stored && tries <= triesOf(stored.value)) throw this.#note(name, rebuildFailure(stored.value), undefined);
-      await this.#report(passed);
+      // A repeated transaction is about to save its steps again.
+      await this.#report(this.#inTransaction.has(name) ? passed : [...passed, ...(await this.#rolledBack(name))]);
       // A release would roll back the handler's open transactions.
       if (this.#isStopping && !connection && this.#inTransaction.size === 0) return undefined;
       // node-postgres warns if the function's statements queue up behind the binding's statements.
@@ -143,6 +146,7 @@ export class Steps {
   /** Calls the function of a checkpoint, and saves its value. */
   async #run(name: string, run: () => unknown, codec: Codec, { schema }: Typed, save: Save | undefined): Promise<string> {
     for (const one of this.#thrown) if (one.name === name) one.report = undefined;
+    this.#unverified.delete(name);
     let hasRun = false;
     try {
       const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
@@ -154,7 +158,9 @@ export class Steps {
       return this.#known.get(name)?.value ?? value;
     } catch (error) {
       // The report would wait for an open transaction that has already saved this step.
-      if (isFailure(error) && !(hasRun && this.#inTransaction.has(name))) this.#note(name, error, describeFailure(error, this.#tries.get(name) ?? 1));
+      if (hasRun && this.#inTransaction.has(name)) throw error;
+      for (const one of this.#thrown) one.isSuperseded ||= one.isPassed && one.error === error;
+      this.#note(name, error, describeFailure(error, this.#tries.get(name) ?? 1));
       throw error;
     }
   }
@@ -172,6 +178,7 @@ export class Steps {
       throw new LeaseLost(`step ${JSON.stringify(name)} was not saved: this attempt no longer has its lease`);
     }
     this.#inTransaction.set(name, xid);
+    this.#unverified.set(name, this.#thrown.length);
     return stored;
   }
 
@@ -198,7 +205,7 @@ export class Steps {
   async #sendChildren(name: string, messages: Message[], passed: Thrown[]): Promise<void> {
     await this.#load();
     if (await this.#stored(name, 'children')) return;
-    await this.#report(passed);
+    await this.#report([...passed, ...(await this.#rolledBack(name))]);
     const children = await permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
     await this.#ask({ type: 'start', name, children: `[${children.map(describe).join()}]` });
   }
@@ -246,7 +253,7 @@ export class Steps {
         error.failures = stored.failures.map(({ msg_id: msgId, ...others }) => ({ ...others, msgId }));
         error.results = (await permanently(() => decode(stored.value, true))) as unknown[];
       }
-      throw this.#note(name, error, '{}');
+      throw this.#note(name, error, JSON.stringify({ failures: stored.failures }));
     }
     const length = timeout();
     await this.#finished();
@@ -256,6 +263,7 @@ export class Steps {
   async #suspend(wait: Omit<Suspension, 'outcome'>): Promise<never> {
     if (this.#inTransaction.size > 0) {
       await this.#track(this.#ask({ type: 'committed', name: wait.step, value: JSON.stringify(Object.fromEntries(this.#inTransaction)) }));
+      await this.#track(this.#rolledBack(wait.step));
     }
     if (wait.kind === 'release' || this.#running.size > 0) await this.#finished();
     const failures = Object.fromEntries(this.#thrown.flatMap(({ name, report }) => (report ? [[name, report]] : [])));
@@ -292,6 +300,21 @@ export class Steps {
     this.#throwIfStopped();
   }
 
+  /** Returns a failure for each checkpoint whose transaction has rolled back since the last call. A later step's error is its cause. */
+  async #rolledBack(next: string): Promise<Thrown[]> {
+    if (this.#unverified.size === 0) return [];
+    const transactions = [...this.#inTransaction].filter(([name]) => this.#unverified.has(name));
+    const ended = await this.#reply({ type: 'verify', name: next, value: JSON.stringify(Object.fromEntries(transactions)) });
+    const found = Object.entries(ended).flatMap(([name, { state }]) => {
+      const since = this.#unverified.get(name);
+      if (!this.#unverified.delete(name) || state !== 'rolled_back') return [];
+      const { error } = this.#thrown.slice(since).at(-1) ?? { error: stepError(`the transaction of step ${JSON.stringify(name)} was rolled back`) };
+      return [{ name, error, report: describeFailure(error, this.#tries.get(name) ?? 1), isReplayed: false, isPassed: true }];
+    });
+    this.#thrown.push(...found);
+    return found;
+  }
+
   #note(name: string, error: unknown, report: string | undefined): unknown {
     this.#errors.add(error);
     this.#thrown.push({ name, error, report, isReplayed: report === undefined, isPassed: false });
@@ -324,14 +347,22 @@ export class Steps {
   }
 
   async #ask(request: StepRequest): Promise<void> {
+    for (const [name, step] of Object.entries(await this.#reply(request))) this.#known.set(name, step);
+  }
+
+  async #reply(request: StepRequest): Promise<Record<string, StoredStep>> {
     const { steps = {}, error, stopping = false } = await this.#store.ask(request);
     this.#isStopping ||= stopping;
     this.#isLeaseLost ||= error?.class === 'lease_lost';
     if (error?.class === 'rejected') throw new InvalidStep(error.message);
     if (error?.class === 'lease_lost') throw new LeaseLost(error.message);
-    if (error) throw Object.assign(new Error(error.message), { name: 'StepError' });
-    for (const [name, step] of Object.entries(steps)) this.#known.set(name, step);
+    if (error) throw stepError(error.message);
+    return steps;
   }
+}
+
+function stepError(message: string): Error {
+  return Object.assign(new Error(message), { name: 'StepError' });
 }
 
 /** A handler can begin several steps, and then await one at a time. The others' errors must not crash the process. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { App, ChildFailed, declareJob, LeaseLost, PermanentError, StepTimeout, Suspended } from 'vtq-postgres';
+import { App, ChildFailed, declareJob, Defer, LeaseLost, PermanentError, StepTimeout, Suspended } from 'vtq-postgres';
 import { drain, fakeSteps, run, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -438,6 +438,44 @@ test('a malformed signal is corrected by unique key, and ChildFailed has what th
   await finish();
 
   assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), [[19, null], [[1, 'repairs', true]]]);
+});
+
+test('a step that was rolled back, has deferred or shares its error stays failed once the handler goes on', async () => {
+  const [calls, shared] = [[], new Error('no token')];
+  const once = (name, error) => () => (calls.push(name), calls.filter((call) => call === name).length === 1 ? Promise.reject(error) : null);
+  const { finish, result } = await setUp('gone_on', async (ctx) => {
+    const write = async (connection) => {
+      await ctx.step('write', () => calls.push('write'), { connection });
+      throw Object.assign(new Error('the commit has failed'), { name: 'StepError' });
+    };
+    const names = [];
+    await withRollback(pool, write).catch(({ name }) => names.push(name));
+    await ctx.step('postpone', once('postpone', new Defer(0))).catch(({ name }) => names.push(name));
+    await ctx.step('ship', once('ship', shared)).catch(({ name }) => names.push(name));
+    await ctx.step('mail', once('mail', shared)).catch(async (cause) => {
+      await ctx.step('alert', () => calls.push('alert'));
+      throw new Defer(0, undefined, { cause });
+    });
+    return names;
+  });
+  await finish();
+
+  assert.deepEqual(calls, ['write', 'postpone', 'ship', 'mail', 'alert', 'mail']);
+  assert.deepEqual(await result(), ['StepError', 'Defer', 'Error']);
+});
+
+test('a replayed error keeps its code, its cause and its members', async () => {
+  const cause = Object.assign(new Error('refused'), { code: 'ECONNREFUSED' });
+  const thrown = new AggregateError([new DOMException('slow', 'TimeoutError'), new TypeError('fetch failed', { cause })]);
+  const steps = fakeSteps();
+  const first = steps.delivery();
+  await first.step('ship', () => Promise.reject(thrown)).catch(() => first.step('refund', () => 1));
+
+  const error = await steps.delivery().step('ship', assert.fail).catch((replayed) => replayed);
+
+  const [timeout, failed] = error.errors;
+  assert.deepEqual([error instanceof AggregateError, timeout.name, timeout.code], [true, 'TimeoutError', 23]);
+  assert.deepEqual([failed instanceof TypeError, failed.cause.code], [true, 'ECONNREFUSED']);
 });
 
 test('the saved steps of a dead letter can be read', async () => {

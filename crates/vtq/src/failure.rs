@@ -56,7 +56,7 @@ pub(crate) struct Report {
     pub(crate) error: Record,
     pub(crate) disposition: Disposition,
     /// Whether the message is only deferred, for the delay in `disposition`.
-    is_deferral: bool,
+    pub(crate) is_deferral: bool,
     /// Replaces the message in logs, if the message quotes sensitive data.
     redacted: Option<String>,
     /// The step that is reopened if this failure dead-letters the message.

@@ -343,6 +343,32 @@ async fn step_in_a_transaction_keeps_the_cause_of_a_failed_commit_and_commits_no
 }
 
 #[tokio::test]
+async fn deferral_of_a_step_stays_if_it_is_caught_and_is_repeated_if_it_is_returned() {
+    let f = fixture().await;
+    let calls = Arc::new(AtomicUsize::new(0));
+    let handler = typed(move |is_returned: bool, context: Context| {
+        let calls = calls.clone();
+        async move {
+            let ship = || async {
+                let is_first = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
+                if is_first { Err(Failure::defer(Duration::ZERO)) } else { Ok("shipped".to_owned()) }
+            };
+            let shipped = context.step("ship", ship).await;
+            context.step("note", || value(0)).await?;
+            let shipped = if is_returned { shipped? } else { shipped.unwrap_or("refunded".to_owned()) };
+            context.sleep("pause", Duration::ZERO).await?;
+            context.set_result(&shipped);
+            Ok::<_, Failure>(())
+        }
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &true).await).await, json!("shipped"));
+    assert_eq!(result_of(&f, send(&f, &false).await).await, json!("refunded"));
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn stopping_worker_releases_a_job_between_two_steps() {
     static STARTED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let f = fixture().await;

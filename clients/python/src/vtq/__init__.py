@@ -29,6 +29,7 @@ from ._errors import (
     PermanentError,
     ResultError,
     RetryAfter,
+    StepError,
     StepTimeout,
     Suspended,
 )
@@ -74,6 +75,7 @@ __all__ = [
     "RetryAfter",
     "Schedule",
     "SendOptions",
+    "StepError",
     "StepTimeout",
     "Summary",
     "Suspended",

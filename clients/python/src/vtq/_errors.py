@@ -102,7 +102,7 @@ class ChildFailed(_WaitError):
 
 
 class StepError(RuntimeError):
-    """The database could not load or save a step."""
+    """The database could not load or save a step, or the transaction that saved it was rolled back."""
 
 
 class Suspended(BaseException):

@@ -11,6 +11,8 @@ from ._errors import PayloadError, causes, code_of, message_of
 def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[str, Any]:
     cause = _unwrapped(error)
     outcome: dict[str, Any] = {"outcome": _requested(cause) or "retry"}
+    if (steps := vars(ctx).get("_steps")) and (names := steps.to_reopen(error)):
+        outcome["reopen"] = names
     if outcome["outcome"] == "defer":
         return outcome | {"delay": getattr(cause, "delay", None), "reason": message_of(cause) or None}
     if isinstance(cause, PayloadError) and is_decoding:
@@ -19,8 +21,6 @@ def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[s
         outcome["retry_after"] = getattr(cause, "delay", None)
     elif outcome["outcome"] == "permanent" and (wait := next(filter(_is_of_wait, causes(cause)), None)):
         outcome["step"] = getattr(wait, "step", None)
-    if (steps := vars(ctx).get("_steps")) and (names := steps.to_reopen(error)):
-        outcome["reopen"] = names
     detail = _traceback.describe(error)
     code = {"code": text} if (text := ctx._error_code or code_of(cause)) else {}
     return outcome | {"error": {"class": type(cause).__name__, "message": message_of(cause), "detail": detail, **code}}

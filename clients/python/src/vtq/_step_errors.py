@@ -2,15 +2,18 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum
+from types import MemberDescriptorType
 from typing import Any
 
 from . import _errors
 
 _LONGEST = 4000
 _MAX_ATTRIBUTES = 20
+_MAX_ERRORS = 20
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 
 
@@ -25,6 +28,8 @@ class Raised:
     is_replayed: bool = False
     is_passed: bool = False
     """Whether the handler has called a step since."""
+    is_superseded: bool = False
+    """Whether one of those later steps has raised the same object, as a cached error would be."""
 
 
 def to_reopen(raised: list[Raised], error: BaseException) -> list[str]:
@@ -39,25 +44,13 @@ def to_reopen(raised: list[Raised], error: BaseException) -> list[str]:
             if cause is not None and id(cause) not in seen:
                 found.append(cause)
                 seen.add(id(cause))
-    return sorted({one.name for one in raised if id(one.error) in seen and (one.is_passed or not one.is_replayed)})
+    current_ones = (one for one in raised if not one.is_superseded and (one.is_passed or not one.is_replayed))
+    return sorted({one.name for one in current_ones if id(one.error) in seen})
 
 
 def describe(error: Exception, tries: int) -> str:
     """Returns the JSON text of a failure. `tries` is the number of calls of the step that have failed."""
-    attributes = [(key, value) for key, value in vars(error).items() if _is_plain(key) and _is_plain(value)]
-    code = _errors.code_of(error)
-    record = {
-        "class": type(error).__name__,
-        "message": _storable(_errors.message_of(error)),
-        "code": code and _storable(code),
-        "tries": tries,
-        "python": {
-            "types": [_path(base) for base in type(error).__mro__ if issubclass(base, Exception)],
-            "args": error.args if len(error.args) <= _MAX_ATTRIBUTES and all(map(_is_plain, error.args)) else None,
-            "attributes": dict(attributes[:_MAX_ATTRIBUTES]),
-        },
-    }
-    return json.dumps(record)
+    return json.dumps(_record(error, [error]) | {"tries": tries})
 
 
 def tries_of(text: str) -> int:
@@ -69,28 +62,86 @@ def rebuild(text: str) -> Exception:
 
     Only classes that the process has already defined are used, and no constructor of the application runs.
     """
-    record = json.loads(text)
+    return _rebuilt(json.loads(text), {_path(cls): cls for cls in (*_subclasses(Exception), *_subclasses(Enum))})
+
+
+def _record(error: Exception, kept: list[Exception]) -> dict[str, Any]:
+    """Describes an error. `kept` has the errors of this failure so far, which limits its members and causes."""
+    attributes = [(key, value) for key, value in _attributes(error) if _is_plain(key)]
+    plain = [(key, value) for key, value in attributes if _is_plain(value)]
+    enums = [(key, [_path(type(value)), value.name]) for key, value in attributes if isinstance(value, Enum)]
+    saved: dict[str, Any] = {
+        "types": [_path(base) for base in type(error).__mro__ if issubclass(base, Exception)],
+        "args": error.args if len(error.args) <= _MAX_ATTRIBUTES and all(map(_is_plain, error.args)) else None,
+        "attributes": dict(plain[:_MAX_ATTRIBUTES]),
+        "enums": dict(enums[:_MAX_ATTRIBUTES]),
+    }
+    if isinstance(error, ExceptionGroup):
+        members = error.exceptions
+        if len(members) > _MAX_ERRORS:
+            members = tuple({type(member): member for member in members}.values())
+        saved |= {"args": [_storable(error.message)], "members": _records(members, kept)}
+    if isinstance(error.__cause__, Exception):
+        saved["causes"] = _records([error.__cause__], kept)
+    code = _errors.code_of(error)
+    message = _storable(_errors.message_of(error))
+    return {"class": type(error).__name__, "message": message, "code": code and _storable(code), "python": saved}
+
+
+def _records(errors: Sequence[Exception], kept: list[Exception]) -> list[dict[str, Any]]:
+    errors = errors[: max(_MAX_ERRORS + 1 - len(kept), 0)]
+    kept += errors
+    return [_record(error, kept) for error in errors]
+
+
+def _attributes(error: Exception) -> Iterator[tuple[str, object]]:
+    yield from vars(error).items()
+    for cls in type(error).__mro__:
+        for name, slot in vars(cls).items() if "__slots__" in vars(cls) else ():
+            if isinstance(slot, MemberDescriptorType):
+                with suppress(AttributeError):
+                    yield name, slot.__get__(error)
+
+
+def _rebuilt(record: dict[str, Any], defined: dict[str, Any]) -> Exception:
     name, message, saved = record.get("class") or "Exception", record.get("message") or "", record.get("python", {})
-    defined = {_path(cls): cls for cls in _subclasses(Exception)}
-    bases = [defined[path] for path in saved.get("types", ()) if path in defined]
     args = [message] if saved.get("args") is None else saved["args"]
-    for base in (*bases, Exception):
+    if members := [_rebuilt(member, defined) for member in saved.get("members", ())]:
+        args = [*args, members]
+    attributes = dict(saved.get("attributes", {}))
+    for key, (path, member) in saved.get("enums", {}).items():
+        with suppress(KeyError):
+            attributes[key] = defined[path][member]
+    cause = next((_rebuilt(cause, defined) for cause in saved.get("causes", ())), None)
+    stand_in = {"__str__": lambda _: message, "__getattr__": object.__getattribute__, "__module__": __name__}
+    for base in (*(defined[path] for path in saved.get("types", ()) if path in defined), Exception):
         for is_exact in (True, False):
             with suppress(Exception):
-                cls = base if is_exact else type(name, (base,), {"__str__": lambda _: message})
-                error = cls.__new__(cls, *args)
-                error.args = tuple(args)
-                vars(error).update(saved.get("attributes", {}))
+                cls: Any = base if is_exact else type(name, (base,), stand_in)
+                error: Exception = cls.__new__(cls, *args)
+                error.args, error.__cause__ = tuple(args), cause
+                for key, value in attributes.items():
+                    _set(error, key, value)
                 if record.get("code") and _errors.code_of(error) is None:
-                    vars(error)["code"] = record["code"]
+                    _set(error, "code", record["code"])
+                # Without its constructor, a class may fail in `__getattr__`, which printing a traceback calls.
+                getattr(error, "__notes__", None)
                 if cls.__name__ == name and str(error) == message:
                     return error
     return RuntimeError(message)
 
 
-def _subclasses(cls: type[Exception]) -> Iterator[type[Exception]]:
+def _set(error: Exception, name: str, value: object) -> None:
+    if isinstance(slot := getattr(type(error), name, None), MemberDescriptorType):
+        slot.__set__(error, value)
+    else:
+        vars(error)[name] = value
+
+
+def _subclasses(cls: type) -> Iterator[type]:
     yield cls
-    for subclass in type.__subclasses__(cls):
+    subclasses: list[type] = type.__subclasses__(cls)
+    for subclass in subclasses:
         if subclass.__module__ != __name__:
             yield from _subclasses(subclass)
 
@@ -106,4 +157,4 @@ def _storable(text: str) -> str:
 def _is_plain(value: Any) -> bool:
     if type(value) is str:
         return value == _storable(value)
-    return value is None or type(value) is bool or (type(value) in (int, float) and abs(value) < 2**63)
+    return value is None or type(value) is bool or (type(value) in (int, float) and abs(value) < 1e300)

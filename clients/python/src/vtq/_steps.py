@@ -8,6 +8,7 @@ import inspect
 import json
 import math
 import re
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable
@@ -20,7 +21,7 @@ from . import _atomic, _drivers, _errors, _options, _send, _step_errors, _step_v
 from ._channel import Frame
 from ._codec import Codec
 from ._drivers import Connection
-from ._errors import ChildFailed, ChildFailure, Defer, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
+from ._errors import ChildFailed, ChildFailure, InvalidStep, LeaseLost, StepError, StepTimeout, Suspended
 from ._options import Duration
 from ._send import Message
 from ._step_errors import Raised
@@ -95,6 +96,8 @@ class Steps:
         self._is_stopping = False
         self._in_transaction: dict[str, str] = {}
         """The transaction of each checkpoint that was saved in one. The handler may repeat it after a rollback."""
+        self._unverified: dict[str, tuple[BaseException | None, int]] = {}
+        """Those whose transaction may still roll back, with the active exception and `len(_raised)` at the save."""
         self._in_atomic: dict[str, list[_atomic.Transaction]] = {}
         """The Django transactions that had writes when each of the other checkpoints was saved."""
         self._result_codecs: dict[str, list[Codec]] = {}
@@ -168,7 +171,7 @@ class Steps:
                 for one in step.get("failures", ())
             ]
             results = self._decode(name, None, step["value"]) if "failures" in step else []
-            raise self._wait_error(name, ChildFailed(message, name, results, failures))
+            raise self._wait_error(name, ChildFailed(message, name, results, failures), step.get("failures"))
         label = "duration" if kind == "sleep" else "timeout"
         seconds = None if timeout is None and kind != "sleep" else _seconds(label, timeout)
         return await self._suspend(blocks, {"step": name, "kind": kind, "timeout": seconds, "among": among})
@@ -227,7 +230,9 @@ class Steps:
 
     async def _go_on(self, blocks: bool, name: str, passed: list[Raised]) -> None:
         """Makes earlier errors final before the step `name` has any effect. A stopping worker releases the job here."""
-        for one in passed:
+        # A repeated transaction is about to save its steps again.
+        rolled_back = [] if name in self._in_transaction else await self._rolled_back(blocks, name)
+        for one in (*passed, *rolled_back):
             if one.report:
                 await self._request(blocks, "fail", one.name, one.report)
                 one.report = None
@@ -237,11 +242,33 @@ class Steps:
             self._running.discard(name)
             await self._suspend(blocks, {"step": name, "kind": "release"})
 
+    async def _rolled_back(self, blocks: bool, name: str) -> list[Raised]:
+        """Returns a failure for each checkpoint whose transaction has rolled back since the last call.
+
+        Its error is the one that the handler is handling, such as that of the commit, or else that of a later step.
+        """
+        if not self._unverified:
+            return []
+        active, found = sys.exception(), []
+        transactions = json.dumps({step: self._in_transaction[step] for step in self._unverified})
+        request = f'"type":"verify","name":{quote(name)},"value":{quote(transactions)}'
+        for step, ended in (await self._reply(blocks, request)).items():
+            if (saved := self._unverified.pop(step, None)) is None or ended["state"] != "rolled_back":
+                continue
+            errors = [one.error for one in self._raised[saved[1] :]]
+            if isinstance(active, Exception) and active is not saved[0]:
+                errors.append(active)
+            error = errors[-1] if errors else StepError(f'the transaction of step "{step}" was rolled back')
+            found.append(Raised(step, error, _step_errors.describe(error, self._tries[step]), is_passed=True))
+        self._raised += found
+        return found
+
     async def _run(self, blocks: bool, name: str, fn: Callable[[], Any], codec: Codec | None, conn: Connection) -> None:
         """Calls the function of a checkpoint, and saves its value."""
         for one in self._raised:
             if one.name == name:
                 one.report = None
+        self._unverified.pop(name, None)
         has_run = False
         try:
             text = _step_values.encode(name, codec, await self._call(blocks, name, fn))
@@ -251,13 +278,15 @@ class Steps:
             await self._save(blocks, name, text, conn)
         except Exception as error:
             # The report would wait for an open transaction that has already saved this step.
-            if not isinstance(error, Defer) and not (has_run and name in self._in_transaction):
+            if not (has_run and name in self._in_transaction):
+                for one in self._raised:
+                    one.is_superseded |= one.is_passed and one.error is error
                 self._raised.append(Raised(name, error, _step_errors.describe(error, self._tries[name])))
             raise
 
-    def _wait_error(self, name: str, error: Exception) -> Exception:
+    def _wait_error(self, name: str, error: Exception, failures: object = None) -> Exception:
         self._errors.append(error)
-        self._raised.append(Raised(name, error, "{}"))
+        self._raised.append(Raised(name, error, json.dumps({"failures": failures})))
         return error
 
     def _decode(self, name: str, codec: Codec | None, text: str) -> Any:
@@ -270,6 +299,7 @@ class Steps:
         try:
             if self._in_transaction:
                 await self._request(blocks, "committed", name, json.dumps(self._in_transaction))
+                await self._rolled_back(blocks, name)
             still_open = _atomic.with_writes() if blocks and self._in_atomic else []
             lost = [step for step, found in self._in_atomic.items() if any(one in still_open for one in found)]
             for step in lost:
@@ -314,6 +344,7 @@ class Steps:
             raise LeaseLost(f'cannot save step "{name}": this attempt no longer has its lease, or another has saved it')
         self._known[name] = {"kind": "checkpoint", "state": "done", "value": stored}
         self._in_transaction[name] = transaction_id
+        self._unverified[name] = (sys.exception(), len(self._raised))
 
     async def _suspend(self, blocks: bool, suspension: Frame) -> None:
         if not blocks:
@@ -372,6 +403,9 @@ class Steps:
 
     async def _ask(self, blocks: bool, request: str) -> None:
         """Sends a request, and adds the steps of its reply to the known ones."""
+        self._known.update(await self._reply(blocks, request))
+
+    async def _reply(self, blocks: bool, request: str) -> dict[str, Frame]:
         ctx = self._ctx
         if ctx._link is None:
             raise LeaseLost("this attempt has ended")
@@ -380,8 +414,8 @@ class Steps:
             self._is_lease_lost |= error["class"] == "lease_lost"
             ctx.raise_if_cancelled()
             raise _REFUSALS.get(error["class"], StepError)(error["message"])
-        self._known.update(reply["steps"])
         self._is_stopping |= reply.get("stopping", False)
+        return cast(dict[str, Frame], reply["steps"])
 
 
 def _seconds(label: str, duration: Any) -> float:

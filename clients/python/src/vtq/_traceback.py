@@ -5,7 +5,7 @@ import os
 import sysconfig
 from collections.abc import Iterator
 from itertools import dropwhile
-from traceback import FrameSummary, StackSummary, TracebackException
+from traceback import FrameSummary, StackSummary, TracebackException, format_tb
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 _LIBRARIES = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
@@ -16,7 +16,11 @@ def describe(error: BaseException) -> str:
 
     A dead letter's header keeps only the first 10 lines, and Python prints the frame that raised last.
     """
-    trace = TracebackException.from_exception(error, compact=True)
+    try:
+        trace = TracebackException.from_exception(error, compact=True)
+    except Exception:  # noqa: BLE001
+        # An exception's own `__getattr__` can fail.
+        return "".join(format_tb(error.__traceback__))
     _remove_own_frames(trace)
     chain = list(_chain(error, trace))
     # Five exceptions fit, with two lines each. The last one is the root cause.

@@ -257,6 +257,8 @@ pub(crate) enum Settlement<'a> {
     Defer {
         wait: f64,
         reason: Option<String>,
+        #[serde(skip_serializing_if = "<[_]>::is_empty")]
+        reopen: &'a [String],
     },
     Suspend(&'a Suspension),
 }
@@ -277,13 +279,14 @@ impl<'a> Settlement<'a> {
     pub(crate) fn names_step(&self) -> bool {
         match self {
             Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. } => true,
-            Self::Fail { reopen, .. } | Self::DeadLetter { reopen, .. } => !reopen.is_empty(),
-            Self::Defer { .. } => false,
+            Self::Fail { reopen, .. } | Self::DeadLetter { reopen, .. } | Self::Defer { reopen, .. } => {
+                !reopen.is_empty()
+            }
         }
     }
 
-    pub(crate) fn defer(delay: Duration, reason: Option<&str>) -> Self {
-        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean) }
+    pub(crate) fn defer(delay: Duration, reason: Option<&str>, reopen: &'a [String]) -> Self {
+        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean), reopen }
     }
 }
 

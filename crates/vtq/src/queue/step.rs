@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::{Lease, MessageId, payload};
@@ -72,6 +73,11 @@ pub enum StepRequest {
         name: String,
         value: String,
     },
+    /// Asks what has become of the checkpoints that the transactions in `value` have saved.
+    Verify {
+        name: String,
+        value: String,
+    },
     /// Deletes a checkpoint whose writes are about to be rolled back.
     Discard {
         name: String,
@@ -88,6 +94,7 @@ impl StepRequest {
             Self::Fail { name, value } => ("fail", Some(name), Some(value)),
             Self::Check { name, value } => ("check", Some(name), Some(value)),
             Self::Committed { name, value } => ("committed", Some(name), Some(value)),
+            Self::Verify { name, value } => ("verify", Some(name), Some(value)),
             Self::Discard { name } => ("discard", Some(name), None),
         }
     }
@@ -109,7 +116,8 @@ pub(crate) struct Stored {
     #[debug(skip)]
     pub(crate) error: Option<String>,
     /// The children that have not succeeded. `value` then has the results of the others.
-    pub(crate) failures: Option<Vec<ChildFailure>>,
+    #[debug(skip)]
+    pub(crate) failures: Option<Box<RawValue>>,
 }
 
 /// A child job that has not succeeded.

@@ -43,6 +43,7 @@ async fn saved_failure_is_reopened_only_by_an_ordinary_failure_that_names_it() {
     for (outcome, reopen, state) in [
         ("retry", json!(["ship"]), Value::Null),
         ("retry", json!([]), json!("failed")),
+        ("defer", json!(["ship"]), Value::Null),
         ("permanent", json!(["ship"]), json!("failed")),
     ] {
         let s = running("").await;
@@ -266,6 +267,51 @@ async fn children_that_are_retried_one_by_one_give_a_dead_parent_its_results() {
     s.run("SELECT vtq.redrive('q', 1)").await;
 
     assert_eq!(resume(&s, "q").await["labels"], json!([10, 20]));
+}
+
+/// A parent whose first child is dead, and whose second has succeeded.
+async fn parent_of_a_dead_child() -> Session {
+    let s = parent().await;
+    s.run("SELECT vtq.dead_letter('kids', msg_id, read_ct) FROM vtq.read('kids')").await;
+    complete(&s, "kids").await;
+    s
+}
+
+#[tokio::test]
+async fn failed_children_that_the_handler_has_gone_past_stay_failed() {
+    let s = parent_of_a_dead_child().await;
+    resume(&s, "q").await;
+    let load = async || request(&s, json!({"type": "load"})).await["steps"]["labels"].take();
+    let seen = load().await;
+    let report = json!({"failures": seen["failures"]}).to_string();
+    request(&s, json!({"type": "fail", "name": "labels", "value": report})).await;
+
+    s.run("SELECT vtq.redrive('kids', 1)").await;
+    complete(&s, "kids").await;
+
+    assert_eq!((&seen["value"], &seen["failures"][0]["index"]), (&json!("[null, 20]"), &json!(0)));
+    assert_eq!(load().await, seen);
+}
+
+#[tokio::test]
+async fn children_that_are_repaired_before_the_handler_waits_have_succeeded() {
+    let s = parent_of_a_dead_child().await;
+
+    s.run("SELECT vtq.redrive('kids', 1)").await;
+    complete(&s, "kids").await;
+
+    assert_eq!(resume(&s, "q").await["labels"], json!([10, 20]));
+}
+
+#[tokio::test]
+async fn signal_by_key_skips_a_dead_letter_that_has_given_up_its_key() {
+    let s = running(", unique_key => 'order 7', unique_until => 'started'").await;
+    s.run("SELECT vtq.dead_letter('q', 1, 1)").await;
+
+    let outcome: Value =
+        s.value("SELECT to_jsonb(outcome) FROM vtq.signal_by_key('q', 'order 7', 'paid')").await;
+
+    assert_eq!(outcome, "unknown");
 }
 
 #[tokio::test]

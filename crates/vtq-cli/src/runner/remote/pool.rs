@@ -265,6 +265,8 @@ impl Pool {
             } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id, context).await {
                 ended = self.remote.0.shutdown.release();
             }
+        } else if matches!(ended.outcome, Outcome::Deferred { .. }) {
+            steps::note_deferral(line, context);
         } else if matches!(ended.outcome, Outcome::Done)
             && context.cancelled().is_none()
             && !wants_outcome(line)

@@ -23,7 +23,7 @@ struct Reply {
 
 /// Returns whether frames of this type are requests for steps.
 pub(super) fn is_request(kind: &str) -> bool {
-    matches!(kind, "load" | "save" | "start" | "fail" | "check" | "committed" | "discard")
+    matches!(kind, "load" | "save" | "start" | "fail" | "check" | "committed" | "verify" | "discard")
 }
 
 /// Answers a request in the background. `job` is `None` if its attempt has ended.
@@ -64,16 +64,25 @@ pub(super) fn suspension(line: &[u8], context: &Context) -> Option<RunResult> {
     Some(RunResult::other("suspended", Outcome::defer(std::time::Duration::ZERO)))
 }
 
+/// The steps that a result frame names.
+#[derive(Default, Deserialize)]
+struct Named {
+    step: Option<String>,
+    reopen: Option<Vec<String>>,
+}
+
 /// Adds the steps that the frame of a failure names.
 pub(super) fn with_step(mut failure: Failure, line: &[u8]) -> Failure {
-    #[derive(Deserialize)]
-    struct Frame {
-        step: Option<String>,
-        reopen: Option<Vec<String>>,
-    }
-    let Ok(Frame { step, reopen }) = serde_json::from_slice(line) else { return failure };
+    let Named { step, reopen } = serde_json::from_slice(line).unwrap_or_default();
     if let Some(step) = step.filter(|_| failure.is_permanent()) {
         failure = failure.reopening(&step);
     }
     reopen.iter().flatten().fold(failure, |failure, step| failure.raised_by(step))
+}
+
+/// Records the steps that the frame of a deferral names.
+pub(super) fn note_deferral(line: &[u8], context: &Context) {
+    if let Ok(Named { reopen: Some(steps), .. }) = serde_json::from_slice(line) {
+        context.reopen_after_deferral(&steps);
+    }
 }

@@ -172,6 +172,13 @@ impl Future for Running<'_> {
     fn poll(self: Pin<&mut Self>, task: &mut task::Context<'_>) -> Poll<Outcome> {
         let Self { handler, blocked, gate, attempt } = self.get_mut();
         if let Poll::Ready(outcome) = handler.as_mut().poll(task) {
+            // `Outcome::Deferred` cannot carry the names.
+            if let Outcome::Failed(failure) = &outcome
+                && failure.deferral().is_some()
+                && let Some(steps) = &mut attempt.output().steps
+            {
+                steps.reopen = failure.0.reopen.clone().into();
+            }
             return Poll::Ready(outcome);
         }
         let blocked = blocked.get_or_insert_with(|| Box::pin(gate.0.clone().until_blocked()));

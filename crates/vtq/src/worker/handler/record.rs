@@ -71,6 +71,8 @@ pub(crate) struct StepState {
     pub(crate) used: HashSet<(String, bool)>,
     pub(crate) suspension: Option<Suspension>,
     pub(crate) errors: StepErrors,
+    /// The steps whose errors have made the handler defer its job.
+    pub(crate) reopen: Box<[String]>,
 }
 
 impl std::ops::Deref for AttemptRecord {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 
@@ -19,6 +20,7 @@ struct Saved {
     /// How many calls of the step have failed.
     tries: u32,
     is_permanent: bool,
+    is_deferral: bool,
     retry_after_ms: Option<u64>,
 }
 
@@ -44,6 +46,7 @@ impl StepErrors {
         }
         let mut failure = Failure::new(saved.message);
         (failure.0.error.class, failure.0.error.code) = (saved.class, saved.code);
+        failure.0.is_deferral = saved.is_deferral;
         Some(match saved.retry_after_ms {
             _ if saved.is_permanent => failure.into_permanent(),
             Some(delay) => failure.retry_after(Duration::from_millis(delay)),
@@ -51,7 +54,7 @@ impl StepErrors {
         })
     }
 
-    /// Notes the failure of a checkpoint. A deferral is not a failure.
+    /// Notes the failure of a checkpoint.
     pub(super) fn note(&mut self, name: &str, failure: &Failure) {
         let saved = Saved {
             class: failure.error_class().map(str::to_owned),
@@ -59,15 +62,17 @@ impl StepErrors {
             code: failure.error_code().map(str::to_owned),
             tries: self.tries.get(name).copied().unwrap_or(1),
             is_permanent: failure.is_permanent(),
+            is_deferral: failure.deferral().is_some(),
             retry_after_ms: failure.wait().map(|wait| wait.as_millis().try_into().unwrap_or(u64::MAX)),
         };
-        if let (None, Ok(text)) = (failure.deferral(), serde_json::to_string(&saved)) {
+        if let Ok(text) = serde_json::to_string(&saved) {
             self.unreported.insert(name.to_owned(), text);
         }
     }
 
     /// Notes the error of a wait, whose outcome the database already has.
-    pub(super) fn note_wait(&mut self, name: &str) {
-        self.unreported.insert(name.to_owned(), "{}".to_owned());
+    pub(super) fn note_wait(&mut self, name: &str, failed_children: Option<&RawValue>) {
+        let failures = failed_children.map_or("null", RawValue::get);
+        self.unreported.insert(name.to_owned(), format!(r#"{{"failures":{failures}}}"#));
     }
 }

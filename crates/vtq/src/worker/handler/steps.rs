@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::error::{Error, chain};
-use crate::failure::Failure;
+use crate::failure::{Failure, clean};
 use crate::message::payload;
 use crate::queue::step::{ChildFailure, StepRequest, Stored, Suspension};
 use crate::worker::handler::context::Context;
@@ -191,14 +191,15 @@ impl Context {
         else {
             return Ok(Vec::new());
         };
+        let failures: Vec<ChildFailure> = decode(name, failures.get())?;
         let mut failures: HashMap<_, _> =
             failures.into_iter().map(|failure| (failure.index, failure)).collect();
         let results: Vec<Box<RawValue>> = decode(name, &value)?;
-        let outcome = |(index, result): (usize, &Box<RawValue>)| match failures.remove(&index) {
+        let outcome = |(index, result): (usize, Box<RawValue>)| match failures.remove(&index) {
             Some(failure) => Ok(Err(failure)),
             None => decode(name, result.get()).map(Ok),
         };
-        results.iter().enumerate().map(outcome).collect()
+        results.into_iter().enumerate().map(outcome).collect()
     }
 
     /// Sends children, given as the JSON text of their descriptions, unless an earlier delivery has.
@@ -308,11 +309,11 @@ impl Context {
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
         let kind = if kind == "signal" && is_started { "children" } else { kind };
-        if let Some(Stored { state, value, error, .. }) =
+        if let Some(Stored { state, value, error, failures, .. }) =
             self.delaying_suspension(self.stored(name, kind)).await?
         {
             let ended = |class| {
-                self.steps(|steps| steps.errors.note_wait(name));
+                self.steps(|steps| steps.errors.note_wait(name, failures.as_deref()));
                 let message =
                     format!("step \"{name}\" cannot continue: {}", error.as_deref().unwrap_or(&state));
                 Err(Failure::permanent(message).class(class).reopening(name))
@@ -323,7 +324,7 @@ impl Context {
                     // After a retry, a signal that still cannot be decoded is awaited again.
                     Err(_) if kind == "signal" && error.is_some() => {}
                     Err(failure) => {
-                        self.steps(|steps| steps.errors.note_wait(name));
+                        self.steps(|steps| steps.errors.note_wait(name, None));
                         return Err(failure.raised_by(name));
                     }
                     decoded => return decoded,
@@ -485,6 +486,11 @@ impl Context {
     /// Returns whether the worker is stopping. The job is then released before its next checkpoint.
     pub fn is_stopping(&self) -> bool {
         self.run.as_ref().is_some_and(|run| run.step_requests.is_stopping())
+    }
+
+    /// Makes the failed functions of these steps run again if the delivery ends with a deferral.
+    pub fn reopen_after_deferral(&self, steps: &[String]) {
+        self.steps(|state| state.reopen = steps.iter().map(|name| clean(name)).collect());
     }
 
     /// Makes the delivery end with a suspension, unless its handler returns the failure of a step. The first call counts.

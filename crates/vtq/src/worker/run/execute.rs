@@ -74,11 +74,11 @@ pub(crate) async fn execute(
         Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &record, on_stuck).await,
         Err(panic) => Returned::Panic(panic),
     };
-    let steps = record.output().steps.as_ref().map(|steps| steps.suspension.clone());
+    let steps = record.output().steps.as_ref().map(|steps| (steps.suspension.clone(), steps.reopen.clone()));
     let has_failed_step =
         matches!(&returned, Returned::Outcome(Outcome::Failed(failure)) if failure.0.is_from_step);
-    let (has_steps, suspension) =
-        (steps.is_some(), steps.flatten().filter(|_| !has_failed_step).map(Box::new));
+    let (has_steps, (suspension, reopen)) = (steps.is_some(), steps.unwrap_or_default());
+    let suspension = suspension.filter(|_| !has_failed_step).map(Box::new);
     // A suspension takes effect even if the handler has caught it.
     let returned = match returned {
         Returned::Outcome(_) if suspension.is_some() => Returned::Outcome(Outcome::defer(Duration::ZERO)),
@@ -96,7 +96,7 @@ pub(crate) async fn execute(
     traced.end(name, class);
     let result = wants_result.then(|| record.output().result.take().unwrap_or_default());
     let now = Instant::now();
-    let ended = Ended { result, has_steps, suspension, ..Ended::of(&record, &state, outcome, now) };
+    let ended = Ended { result, has_steps, suspension, reopen, ..Ended::of(&record, &state, outcome, now) };
     shared.report_run(&record, ended, now);
 }
 

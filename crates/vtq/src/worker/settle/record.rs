@@ -203,7 +203,7 @@ impl<'a> Sorted<'a> {
                 }
                 Outcome::Failed(failure) => sorted.failed.push((ended, Settlement::of_failure(failure))),
                 Outcome::Deferred { delay, reason } => {
-                    let deferral = || Settlement::defer(*delay, reason.as_deref());
+                    let deferral = || Settlement::defer(*delay, reason.as_deref(), &ended.reopen);
                     sorted
                         .failed
                         .push((ended, ended.suspension.as_deref().map_or_else(deferral, Settlement::Suspend)))

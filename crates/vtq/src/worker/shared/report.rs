@@ -43,13 +43,15 @@ pub(crate) struct Ended {
     pub(crate) has_steps: bool,
     /// Replaces the delay of a deferral.
     pub(crate) suspension: Option<Box<Suspension>>,
+    /// The steps that run again after a deferral.
+    pub(crate) reopen: Box<[String]>,
 }
 
 impl Ended {
     pub(crate) fn of(attempt: &AttemptRecord, state: &Attempt, outcome: Outcome, now: Instant) -> Self {
         let (queue, lease, ran, blame) =
             (attempt.queue, attempt.lease, ran(state, now), attempt.output().blame);
-        let (result, is_late, has_steps, suspension) = Default::default();
+        let (result, is_late, has_steps, suspension, reopen) = Default::default();
         Self {
             queue,
             lease,
@@ -61,6 +63,7 @@ impl Ended {
             blame,
             has_steps,
             suspension,
+            reopen,
         }
     }
 }
