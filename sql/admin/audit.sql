@@ -98,6 +98,51 @@ BEGIN
     OVERRIDING SYSTEM VALUE
     SELECT r.id, r.recorded_at, r.expires_at, r.actor, r.actor_type, r.action, r.queue_name, r.msg_ids, r.details || outcome
     FROM removed AS r;
+    PERFORM vtq._audit_children(entry)
+    WHERE entry ->> 'action' IN ('cancel', 'dlq_purge', 'dlq_retry') AND vtq._may_have_steps();
+END;
+$$;
+
+-- vtq._audit_children: adds an entry for each queue in which an operation has cancelled child jobs.
+--   entry    of that operation, as in vtq._audit_complete
+--   writes   vtq._audit
+--   index    primary keys, _audit_actions
+-- The undo tables name the children: see vtq._cancel_descendants and vtq._end_runs.
+CREATE OR REPLACE FUNCTION vtq._audit_children(entry jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    act CONSTANT bigint := (entry #>> '{details,act}')::bigint + (entry ->> 'action' <> 'cancel')::integer;
+    store record;
+    ids bigint[];
+BEGIN
+    FOR store IN
+        SELECT q.queue, t.relation
+        FROM vtq._queue AS q, to_regclass(format('vtq.%I', '_' || q.queue || '_removed')) AS t (relation)
+        WHERE has_table_privilege(t.relation, 'SELECT') AND pg_relation_size(t.relation) > 0
+    LOOP
+        -- One operation can have entries for several queues.
+        EXECUTE format($sql$
+            SELECT ARRAY(
+                SELECT r.msg_id FROM %s AS r
+                WHERE r.act = $1 AND r.filter -> 'batch_id' IS NOT NULL AND EXISTS (
+                    SELECT FROM vtq._readable_step AS s
+                    WHERE s.queue = $2 AND s.msg_id = r.msg_id AND s.run = 0 AND s.name = ''
+                )
+                EXCEPT
+                SELECT unnest(a.msg_ids) FROM vtq._audit AS a
+                WHERE a.action = 'cancel' AND a.queue_name = $2 AND a.details ->> 'act' = $1::text
+                ORDER BY 1
+            )
+        $sql$, store.relation) INTO ids USING act, store.queue;
+        PERFORM vtq._audit_write(jsonb_build_array(entry || jsonb_build_object(
+            'action', 'cancel', 'queue', store.queue, 'msg_ids', ids,
+            'details', jsonb_build_object('act', act, 'changed', cardinality(ids), 'with_ancestor', true)
+        )))
+        WHERE ids <> '{}';
+    END LOOP;
 END;
 $$;
 

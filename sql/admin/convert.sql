@@ -3,8 +3,8 @@
 -- Calls that began before an upgrade still write the old form, and a subscriber keeps it until its cutover. So every
 -- `vtq migrate` runs these functions, and not a migration.
 
--- vtq._move_old_rows: moves released names, PGMQ's readers and the cursors of maintenance to their own tables.
---   writes   vtq._taken, vtq._sleeper, vtq._step, and the three new tables
+-- vtq._move_old_rows: moves released names, PGMQ's readers, cursors and earlier IDs to their own tables.
+--   writes   vtq._taken, vtq._sleeper, vtq._step, and the four new tables
 CREATE OR REPLACE FUNCTION vtq._move_old_rows()
 RETURNS void
 LANGUAGE plpgsql
@@ -33,6 +33,16 @@ BEGIN
         RETURNING s.*
     )
     INSERT INTO vtq._step_cursor (queue, after_id) SELECT m.queue, m.value::bigint FROM moved AS m
+    ON CONFLICT DO NOTHING;
+
+    WITH moved AS (
+        UPDATE vtq._step AS s SET moved_from = NULL FROM vtq._step AS o
+        WHERE o.moved_from IS NOT NULL AND (s.queue, s.msg_id, s.run, s.name) = (o.queue, o.msg_id, o.run, o.name)
+        RETURNING string_to_array(o.moved_from, '/') AS origin, s.queue, s.msg_id
+    )
+    INSERT INTO vtq._forward (from_queue, from_id, queue, msg_id, check_at)
+    SELECT m.origin[1], m.origin[2]::bigint, m.queue, m.msg_id, clock_timestamp() FROM moved AS m
+    WHERE m.origin <> ARRAY[m.queue, m.msg_id::text]
     ON CONFLICT DO NOTHING;
 END;
 $$;

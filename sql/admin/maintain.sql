@@ -195,9 +195,10 @@ BEGIN
             PERFORM vtq._expire_undo(queue);
         WHEN 'steps' THEN
             PERFORM vtq._check_no_foreign_code(
-                queue, '{}', ARRAY[to_regclass(format('vtq.%I', '_' || queue || '_removed')), 'vtq._step_cursor']
+                queue, '{}',
+                ARRAY[to_regclass(format('vtq.%I', '_' || queue || '_removed')), 'vtq._step_cursor', 'vtq._forward']
             ) WHERE is_delegated;
-            PERFORM vtq._expire_steps(queue);
+            PERFORM vtq._expire_steps(queue), vtq._expire_forwarding(queue);
         WHEN 'archive_rows' THEN
             PERFORM vtq._trim_archive(setting, is_delegated) WHERE setting.auto_ddl;
         WHEN 'compression' THEN

@@ -45,7 +45,7 @@ BEGIN
         USING clock_timestamp() - vtq._check_duration('older_than', older_than, interval '0', interval '36500 days'), qty;
     END IF;
     removed_ct := vtq._remove_dead_letters(queue, ids, 'purged');
-    PERFORM vtq._end_runs_of_dead_letters(vtq._unfinished_batches(queue, ids), NULL) WHERE removed_ct > 0;
+    PERFORM vtq._end_runs(vtq._unfinished_batches(queue, ids), NULL) WHERE removed_ct > 0;
     RETURN removed_ct;
 END;
 $$;
@@ -99,7 +99,7 @@ BEGIN
     END IF;
     PERFORM vtq._save_for_undo(queue, 'purge', ids, act, filter);
     removed_ct := vtq._remove_dead_letters(queue, ids, 'purged');
-    PERFORM vtq._end_runs_of_dead_letters(vtq._unfinished_batches(queue, ids), act) WHERE removed_ct > 0;
+    PERFORM vtq._end_runs(vtq._unfinished_batches(queue, ids), act) WHERE removed_ct > 0;
     RETURN removed_ct;
 END;
 $$;

@@ -86,6 +86,7 @@ DECLARE
     from_queue text;
     function regprocedure;
     batch_ids bigint[];
+    child_batch_ids bigint[] := '{}';
 BEGIN
     PERFORM vtq._check_queue(queue);
     PERFORM vtq._share_schema_lock();
@@ -104,7 +105,11 @@ BEGIN
     -- This locks the tables. Until then, other transactions may still add the rows that are deleted below.
     batch_ids := vtq._detach_batches(queue);
     PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_drop = 'delete'));
-    PERFORM vtq._drop_forwarding(queue), vtq._keep_child_results(queue) WHERE vtq._may_have_steps();
+    PERFORM vtq._rename_forwarding(queue, NULL);
+    IF vtq._may_have_steps() THEN
+        child_batch_ids := vtq._batches_started_in(queue);
+        PERFORM vtq._keep_child_results(queue);
+    END IF;
     -- Unless a session is waiting, the next queue of this name starts again at 1. Test suites rely on that.
     IF vtq._drop_results(queue) THEN
         PERFORM vtq._release_name(queue, true);
@@ -121,6 +126,7 @@ BEGIN
     LOOP
         EXECUTE format('DROP FUNCTION %s', function);
     END LOOP;
+    PERFORM vtq._end_runs(child_batch_ids, NULL);
     PERFORM vtq.batch_finish(batch_ids);
     RETURN true;
 END;

@@ -351,7 +351,7 @@ BEGIN
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
-    PERFORM vtq._end_runs_of_dead_letters(discarded_ids, act);
+    PERFORM vtq._end_runs(discarded_ids, act);
     RETURN moved.old_ids;
 END;
 $$;

@@ -50,9 +50,7 @@ BEGIN
     PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_rename = 'follow'));
     -- Batches may still count on a lost queue that had the new name.
     PERFORM vtq._drop_lost_members(new_name);
-    PERFORM vtq._release_name(queue, EXISTS (
-        SELECT FROM vtq._result AS r WHERE r.queue = queue UNION ALL SELECT FROM vtq._step AS s WHERE s.queue = queue
-    ));
+    PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));
     FOR statement IN SELECT s FROM vtq._renamings(queue, new_name, tables) AS s LOOP
         EXECUTE statement;
     END LOOP;
@@ -61,7 +59,7 @@ BEGIN
         UPDATE vtq._released_name AS r SET last_awaited_id = NULL WHERE r.name = new_name;
     END IF;
     PERFORM vtq._rename_in_catalogue(queue, new_name);
-    PERFORM vtq._rename_forwarding(queue, new_name) WHERE vtq._may_have_steps();
+    PERFORM vtq._rename_forwarding(queue, new_name);
     -- The per-queue functions contain the names of the tables, so they are rebuilt.
     PERFORM vtq._create_functions(new_name);
     -- Wakes the workers that sleep on either name, so that they notice the change.
@@ -181,7 +179,7 @@ $$;
 -- vtq._take_name: prepares a name for a new or renamed queue, and stops forwarding calls from and to that name.
 --   name     queue name, checked; no queue has it
 --   taker    the queue that is being renamed to it; null for a new queue
---   writes   vtq._former
+--   writes   vtq._former, vtq._released_name
 --   raises   VT005 while messages that were read under this name are in flight in a renamed queue
 -- Their acknowledgements would reach the wrong queue.
 CREATE OR REPLACE FUNCTION vtq._take_name(name text, taker text)
@@ -206,6 +204,11 @@ BEGIN
         RAISE EXCEPTION 'queue name "%" cannot be reused yet: messages that were read before its rename to "%" are still in flight',
             name, renamed USING ERRCODE = 'VT005', HINT = 'Try again when their handlers have finished.';
     END IF;
+    IF has_table_privilege('vtq._released_name', 'UPDATE') THEN
+        UPDATE vtq._released_name AS r SET last_shared_id = r.last_id
+        WHERE r.name = _take_name.name
+            AND NOT EXISTS (SELECT FROM vtq._former AS f WHERE f.name = r.name AND f.queue = taker);
+    END IF;
     IF has_table_privilege('vtq._former', 'UPDATE') THEN
         UPDATE vtq._former AS f SET forwarded_since = NULL WHERE _take_name.name IN (f.name, f.queue);
     END IF;
@@ -214,7 +217,7 @@ $$;
 
 -- vtq._release_name: records the last ID that a queue has issued under its name, before it is renamed or dropped.
 --   queue        queue name; the caller has locked its tables
---   has_results  whether senders may be waiting for its messages, or may signal them: see vtq._last_foreign_id
+--   has_results  whether senders may be waiting for its messages: see vtq._last_foreign_id
 --   writes   vtq._released_name. The row is kept for 365 days, the longest keep of a result
 -- A waiter knows only a name and an ID. If the next queue of this name issued that ID again, it would get a stranger's result.
 CREATE OR REPLACE FUNCTION vtq._release_name(queue text, has_results boolean)

@@ -106,7 +106,11 @@ BEGIN
         PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN e.is_awaited THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
     END IF;
     IF origin IN ('moved', 'redirected') THEN
-        PERFORM vtq._move_steps(from_queue, ARRAY(SELECT (unnest(entering)).msg_id), queue, ids);
+        PERFORM vtq._move_steps(from_queue, o.old_ids, queue, ids),
+            vtq._forward_ids(from_queue, o.old_ids, queue, ids, o.enqueued_ats)
+        FROM (
+            SELECT array_agg(e.msg_id), array_agg(e.enqueued_at) FROM unnest(entering) AS e HAVING count(*) > 0
+        ) AS o (old_ids, enqueued_ats);
     END IF;
     IF keeps_ids THEN
         PERFORM vtq._yield_heads(queue, entering);

@@ -150,6 +150,15 @@ BEGIN
             "ids": [{"column": "msg_id"}, {"column": "batch_id", "sequence": "_batch_ids"}]
         },
         {
+            "name": "_forward", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
+            "subscriber": "read", "subject": "moved messages", "owner_writes": "maintenance",
+            "grants": [
+                {"to": ["operate"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
+                {"to": ["send_unique", "work", "signal"], "privileges": ["SELECT"]}
+            ],
+            "ids": [{"column": "msg_id"}, {"column": "from_id", "rows": "%s WHERE from_queue = %L"}]
+        },
+        {
             "name": "_step_cursor", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
             "subscriber": "write", "owner_writes": "maintenance", "ids": [{"column": "after_id"}]
         },

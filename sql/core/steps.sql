@@ -194,16 +194,8 @@ BEGIN
         SELECT i.* FROM unnest(old_ids, new_ids) AS i (old_id, new_id) JOIN unnest(owner_ids) AS o (id) ON o.id = i.old_id WHERE i.new_id IS NOT NULL
     LOOP
         DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = pair.new_id;
-        -- A step forwards signals from one ID. If all of them have an earlier one, this ID needs a row of its own.
-        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, moved_from)
-        SELECT queue, pair.new_id, 0, gen_random_uuid(), 'address', 'done', from_queue || '/' || pair.old_id
-        FROM vtq._readable_step AS s
-        WHERE s.queue = from_queue AND s.msg_id = pair.old_id AND s.run = coalesce(only_run, s.run)
-            AND s.kind <> 'child'
-        HAVING bool_and((s.moved_from <> from_queue || '/' || pair.old_id) IS TRUE);
         UPDATE vtq._writable_step AS s
-        SET queue = queue, msg_id = pair.new_id, parked_ct = CASE WHEN s.parked_ct IS NOT NULL THEN -1 END,
-            moved_from = CASE WHEN s.kind <> 'child' THEN coalesce(s.moved_from, from_queue || '/' || pair.old_id) END
+        SET queue = queue, msg_id = pair.new_id, parked_ct = CASE WHEN s.parked_ct IS NOT NULL THEN -1 END
         WHERE s.queue = from_queue AND s.msg_id = pair.old_id AND s.run = coalesce(only_run, s.run);
     END LOOP;
     PERFORM vtq._mark_pending(s.batch_id, queue) FROM vtq._readable_step AS s

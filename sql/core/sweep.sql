@@ -138,7 +138,7 @@ BEGIN
     IF to_regproc(vtq._per_queue_function(queue, 'free')) IS NOT NULL THEN
         EXECUTE 'SELECT ' || vtq._per_queue_function(queue, 'free') || '(3000)';
     END IF;
-    PERFORM vtq._cancel_orphans(queue, vtq._pending_batches(queue, 0))
+    PERFORM vtq._cancel_orphans(queue, vtq._pending_batches(queue, 0) || vtq._pending_batches('', 0))
     WHERE vtq._may_have_steps() AND vtq._may_finish();
     PERFORM vtq._sweep_batches(queue);
 END;

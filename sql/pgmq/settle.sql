@@ -115,7 +115,7 @@ $$;
 
 COMMENT ON FUNCTION pgmq.set_vt(text, bigint[], timestamptz) IS 'Makes messages visible at a given time, and returns them.';
 
--- pgmq.purge_queue: deletes all messages of a queue.
+-- pgmq.purge_queue: deletes all messages of a queue, and cancels the child jobs that they have started.
 --   returns  how many there were
 --   writes   vtq.<queue>. It is truncated if the role may do that, which waits for transactions that use it
 --   raises   42P01, 42501, 40001
@@ -136,6 +136,8 @@ DECLARE
     tracked_ids bigint[];
     tracked_ct bigint := 0;
     purged_ct bigint;
+    has_steps boolean := false;
+    purged_ids bigint[];
 BEGIN
     IF is_truncated THEN
         EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', table_name);
@@ -160,15 +162,24 @@ BEGIN
                 current_user, queue_name USING ERRCODE = '42501', HINT = 'Cancel the batches first, or grant the purpose operate.';
         END IF;
     END IF;
+    -- A role with only PGMQ's grants may not call vtq's functions.
+    IF may_cancel AND has_table_privilege('vtq._readable_step', 'SELECT') THEN
+        has_steps := vtq._may_have_steps();
+    END IF;
+    EXECUTE format('WITH purged AS (%s) SELECT count(*), array_agg(p.msg_id) FILTER (WHERE $1) FROM purged AS p', CASE
+        WHEN is_truncated THEN format('SELECT m.msg_id FROM %s AS m', table_name)
+        WHEN may_cancel THEN format(
+            'DELETE FROM vtq.%I AS m WHERE m.batch_id IS NULL AND m.is_awaited IS NULL RETURNING m.msg_id', vtq_name
+        )
+        ELSE format(
+            $sql$DELETE FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NULL RETURNING m.msg_id$sql$, table_name
+        )
+    END) INTO purged_ct, purged_ids USING has_steps;
     IF is_truncated THEN
-        EXECUTE format('SELECT count(*) FROM %s', table_name) INTO purged_ct;
         EXECUTE format('TRUNCATE %s', table_name);
-    ELSE
-        EXECUTE CASE
-            WHEN may_cancel THEN format('DELETE FROM vtq.%I AS m WHERE m.batch_id IS NULL AND m.is_awaited IS NULL', vtq_name)
-            ELSE format($sql$DELETE FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NULL$sql$, table_name)
-        END;
-        GET DIAGNOSTICS purged_ct = ROW_COUNT;
+    END IF;
+    IF has_steps THEN
+        PERFORM vtq._end_runs(vtq._batches_of_cancelled(vtq_name, tracked_ids || purged_ids), NULL);
     END IF;
     -- This comes last, because a follow-up may go to this queue.
     IF tracked_ct > 0 THEN

@@ -32,6 +32,7 @@ DECLARE
     batch_id bigint;
     queues text[];
     ids bigint[];
+    ending_acts bigint[];
 BEGIN
     queue := vtq._current_name(queue);
     run := vtq._lock_for_step(queue, msg_id, read_ct, holder);
@@ -53,6 +54,14 @@ BEGIN
         RETURN 'saved';
     END IF;
 
+    -- With this lock, an operation that ends an ancestor's run either sees the new children, or is seen here.
+    EXECUTE format($sql$
+        SELECT b.ending_acts FROM vtq._batch AS b
+        WHERE b.batch_id = (SELECT m.batch_id FROM vtq.%I AS m WHERE m.msg_id = $1) AND EXISTS (
+            SELECT FROM vtq._readable_step AS s WHERE s.queue = $2 AND s.msg_id = $1 AND s.run = 0 AND s.name = ''
+        )
+        FOR SHARE
+    $sql$, queue) INTO ending_acts USING msg_id, queue;
     -- The name of a step is as confidential as a payload, but a batch's name is not.
     batch_id := vtq.batch_create(format('children of %s/%s', queue, msg_id));
     -- The result is requested only so that the child's worker reports it.
@@ -72,6 +81,7 @@ BEGIN
     -- The workers of the children may have no privileges on this queue. Its own workers then finish the batch.
     PERFORM vtq._mark_pending(batch_id, queue) WHERE queue <> ALL (queues);
     PERFORM vtq.batch_seal(batch_id);
+    PERFORM vtq._mark_orphans(ARRAY[batch_id], a.act) FROM unnest(ending_acts) AS a (act);
     RETURN 'saved';
 END;
 $$;

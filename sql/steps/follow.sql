@@ -16,7 +16,8 @@ BEGIN
     END IF;
     RETURN coalesce((
         SELECT jsonb_build_object('steps', jsonb_agg(vtq._step_json(s.kind, s.state, s.value, s.error) || jsonb_build_object(
-            'name', s.name, 'created_at', s.created_at, 'ended_at', s.ended_at, 'due_at', s.due_at, 'among', s.among
+            'name', s.name, 'created_at', s.created_at, 'ended_at', s.ended_at, 'due_at', s.due_at, 'among', s.among,
+            'has_suspended', s.parked_ct IS NOT NULL
         ) ORDER BY s.created_at, s.name))
         FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run
         HAVING count(*) > 0
@@ -66,13 +67,18 @@ BEGIN
         CONTINUE WHEN NOT letter ? 'steps';
         m := jsonb_populate_record(NULL::vtq._message, letter - '{message,history,steps}'::text[]);
         DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = m.msg_id;
-        INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, error, created_at, ended_at, due_at, among)
+        INSERT INTO vtq._insertable_step (
+            queue, msg_id, run, name, kind, state, value, bytes, error, created_at, ended_at, due_at, among, parked_ct
+        )
         SELECT queue, m.msg_id, vtq._step_run(m), s.name, s.kind, CASE WHEN l.is_lost THEN 'failed' ELSE s.state END,
             l.value, coalesce(octet_length(l.value::text), 0),
-            CASE WHEN l.is_lost THEN 'the job was imported without its children' ELSE s.error END, s.created_at, s.ended_at, s.due_at, s.among
-        FROM jsonb_populate_recordset(NULL::vtq._step, letter -> 'steps') AS s
+            CASE WHEN l.is_lost THEN 'the job was imported without its children' ELSE s.error END, s.created_at,
+            coalesce(s.ended_at, CASE WHEN l.is_lost THEN clock_timestamp() END), s.due_at, s.among,
+            CASE WHEN e.step -> 'has_suspended' = 'true' THEN -1 END
+        FROM jsonb_array_elements(letter -> 'steps') AS e (step)
+        CROSS JOIN LATERAL jsonb_populate_record(NULL::vtq._step, e.step) AS s
         CROSS JOIN LATERAL (
-            SELECT s.kind = 'children' AND s.state <> 'done',
+            SELECT s.kind = 'children' AND s.state IN ('open', 'failed'),
                 CASE WHEN s.state = 'done' OR s.kind = 'failure' THEN coalesce(s.value, 'null') END
         ) AS l (is_lost, value);
     END LOOP;
@@ -181,26 +187,4 @@ BEGIN
     END IF;
     RETURN removed_ct;
 END;
-$$;
-
--- vtq._rename_forwarding: forwards signals from a queue's new name, and no longer from a later queue with its old name.
---   writes   vtq._step
-CREATE OR REPLACE FUNCTION vtq._rename_forwarding(queue text, new_name text)
-RETURNS void
-LANGUAGE sql
-SET search_path = pg_catalog, pg_temp
-AS $$
-    UPDATE vtq._writable_step AS s SET moved_from = $2 || substr(s.moved_from, length($1) + 1)
-    WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
-$$;
-
--- vtq._drop_forwarding: stops forwarding signals from a queue that is being dropped.
---   writes   vtq._step
-CREATE OR REPLACE FUNCTION vtq._drop_forwarding(queue text)
-RETURNS void
-LANGUAGE sql
-SET search_path = pg_catalog, pg_temp
-AS $$
-    UPDATE vtq._writable_step AS s SET moved_from = NULL
-    WHERE s.moved_from IS NOT NULL AND starts_with(s.moved_from, $1 || '/');
 $$;

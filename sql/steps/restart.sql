@@ -97,7 +97,7 @@ BEGIN
                 AND s.kind = 'children' AND s.value IS NULL AND s.batch_id IS NOT NULL
         );
     END LOOP;
-    PERFORM vtq._end_runs_of_dead_letters(batch_ids, NULL);
+    PERFORM vtq._end_runs(batch_ids, NULL);
 END;
 $$;
 

@@ -5,14 +5,15 @@
 -- snapshot fails with 40001.
 
 -- vtq.signal: sends a named value to a queued message or a dead letter, and resumes it if it waits for signals.
---   queue, msg_id   the message. A rename is followed, and so is each move before which the message had a step
+--   queue, msg_id   the message. Every rename and every move is followed
 --   name     1 to 200 characters
 --   value    any JSON; default null
 --   returns  stored · duplicate: the message already has this signal, which keeps its first value · too_late: the handler
 --            has seen the wait time out · unknown: there is no such message, or it is completed
 --   writes   vtq._step, vtq.<queue>; wakes sleeping workers
---   index    primary keys, _step_moved
---   raises   VT001, VT004, VT008, 22023, 40001; VT005 if an earlier queue of this name has issued the ID too
+--   index    primary keys
+--   raises   VT001, VT004, VT008, 22023, 40001; VT005 if an earlier queue of this name has issued the ID too;
+--            42501 if the message has moved to a queue on which the role has no grant
 -- Until the transaction ends, no outcome can be recorded for the message. Its lease is still extended.
 CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
 RETURNS text
@@ -24,9 +25,13 @@ DECLARE
 BEGIN
     IF msg_id IS NULL THEN
         RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
-    ELSIF current_name = queue AND msg_id <= vtq._last_foreign_id(queue) THEN
-        RAISE EXCEPTION 'message %/% is ambiguous: an earlier queue of that name has issued this ID', queue, msg_id
-            USING ERRCODE = 'VT005', HINT = 'Use a name that only the job''s queue has had, or the job''s unique key.';
+    ELSIF current_name = queue AND has_table_privilege('vtq._released_name', 'SELECT') THEN
+        PERFORM FROM vtq._released_name AS r WHERE r.name = current_name AND r.last_shared_id >= msg_id;
+        IF FOUND THEN
+            RAISE EXCEPTION 'message %/% is ambiguous: an earlier queue of that name has issued this ID', queue, msg_id
+                USING ERRCODE = 'VT005',
+                HINT = 'Use a name that only the job''s queue has had, or the job''s unique key.';
+        END IF;
     END IF;
     IF vtq._forwards() THEN
         PERFORM vtq_citus.reject_remote(current_name, ARRAY[msg_id]);
@@ -44,7 +49,7 @@ COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
 --   returns  outcome: as in vtq.signal · msg_id: the message; null if there is none
 --   writes   as vtq.signal
 --   index    _<queue>_unique, _<queue>_freed. If no queued message has the key, it scans the dead letters
---   raises   VT001, VT004, 22023, 40001
+--   raises   VT001, VT004, 22023, 40001; VT008 if the key belongs to another shard
 CREATE OR REPLACE FUNCTION vtq.signal_by_key(
     queue text,
     unique_key text,
@@ -65,6 +70,9 @@ BEGIN
     PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
     IF unique_key IS NULL THEN
         RAISE EXCEPTION 'unique_key is null, but must be the unique key of a message' USING ERRCODE = '22023';
+    END IF;
+    IF to_regclass('vtq._shard') IS NOT NULL THEN
+        PERFORM vtq._check_shard_of_keys(ARRAY[unique_key]);
     END IF;
     outcome := 'unknown';
     -- A send can supersede the message before it is locked.
@@ -99,27 +107,15 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     size integer := octet_length(coalesce(value, 'null')::text);
-    address text;
     run bigint;
     state text;
     parked_ct integer;
 BEGIN
-    address := queue || '/' || msg_id;
-    run := vtq._lock_step_owner(queue, msg_id);
-    WHILE run IS NULL LOOP
-        SELECT s.queue, s.msg_id INTO queue, msg_id FROM vtq._readable_step AS s
-        WHERE s.moved_from = address AND (s.queue, s.msg_id) <> (queue, msg_id)
-        LIMIT 1;
-        IF NOT FOUND THEN
-            PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
-            RETURN 'unknown';
-        END IF;
-        run := vtq._lock_step_owner(queue, msg_id);
-        -- A message that has moved again has taken these steps along.
-        IF run IS NULL AND EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.moved_from = address) THEN
-            RETURN 'unknown';
-        END IF;
-    END LOOP;
+    SELECT a.queue, a.msg_id, a.run INTO queue, msg_id, run FROM vtq._lock_addressee(queue, msg_id) AS a;
+    IF run IS NULL THEN
+        PERFORM vtq._check_step('', 0, 0, name, 'signal', size);
+        RETURN 'unknown';
+    END IF;
     LOOP
         state := vtq._check_step(queue, msg_id, run, name, 'signal', size);
         IF state = 'done' THEN

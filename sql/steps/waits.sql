@@ -122,6 +122,7 @@ BEGIN
         RAISE EXCEPTION 'step "%" of message %/% has no children: start them first', name, queue, msg_id USING ERRCODE = '22023';
     END IF;
     INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
+    PERFORM vtq._derive_children(queue, msg_id, m.run) WHERE kind IN ('children', 'any');
     -- The retry could not decode this signal either, so it waits for a corrected one.
     UPDATE vtq._writable_step AS s
     SET state = 'open', value = NULL, bytes = 0, error = NULL, ended_at = NULL, due_at = NULL

@@ -181,6 +181,7 @@ def what_cannot_work_is_rejected(cluster: Cluster) -> None:
         (0, f"vtq.results('calls', '{{1,{msg_id}}}')", elsewhere),
         (0, f"vtq.watch_results('calls', '{{{msg_id}}}', '1 s')", elsewhere),
         (0, f"vtq.signal('calls', {msg_id}, 'go')", elsewhere),
+        (0, f"vtq.signal_by_key('calls', '{key}', 'go')", "belongs to shard 2, and this is shard 0"),
         (0, f"vtq.cancel('calls', {msg_id})", elsewhere),
         (1, f"vtq.enqueue('{member}')", "belongs to shard 2, and this is shard 1"),
     ]:

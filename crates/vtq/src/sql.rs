@@ -206,6 +206,17 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_MEMBER_STORAGE,
         oldest_revision: 1,
     },
+    Migration {
+        version: 14,
+        name: "follow_jobs",
+        files: files!(
+            "schema/vtq._forward",
+            "migrations/0014_record_reused_names",
+            "migrations/0014_record_ended_runs"
+        ),
+        is_there: install::HAS_ENDED_RUNS,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -237,6 +248,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/fail",
     "core/fail_many",
     "core/finisher",
+    "core/forward",
     "core/lanes",
     "core/late",
     "core/lease",

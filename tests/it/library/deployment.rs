@@ -247,7 +247,7 @@ async fn roles_keep_their_privileges_and_get_exactly_those_of_their_purpose_on_n
         Vtq::connect(s.url()).await.unwrap().migrate().await.unwrap();
 
         assert_eq!(s.rows(&format!("TABLE public.before EXCEPT {privileges}")).await, serde_json::json!([]));
-        let new = "('_released_name', '_pgmq_reader', '_step_cursor', '_batch_success')";
+        let new = "('_released_name', '_pgmq_reader', '_step_cursor', '_batch_success', '_forward')";
         let unexpected = format!(
             "{privileges} AND c.relname IN {new} EXCEPT
             SELECT relation, '{}_' || p, r FROM vtq._shared_grants(), unnest(purposes) AS p, unnest(rights) AS r",

@@ -152,6 +152,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (9, "record_key_history"),
             (10, "record_stuck_handlers"),
             (13, "separate_tables"),
+            (14, "follow_jobs"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -229,6 +230,7 @@ async fn second_migration_changes_nothing() {
         "observe_jobs",
         "add_steps",
         "separate_tables",
+        "follow_jobs",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -148,6 +148,49 @@ async fn data_of_release_0_2_0_is_usable() {
 }
 
 #[tokio::test]
+async fn jobs_that_release_0_2_0_has_suspended_continue() {
+    let db = TestDb::empty().await;
+    restore(&db.client().await, RELEASE_0_2_0).await;
+    let client = db.client().await;
+    // The dump has jobs that wait for children, a signal and a time. The old functions add a choice, and move it.
+    let choice = "SELECT vtq.create_queue('polls'), vtq.create_queue('votes'); SELECT vtq.send('polls', '1');
+        SELECT vtq.step_save('polls', msg_id, read_ct, 'asked', '1'), vtq.step_load('polls', 1, 1) FROM vtq.read('polls');
+        SELECT vtq.move_all('polls', 'votes', '{}') FROM vtq.suspend('polls', 1, 1, 'first', 'any', among => '{yes,no}');
+        SELECT vtq.suspend('votes', msg_id, read_ct, 'first', 'any', among => '{yes,no}') FROM vtq.read('votes')";
+    client.batch_execute(choice).await.unwrap();
+
+    Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
+
+    let resumed = async |queue: &str| {
+        let sql = format!(
+            "SELECT concat_ws(' ', r.msg_id, s.key, s.value ->> 'state', s.value -> 'value')
+            FROM vtq.read('{queue}', qty => 10) AS r, jsonb_each(vtq.step_load('{queue}', r.msg_id, r.read_ct)) AS s
+            ORDER BY r.msg_id, s.key"
+        );
+        values(&client, &sql).await
+    };
+    assert_eq!([resumed("trips").await, resumed("votes").await], [[""; 0]; 2]);
+    let wake = r#"SELECT vtq.ack_with_result('bookings', msg_id, read_ct, '"seat 9"') FROM vtq.read('bookings');
+        SELECT vtq.batch_finish();
+        SELECT vtq.signal('trips', 2, 'approved', 'true'), vtq.run_now('trips', 3), vtq.signal('polls', 1, 'no', '2')"#;
+    client.batch_execute(wake).await.unwrap();
+    assert_eq!(
+        resumed("trips").await,
+        [
+            r#"1 book done ["room 7", "seat 9"]"#,
+            r#"1 paid done {"cents": 12345678901234567890}"#,
+            r#"1 quote done "€ 70""#,
+            "2 approved done true",
+            "3 nap done null",
+        ]
+    );
+    assert_eq!(
+        resumed("votes").await,
+        ["1 asked done 1", r#"1 first done "no""#, "1 no done 2", "1 yes open null"]
+    );
+}
+
+#[tokio::test]
 async fn rows_that_shared_a_table_with_others_move_to_their_own() {
     let db = TestDb::empty().await;
     restore(&db.client().await, RELEASE_0_2_0).await;

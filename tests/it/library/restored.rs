@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 13] = [
+const ALL: [(i32, &str); 14] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -42,6 +42,7 @@ const ALL: [(i32, &str); 13] = [
     (11, "observe_jobs"),
     (12, "add_steps"),
     (13, "separate_tables"),
+    (14, "follow_jobs"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -88,6 +89,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_default",
         "_figure",
         "_former",
+        "_forward",
         "_hand_in",
         "_idempotency_key",
         "_kind_figure",

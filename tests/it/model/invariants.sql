@@ -4,8 +4,8 @@
 --   superseded     the messages that the model considers to have a newer copy, such as 'q/7'
 --   needs_repair   the queues in which transactions have overlapped since the last short read or sweep
 --   old_limit      the highest exclusive_limit that a transaction may have used while it overlapped a change; 0: none
---   with_inspection   also compare the inspection functions with a read, which is rolled back
-CREATE FUNCTION model.violations(superseded text[], needs_repair text[], old_limit integer, with_inspection boolean)
+--   inspected      the queues in which to compare the inspection functions with a read, which is rolled back
+CREATE FUNCTION model.violations(superseded text[], needs_repair text[], old_limit integer, inspected text[])
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan
@@ -86,15 +86,16 @@ BEGIN
         SELECT 'vtq._batch_count', c.queue FROM vtq._batch_count AS c
         UNION SELECT 'vtq._result', r.queue FROM vtq._result AS r
         UNION SELECT 'vtq._step', s.queue FROM vtq._step AS s
+        UNION SELECT 'vtq._forward', unnest(ARRAY[f.queue, f.from_queue]) FROM vtq._forward AS f
         UNION SELECT 'vtq._subscription', s.queue FROM vtq._subscription AS s
         UNION SELECT 'vtq._taken', t.queue FROM vtq._taken AS t
         UNION SELECT 'vtq._paced_redrive', p.queue FROM vtq._paced_redrive AS p
     ) AS r (relation, queue)
     WHERE r.queue <> '' AND r.queue NOT IN (SELECT q.queue FROM vtq._queue AS q);
 
-    IF with_inspection THEN
+    IF inspected <> '{}' THEN
         RETURN QUERY
-        SELECT d FROM (SELECT DISTINCT m.queue FROM model.queued AS m) AS q
+        SELECT d FROM (SELECT DISTINCT m.queue FROM model.queued AS m WHERE m.queue = ANY (inspected)) AS q
         CROSS JOIN model.disagreements(q.queue, q.queue = ANY (needs_repair)) AS d;
     END IF;
 END;

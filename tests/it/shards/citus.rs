@@ -17,3 +17,16 @@ async fn only_a_front_end_of_the_owner_is_called() {
     let error = shards.answer(0, &send).await.unwrap_err();
     assert!(error.starts_with("42883 function vtq_citus.send("), "{error}");
 }
+
+#[tokio::test]
+async fn signal_by_the_key_of_another_shard_is_rejected() {
+    let shards = Shards::joined(2).await;
+    let key = shards.key_of_last("k").await;
+    shards.send_unique(&key).await;
+    let signal = format!("SELECT outcome FROM vtq.signal_by_key('q', '{key}', 'go')");
+
+    let error = shards.answer(0, &signal).await.unwrap_err();
+
+    assert!(error.starts_with("VT008") && error.contains("belongs to shard 1"), "{error}");
+    assert_eq!(shards.sql(1, &signal).await, "stored");
+}

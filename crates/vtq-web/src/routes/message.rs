@@ -99,10 +99,12 @@ pub(super) async fn redrive(
     if from_start {
         let act = watch.vtq.now().await?;
         let details = json!({ "from_start": true, "act": act.timestamp_micros() });
-        visitor.access.act("dlq_retry", &name, &[id], details).await?;
+        let recorded = visitor.access.act("dlq_retry", &name, &[id], details).await?;
         let (filter, options) =
             (RedriveFilter::new().ids(&[id]), RedriveOptions::new().from_start().together(act));
-        if watch.vtq.queue(&name)?.redrive_with(1, &filter, &options).await?.taken > 0 {
+        let retried = watch.vtq.queue(&name)?.redrive_with(1, &filter, &options).await?;
+        recorded.complete(json!({})).await;
+        if retried.taken > 0 {
             let (title, why) =
                 (format!("{name}/{id} was not retried."), "Another message has its unique key or its ID.");
             return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq keys {name}")));
@@ -174,12 +176,14 @@ pub(super) async fn cancel(
     Path((name, id)): Path<(String, i64)>,
 ) -> Result<Response, Rejection> {
     let act = watch.vtq.now().await?;
-    visitor.access.act("cancel", &name, &[id], json!({ "act": act.timestamp_micros() })).await?;
+    let details = json!({ "act": act.timestamp_micros() });
+    let recorded = visitor.access.act("cancel", &name, &[id], details).await?;
     let queue = watch.vtq.queue(&name)?;
     let batch = queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Together(act)).await?;
     if batch.locked > 0 {
         // A handler's transaction has locked the message. This call waits for it to end, and cannot be undone.
         queue.cancel(id).await?;
     }
+    recorded.complete(json!({})).await;
     Ok(done(&watch, &format!("/q/{name}")))
 }

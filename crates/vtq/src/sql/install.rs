@@ -222,6 +222,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worke
 pub(super) const HAS_MEMBER_STORAGE: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch_count') AND a.attname = 'storage')";
 
+/// Whether migration 14 has run.
+pub(super) const HAS_ENDED_RUNS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch') AND a.attname = 'ending_acts')";
+
 /// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
 /// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
 /// settings, and SECURITY DEFINER.

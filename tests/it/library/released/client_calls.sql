@@ -23,6 +23,7 @@ SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
 SELECT * FROM vtq._holds_key(NULL::vtq._message);
 SELECT * FROM vtq._kind_totals();
+SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();

@@ -27,6 +27,8 @@ pub(super) struct Changes {
     pub(super) is_truncated: bool,
     /// The steps that were added or changed: the queue's current name, the `msg_id` and the step's name.
     pub(super) steps: BTreeSet<(String, i64, String)>,
+    /// The steps that have passed to another run, in the same form.
+    pub(super) kept_steps: BTreeSet<(String, i64, String)>,
     pub(super) has_deleted_steps: bool,
     /// For each batch whose finisher has written a parent's step: the results, or null for a failure.
     pub(super) ended_children: BTreeMap<i64, Value>,
@@ -63,6 +65,7 @@ impl Changes {
                 "step" if exists => {
                     changes.steps.insert((fields[0].into(), id.1, fields[4..].join(" ")));
                 }
+                "kept" => drop(changes.kept_steps.insert((fields[0].into(), id.1, fields[4..].join(" ")))),
                 "step" => changes.has_deleted_steps = true,
                 "children" => drop(changes.ended_children.insert(id.1, fields[4].parse().unwrap())),
                 "truncated" => changes.is_truncated = true,

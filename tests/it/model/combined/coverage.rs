@@ -24,7 +24,12 @@ pub(super) const ADMIN_STEPS: &str =
 /// The further steps of the seeds from `FIRST_STEP_SEED`.
 pub(super) const JOB_STEPS: &str = "
     vtq.step_load vtq.step_save vtq.step_start vtq.suspend vtq.step_give_up vtq.signal vtq.redrive_from_start
-    vtq._answer_steps vtq._suspend_many vtq._drop_steps vtq._expire_steps";
+    vtq.redrive_from_step vtq.signal_by_key vtq.dlq_import
+    vtq._answer_steps vtq._suspend_many vtq._reopen_steps vtq._drop_steps vtq._expire_steps";
+
+/// What the rules must also have met in those seeds.
+pub(super) const SITUATIONS: &str =
+    "saved_failure locked_child swept_orphan dead_middle_level purged_child undo_across_queues second_move";
 
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
@@ -35,14 +40,11 @@ const RESULT_STEPS: &str = "vtq.request_result vtq.watch_results vtq.ack_with_re
 /// The functions that write messages and are not steps.
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("pgmq.drop_queue", "it calls vtq.drop_queue"),
-    ("vtq.dlq_import", "it inserts dead letters as the undo of a purge does"),
     ("vtq.set_defaults", "it changes options as vtq.set_queue does"),
     (
         "vtq.inline_read vtq.inline_settle",
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
-    ("vtq.signal_by_key", "it finds an ID, and then does the work of vtq.signal"),
-    ("vtq.redrive_from_step", "it is vtq.redrive_from_start, after which some steps follow to the new run"),
     ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),

@@ -201,11 +201,11 @@ impl Database {
         superseded: Vec<String>,
         needs_repair: Vec<String>,
         old_limit: i32,
-        inspects: bool,
+        inspected: Vec<&str>,
     ) -> Vec<String> {
         match self
             .observer
-            .query(&self.violations, &[&superseded, &needs_repair, &old_limit, &inspects])
+            .query(&self.violations, &[&superseded, &needs_repair, &old_limit, &inspected])
             .await
         {
             Ok(rows) => rows.iter().map(|row| row.get(0)).collect(),

@@ -8,9 +8,10 @@ use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::history::History;
+use super::jobs::SIGNALS;
 use super::step::{
-    BatchCall, Call, Filter, Isolation, Item, Outcome, Reader, Redrive, RedriveFunction, SESSIONS, Selection,
-    Send, Session, Step, operation_id,
+    BatchCall, Call, Filter, Isolation, Item, Outcome, Reader, Redrive, RedriveFunction, Request, SESSIONS,
+    Selection, Send, Session, Step, operation_id,
 };
 use super::world::{BatchEvent, Lane, Message, NAMES, Options, Queue, Span, Stage, World};
 
@@ -103,10 +104,14 @@ pub(super) enum Kind {
     Interrupt,
     Load,
     Save,
+    FailStep,
+    Reopen,
     Start,
     Suspend,
     GiveUp,
     Signal,
+    SignalByKey,
+    Import,
     DeleteSteps,
 }
 
@@ -245,7 +250,11 @@ impl Generator {
             inspects: rng.random_bool(0.06),
             has_marks: seed % 5 == 2,
             is_limited: seed % 10 == 3,
-            has_members: if administers { rng.random_bool(0.6) } else { matches!(seed % 12, 2 | 6 | 7 | 11) },
+            has_members: if administers {
+                rng.random_bool(if has_steps { 0.8 } else { 0.6 })
+            } else {
+                matches!(seed % 12, 2 | 6 | 7 | 11)
+            },
             has_results: administers && rng.random_bool(0.3),
             has_pgmq,
             has_steps,
@@ -271,7 +280,7 @@ impl Generator {
         features.iter().all(|feature| self.has(*feature))
             && kinds.iter().all(|kind| self.kinds.iter().any(|(k, _)| k == kind))
             && self.features.len() + self.kinds.len()
-                <= features.len() + kinds.len() + if self.has_steps { 28 } else { 10 }
+                <= features.len() + kinds.len() + if self.has_steps { 32 } else { 10 }
     }
 
     /// Returns a step that is likely to have an effect in the current state.
@@ -337,6 +346,14 @@ impl Generator {
             *is_engine = false;
             ns.truncate(1);
         }
+        if let Call::Handle { request: Request::Fail { .. }, is_engine, .. } = &call
+            && (!is_engine || history.transactions.active_ct() > 0)
+        {
+            return None;
+        }
+        if matches!(call, Call::Import { .. }) && history.transactions.open_ct() > 0 {
+            return None;
+        }
         if matches!(call, Call::RenameQueue(name) if !history.may_take(queue, name)) {
             return None;
         }
@@ -352,8 +369,8 @@ impl Generator {
     }
 
     fn call(&mut self, kind: Kind, queue: Queue, world: &World, now: Span) -> Option<Call> {
-        let queued = world.queued(queue).choose(&mut self.rng);
-        let dead = world.dead(queue).choose(&mut self.rng);
+        let queued = self.some_message(world.queued(queue), world);
+        let dead = self.some_message(world.dead(queue), world);
         let (qty, delay, operation) = (self.pick(&[1, 1, 2, 100]), self.delay().unwrap_or(0), self.number());
         Some(match kind {
             Kind::Send if world.queued(queue).count() >= MAX_MESSAGES => return None,
@@ -377,10 +394,23 @@ impl Generator {
                 self.settle(outcome, queue, world)?
             }
             Kind::PassHour => return None,
-            Kind::Load | Kind::Save | Kind::Start | Kind::Suspend | Kind::GiveUp => {
-                self.request(kind, queue, world)?
-            }
+            Kind::Load
+            | Kind::Save
+            | Kind::FailStep
+            | Kind::Reopen
+            | Kind::Start
+            | Kind::Suspend
+            | Kind::GiveUp => self.request(kind, queue, world)?,
             Kind::Signal => self.signal(queue, world)?,
+            Kind::SignalByKey => {
+                let key = queued.and_then(|m| m.key).or(dead.and_then(|m| m.key))?;
+                Call::SignalByKey { key, name: self.name(SIGNALS), value: operation }
+            }
+            Kind::Import if world.messages.len() >= MAX_MESSAGES + 2 => return None,
+            Kind::Import => {
+                let to_other_queue = self.uses(Feature::SecondQueue, 0.3);
+                Call::Import { n: dead?.payload.n, new_n: operation, to_other_queue }
+            }
             Kind::DeleteSteps if self.rng.random() => Call::DropSteps,
             Kind::DeleteSteps => Call::ExpireSteps,
             Kind::Sweep => Call::Sweep,
@@ -397,7 +427,7 @@ impl Generator {
             Kind::Cancel => Call::Cancel { n: queued?.payload.n },
             Kind::CancelAll => Call::CancelAll { filter: self.filter(queued?), qty, operation },
             Kind::MoveAll => Call::MoveAll { filter: self.filter(queued?), qty, operation },
-            Kind::Redrive => Call::Redrive(self.redrive(dead?, qty, operation)),
+            Kind::Redrive => Call::Redrive(self.redrive(dead?, world, qty, operation)),
             Kind::Purge if self.rng.random_bool(0.3) => Call::Purge { n: dead?.payload.n },
             Kind::Purge => Call::PurgeAll { filter: self.filter(dead?), qty, operation },
             Kind::Undo => {
@@ -423,7 +453,7 @@ impl Generator {
                         if self.rng.random() { self.filter(dead?) } else { dead.map(|_| Filter::All)? };
                     let to_other_queue = self.uses(Feature::SecondQueue, 0.3);
                     let redrive =
-                        Redrive { function, filter, qty, delay: None, to_other_queue, is_from_start: false };
+                        Redrive { function, filter, qty, delay: None, to_other_queue, restart: None };
                     Call::StartRedrive { redrive, is_slow: self.rng.random() }
                 }
             },
@@ -543,7 +573,7 @@ impl Generator {
         (!ns.is_empty()).then(|| Call::Settle { ns, outcome, is_stale: self.rng.random_bool(0.04) })
     }
 
-    fn redrive(&mut self, dead: &Message, qty: usize, operation: i64) -> Redrive {
+    fn redrive(&mut self, dead: &Message, world: &World, qty: usize, operation: i64) -> Redrive {
         let with = RedriveFunction::With { operation, patches: self.rng.random_bool(0.4) };
         let to_other_queue = self.uses(Feature::SecondQueue, 0.3);
         let function = if to_other_queue {
@@ -554,8 +584,8 @@ impl Generator {
         let is_one = function == RedriveFunction::One;
         let filter = if is_one { Filter::Payload(dead.payload.n) } else { self.filter(dead) };
         let delay = self.delay().filter(|_| is_one || function == with && !to_other_queue);
-        let is_from_start = self.has_steps && function == with && self.rng.random();
-        Redrive { function, filter, qty, delay, to_other_queue, is_from_start }
+        let restart = if self.has_steps && function == with { self.restart(dead, world) } else { None };
+        Redrive { function, filter, qty, delay, to_other_queue, restart }
     }
 
     /// A filter that matches the message.

@@ -10,9 +10,9 @@ use super::generator::Setup;
 use super::jobs;
 use super::rules::{Check, may_miss_queue};
 use super::statement::{Statement, options_json};
-use super::step::{Call, Filter, Isolation, Outcome, Reader, SESSIONS, Session, Step};
+use super::step::{Call, Filter, Isolation, Outcome, Reader, Request, SESSIONS, Session, Step};
 use super::transactions::Transactions;
-use super::world::{HOUR, Id, NAMES, Queue, Span, Time};
+use super::world::{HOUR, Id, Message, NAMES, Options, Queue, Span, Time};
 
 /// Milliseconds per step. The steps of a history stay far below the half hour at which deadlines fall.
 pub(super) const STEP: Time = 10;
@@ -59,11 +59,12 @@ pub(super) struct History<'a> {
     paging: [Option<Paging>; SESSIONS.len()],
     /// Counts the events that may have changed what a session sees.
     write_ct: usize,
-    inspected_write_ct: usize,
+    /// For each queue, its messages, its options and the hour at the last inspection.
+    inspected: [Option<(Vec<Message>, Options, Time)>; 2],
     ended_batches: Ended,
     /// The history so far, as SQL.
     pub(super) transcript: Vec<String>,
-    /// The functions that have changed a row.
+    /// The functions that have changed a row, and the situations that have occurred.
     pub(super) writers: BTreeSet<String>,
 }
 
@@ -84,7 +85,7 @@ impl<'a> History<'a> {
             checked_counts: (0, 0),
             paging: Default::default(),
             write_ct: 0,
-            inspected_write_ct: 0,
+            inspected: [None, None],
             ended_batches: Ended::default(),
             transcript: vec![format!(
                 "SELECT vtq.create_queue(q, '{json}') FROM unnest('{{q,other}}'::text[]) AS q;"
@@ -121,7 +122,9 @@ impl<'a> History<'a> {
             }
             Step::Commit(session) if is_open(session) => self.commit(session).await?,
             Step::Rollback(session) if is_open(session) => self.roll_back(session).await,
-            Step::Call(_, _, Call::Maintain) if self.transactions.open_ct() > 0 => return Ok(()),
+            Step::Call(_, _, Call::Maintain | Call::Import { .. }) if self.transactions.open_ct() > 0 => {
+                return Ok(());
+            }
             // A worker has no transaction. It answers requests without locking their messages, which may then move.
             Step::Call(session, _, Call::Handle { ref request, is_engine: true, .. })
                 if self.transactions.is_open(session)
@@ -215,6 +218,7 @@ impl<'a> History<'a> {
         }
         self.transcript.push("-- Draining the queues.".into());
         self.drain_children().await?;
+        self.wake_by_signals().await?;
         // The leases expire, which shows whether their messages would be delivered again.
         self.pass_hour().await;
         let mut idle_hours = 0;
@@ -267,11 +271,13 @@ impl<'a> History<'a> {
         Ok(())
     }
 
-    /// Completes the children that can run, and checks that their parents learn of it.
+    /// Checks that sweeps remove all orphans. Then completes the children that can run, and checks that their parents learn of it.
     async fn drain_children(&mut self) -> Result<(), String> {
         if self.transactions.committed.steps.values().all(|step| step.unfinished_batch().is_none()) {
             return Ok(());
         }
+        self.sweep_all().await?;
+        jobs::check_no_orphans(&self.transactions.committed)?;
         for queue in Queue::ALL {
             self.step(&Step::Call(0, queue, Call::Read { reader: Reader::Client, qty: 100 })).await?;
             let world = &self.transactions.committed;
@@ -283,11 +289,41 @@ impl<'a> History<'a> {
                 self.step(&Step::Call(0, queue, ack)).await?;
             }
         }
-        // A sweep may remove the last child of a batch that the previous sweep has checked.
-        for queue in [Queue::Main, Queue::Other, Queue::Main] {
-            self.step(&Step::Call(0, queue, Call::Sweep)).await?;
+        self.sweep_all().await?;
+        let world = self.transactions.committed.clone();
+        let parents = world.messages.values().filter(|m| world.drained_steps(m.job).next().is_some());
+        for parent in parents.filter(|m| m.lease.is_some()) {
+            let (ns, request) = (vec![parent.payload.n], Request::Load);
+            let load = Call::Handle { ns, request, is_engine: false, is_stale: false };
+            self.step(&Step::Call(0, parent.id.0, load)).await?;
         }
-        jobs::check_children_ended(&self.transactions.committed)
+        jobs::check_children_ended(&self.transactions.committed, self.now)
+    }
+
+    /// Sweeps until that changes nothing. One sweep may remove the last child of a batch that the other has checked.
+    async fn sweep_all(&mut self) -> Result<(), String> {
+        loop {
+            let write_ct = self.write_ct;
+            for queue in Queue::ALL {
+                self.step(&Step::Call(0, queue, Call::Sweep)).await?;
+            }
+            if self.write_ct == write_ct {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Signals each job that waits for a signal, by an earlier ID if it has one. The rules check that it wakes.
+    async fn wake_by_signals(&mut self) -> Result<(), String> {
+        let world = self.transactions.committed.clone();
+        for message in world.messages.values() {
+            let Some(name) = world.awaited_signal(message) else { continue };
+            let n = message.job.n;
+            let former = world.former.iter().find(|(_, former)| former.job.n == n).map(|(id, _)| id.0);
+            let signal = Call::Signal { n, is_former: former.is_some(), name, value: 0 };
+            self.step(&Step::Call(0, former.unwrap_or(message.id.0), signal)).await?;
+        }
+        Ok(())
     }
 
     /// Ends all transactions, so that the database can be used again.
@@ -459,8 +495,9 @@ impl<'a> History<'a> {
         let is_dropped = matches!(statement.call, Call::DropQueue) && response.rows[0] == true;
         response.changes.add_unlogged(statement.queue, &visibility.latest, is_dropped);
         let batch_ct = pending.undisturbed_batch_ct.filter(|_| visibility.is_alone);
-        let after = Check::new(&statement, &response, &visibility, self.now, batch_ct)
+        let (after, situations) = Check::new(&statement, &response, &visibility, self.now, batch_ct)
             .run(function == "vtq.ack_with_result")?;
+        self.writers.extend(situations.into_iter().map(String::from));
         self.transactions.record(session, &visibility.latest, &after);
         let has_changed_batch = matches!(statement.call, Call::Batch(..)) && !response.rows.is_empty();
         let before = &visibility.latest;
@@ -494,18 +531,23 @@ impl<'a> History<'a> {
         let world = &self.transactions.committed;
         let needs_repair = needs_repair.map(|queue| world.entry(*queue).name.to_owned()).collect();
         // The inspection is slow, and its read must not meet the locks of an open transaction.
-        let inspects = self.setup.inspects
-            && self.transactions.open_ct() == 0
-            && self.inspected_write_ct != self.write_ct;
-        if inspects {
-            self.inspected_write_ct = self.write_ct;
+        let mut inspected = Vec::new();
+        for queue in
+            Queue::ALL.into_iter().filter(|_| self.setup.inspects && self.transactions.open_ct() == 0)
+        {
+            let messages = world.messages.values().filter(|m| m.id.0 == queue).cloned().collect();
+            let state = Some((messages, world.options(queue), self.now / HOUR));
+            if self.inspected[queue as usize] != state {
+                self.inspected[queue as usize] = state;
+                inspected.push(world.entry(queue).name);
+            }
         }
         let old_limit = i32::try_from(self.transactions.old_limit()).unwrap();
         let superseded = world.messages.values().filter(|m| !m.is_dead && world.has_newer_copy(m));
         let superseded =
             superseded.map(|m| m.id).map(|Id(queue, id)| format!("{}/{id}", world.entry(queue).name));
         let superseded = superseded.collect();
-        let mut violations = self.database.violations(superseded, needs_repair, old_limit, inspects).await;
+        let mut violations = self.database.violations(superseded, needs_repair, old_limit, inspected).await;
         if self.setup.has_results {
             let rows = self.database.observer.query("SELECT model.result_violations()", &[]).await;
             let rows = rows.map_err(|error| describe(&error))?;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::history::STEP;
-use super::world::{Id, Message, Span, Time, World};
+use super::world::{BatchEvent, Id, Message, Span, Time, World};
 
 /// The name of a step determines its kind.
 pub(super) type Name = &'static str;
@@ -28,7 +28,7 @@ pub(super) fn kind(name: Name) -> &'static str {
 pub(super) struct Job {
     /// The number of the payload that was sent.
     pub(super) n: i64,
-    /// The operation that has retried it from the start, or 0.
+    /// The operation that has retried it from the start or from a step, or 0.
     pub(super) run: i64,
 }
 
@@ -44,7 +44,7 @@ pub(super) enum StepState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct JobStep {
     pub(super) state: StepState,
-    /// The results of children are also kept after a timeout or a failure.
+    /// The results of children are also kept after a timeout or a failure. A failed checkpoint has its error.
     pub(super) value: Value,
     pub(super) due: Option<Span>,
     pub(super) ended_at: Option<Span>,
@@ -54,6 +54,8 @@ pub(super) struct JobStep {
     pub(super) was_awaited: bool,
     pub(super) was_reopened: bool,
     pub(super) added_at: Span,
+    /// The run that has added it.
+    pub(super) added_in: i64,
     /// When it last suspended the job.
     pub(super) awaited_at: Option<Span>,
 }
@@ -87,8 +89,6 @@ pub(super) struct Former {
     pub(super) job: Job,
     /// Its result, if it has succeeded.
     pub(super) result: Option<Value>,
-    /// Whether the job had a step when it lost this ID. Signals are then forwarded.
-    pub(super) had_steps: bool,
 }
 
 /// A row of `model.steps`, which `jobs.sql` defines.
@@ -129,14 +129,35 @@ impl World {
 
     /// The message that a signal to this ID must reach.
     pub(super) fn addressee(&self, id: Id) -> Option<&Message> {
-        let forwarding = self.former.get(&id).filter(|former| former.had_steps);
-        self.messages.get(&id).or_else(|| self.message_of(forwarding?.job))
+        self.messages.get(&id).or_else(|| self.message_of(self.former.get(&id)?.job))
+    }
+
+    /// The result of a job, if it has succeeded.
+    pub(super) fn result_of(&self, n: i64) -> Option<Value> {
+        self.former.values().filter(|f| f.job.n == n).find_map(|f| f.result.clone())
+    }
+
+    /// The open steps of a job whose children have all left their queues.
+    pub(super) fn drained_steps(&self, job: Job) -> impl Iterator<Item = (Name, &JobStep)> {
+        self.steps_of(job).filter(|(_, step)| {
+            step.state == StepState::Open
+                && step.unfinished_batch().is_some_and(|batch| self.batch_counts(batch)[1] == 0)
+        })
+    }
+
+    /// A signal on which a message is suspended.
+    pub(super) fn awaited_signal(&self, message: &Message) -> Option<Name> {
+        let is_open = |name| self.steps.get(&(message.job, name)).is_some_and(|s| s.state == StepState::Open);
+        message
+            .waits_for
+            .iter()
+            .copied()
+            .find(|name| !message.is_dead && kind(name) == "signal" && is_open(*name))
     }
 
     /// The results of a step's children, if all have succeeded.
     pub(super) fn results(&self, step: &JobStep) -> Option<Value> {
-        let result = |n| self.former.values().filter(|f| f.job.n == n).find_map(|f| f.result.clone());
-        let results: Option<Vec<Value>> = step.children.iter().map(|n| result(*n)).collect();
+        let results: Option<Vec<Value>> = step.children.iter().map(|n| self.result_of(*n)).collect();
         let [total, _, succeeded, ..] = self.batch_counts(step.children[0]);
         results.filter(|_| total == succeeded).map(|results| json!(results))
     }
@@ -174,25 +195,47 @@ pub(super) fn check(world: &World, observed: &[Observed], now: Time) -> Result<(
         .map_or(Ok(()), |row| Err(format!("a message has a step that is not its own\n{row:?}")))
 }
 
-/// Checks that sweeps have ended the steps whose children have all ended.
-pub(super) fn check_children_ended(world: &World) -> Result<(), String> {
+/// Checks that no job waits for children that have all ended. The queues were swept, and the running parents have loaded their steps.
+pub(super) fn check_children_ended(world: &World, now: Time) -> Result<(), String> {
     for message in world.messages.values() {
-        for (_, step) in world.steps_of(message.job) {
+        for (name, step) in world.steps_of(message.job) {
             let Some(batch) = step.unfinished_batch().filter(|batch| world.batch_counts(*batch)[1] == 0)
             else {
                 continue;
             };
-            // A parent that was retried or restored learns it when it loads its steps.
-            let may_wait = step.state != StepState::Open
-                || step.was_reopened
-                || message.was_restored
-                || message.dead_at.is_some();
+            // A parent that was retried or restored learns it when it next loads its steps.
+            let was_away = step.was_reopened || message.was_restored || message.dead_at.is_some();
+            let is_waiting =
+                !message.is_dead && message.waits_for.contains(&name) && message.due.is_after(Span::at(now));
+            let has_loaded = message.lease.is_some_and(|lease| !lease.is_interrupted);
+            let may_wait = step.state != StepState::Open || was_away && !is_waiting && !has_loaded;
             if !may_wait || world.results(step).is_some() {
                 return Err(format!(
                     "{} was not told that its children have ended\nbatch {batch}",
                     message.id
                 ));
             }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the run that has started each queued child still exists. The queues were swept.
+pub(super) fn check_no_orphans(world: &World) -> Result<(), String> {
+    for child in world.messages.values().filter(|m| !m.is_dead) {
+        let Some((batch, (job, _))) = child.batch.and_then(|b| Some((b, world.step_of_batch(b)?))) else {
+            continue;
+        };
+        // A parent may succeed or be superseded without waiting, and an operator may restore a child alone.
+        let may_remain = world.message_of(job).is_some_and(|parent| parent.job == job)
+            || world.result_of(job.n).is_some()
+            || world.superseded_jobs.contains(&job.n)
+            || world
+                .batch_events
+                .iter()
+                .any(|event| event.0 == batch && matches!(event.1, BatchEvent::Adopted(_)));
+        if world.is_orphan(child) || !may_remain {
+            return Err(format!("{} has survived the end of its parent's run and a sweep", child.id));
         }
     }
     Ok(())

@@ -78,7 +78,8 @@ async fn histories_that_change_whole_queues_follow_the_rules() {
 #[tokio::test]
 async fn histories_with_steps_follow_the_rules() {
     // From this seed, few histories are needed until every function has had an effect.
-    search_seeds(generator::FIRST_STEP_SEED + 22, STEP_SEEDS, coverage::JOB_STEPS).await;
+    let needed = format!("{} {}", coverage::JOB_STEPS, coverage::SITUATIONS);
+    search_seeds(generator::FIRST_STEP_SEED + 22, STEP_SEEDS, &needed).await;
 }
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.

@@ -196,6 +196,30 @@ const MUTATIONS: &[Mutation] = &[
         inspects: false,
         seed: FIRST_STEP_SEED + 6,
     },
+    Mutation {
+        rule: "a sweep removes the children that were locked or dead when a run ended",
+        replacements: &[("PERFORM vtq._mark_orphans(ARRAY[id], act);", "")],
+        features: &[Feature::Transactions],
+        kinds: &[Kind::Start, Kind::Cancel],
+        inspects: false,
+        seed: FIRST_STEP_SEED,
+    },
+    Mutation {
+        rule: "an earlier ID follows a second move",
+        replacements: &[("AND f.msg_id = m.old_id OFFSET 0", "AND false")],
+        features: &[Feature::SecondQueue],
+        kinds: &[Kind::MoveAll, Kind::Signal],
+        inspects: false,
+        seed: FIRST_STEP_SEED,
+    },
+    Mutation {
+        rule: "a retry from a step discards the later steps",
+        replacements: &[(">= since", ">= since + interval '100 years'")],
+        features: &[],
+        kinds: &[Kind::Save, Kind::Redrive],
+        inspects: false,
+        seed: FIRST_STEP_SEED,
+    },
 ];
 
 #[tokio::test]

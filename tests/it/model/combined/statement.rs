@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::batches::definition;
 use super::generator::Setup;
 use super::step::{
-    BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request, Selection, Send,
-    UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
+    BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request, Restart,
+    Selection, Send, UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
 };
 use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World};
 
@@ -32,6 +32,10 @@ impl Statement {
         if call.names_queue() && world.entry(queue).exists == matches!(call, Call::CreateQueue) {
             return None;
         }
+        if matches!(call, Call::Import { to_other_queue: true, .. }) && !world.entry(queue.opposite()).exists
+        {
+            return None;
+        }
         if let Some(ids) = steps::addresses(queue, &call, world) {
             let targets: Vec<_> = ids.into_iter().map(|id| (id, 0)).collect();
             let (started_at, entries) = (now, world.entries);
@@ -52,6 +56,7 @@ impl Statement {
             | Call::Cancel { n }
             | Call::Purge { n }
             | Call::Resend { n, .. }
+            | Call::Import { n, .. }
             | Call::Redrive(Redrive { filter: Filter::Payload(n), .. }) => vec![*n],
             _ => Vec::new(),
         };
@@ -89,7 +94,8 @@ impl Statement {
             | Call::RenameQueue(_) => None,
             // Only the owner may maintain tables that have a trigger, such as the one that logs changes.
             Call::Maintain | Call::ExpireSteps => None,
-            Call::Signal { .. } => Some("signal"),
+            Call::Import { .. } => None,
+            Call::Signal { .. } | Call::SignalByKey { .. } => Some("signal"),
             Call::Handle { request: Request::Start { .. }, .. } => Some("parent"),
             Call::Handle { .. } | Call::DropSteps => Some("work"),
             Call::Settle { outcome: Outcome::Interrupt, .. } => Some("operate"),
@@ -192,6 +198,13 @@ impl Statement {
             Call::RedriveStep => format!("vtq.redrive_step('{q}')"),
             Call::Handle { request, is_engine, .. } => self.request_sql(request, *is_engine),
             Call::Signal { name, value, .. } => format!("vtq.signal('{q}', {id}, '{name}', '{value}')"),
+            Call::SignalByKey { key, name, value } => {
+                format!("vtq.signal_by_key('{q}', 'k{key}', '{name}', '{value}')")
+            }
+            Call::Import { new_n, to_other_queue, .. } => {
+                let target = if *to_other_queue { other } else { q };
+                format!("vtq.dlq_import('{target}', model.exported('{q}', {id}, '{target}', {new_n}))")
+            }
             Call::DropSteps => {
                 format!(
                     "vtq._drop_steps('{q}', '{{{}}}')",
@@ -328,8 +341,15 @@ impl Statement {
             RedriveFunction::Batch => format!("vtq.redrive_batch('{q}', {qty}, {filter})"),
             RedriveFunction::To => format!("vtq.redrive_to('{q}', '{other}', {qty}, {filter})"),
             RedriveFunction::With { .. } => {
-                let function = if redrive.is_from_start { "redrive_from_start" } else { "redrive_with" };
-                format!("vtq.{function}('{q}', {filter}, qty => {qty}{})", self.redrive_options(redrive))
+                let (function, step) = match redrive.restart {
+                    None => ("redrive_with", String::new()),
+                    Some(Restart::FromStart) => ("redrive_from_start", String::new()),
+                    Some(Restart::FromStep(name)) => ("redrive_from_step", format!(", '{name}'")),
+                };
+                format!(
+                    "vtq.{function}('{q}', {filter}{step}, qty => {qty}{})",
+                    self.redrive_options(redrive)
+                )
             }
         }
     }

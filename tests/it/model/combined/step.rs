@@ -123,15 +123,29 @@ pub(super) enum Call {
         name: Name,
         value: i64,
     },
+    SignalByKey {
+        key: u8,
+        name: Name,
+        value: i64,
+    },
+    /// Exports a dead letter, and imports it with a new ID, without keys, and with the payload number `new_n`.
+    Import {
+        n: i64,
+        new_n: i64,
+        to_other_queue: bool,
+    },
     DropSteps,
     /// The part of the maintenance that deletes steps. Unlike `Maintain`, it also runs beside open transactions.
     ExpireSteps,
 }
 
+/// `Fail` saves the failure of a checkpoint's function, and `Reopen` prepares it for a retry.
 #[derive(Debug, Clone)]
 pub(super) enum Request {
     Load,
     Save { name: Name, value: i64 },
+    Fail { name: Name, value: i64 },
+    Reopen { name: Name },
     Start { name: Name, children: Vec<(Queue, Item)> },
     Suspend { name: Name, timeout: i64, among: Vec<Name> },
     GiveUp { name: Name },
@@ -157,7 +171,7 @@ impl Call {
         match self {
             Self::Redrive(redrive) | Self::StartRedrive { redrive, .. } => redrive.to_other_queue,
             Self::Handle { request, .. } => matches!(request, Request::Start { .. }),
-            _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. }),
+            _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. } | Self::Signal { .. }),
         }
     }
 
@@ -265,7 +279,13 @@ pub(super) struct Redrive {
     pub(super) delay: Option<i64>,
     pub(super) to_other_queue: bool,
     /// Only for the function `With`.
-    pub(super) is_from_start: bool,
+    pub(super) restart: Option<Restart>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restart {
+    FromStart,
+    FromStep(Name),
 }
 
 impl Redrive {

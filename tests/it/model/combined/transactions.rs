@@ -20,6 +20,7 @@ pub(super) struct Writes {
     paced: BTreeMap<usize, Option<Paced>>,
     key_events: Vec<(Queue, u8, KeyEvent)>,
     batch_events: Vec<(i64, BatchEvent)>,
+    superseded_jobs: Vec<i64>,
 }
 
 impl Writes {
@@ -34,6 +35,7 @@ impl Writes {
         self.paced.extend(changed_elements(&before.paced, &after.paced));
         self.key_events.extend(&after.key_events[before.key_events.len()..]);
         self.batch_events.extend(&after.batch_events[before.batch_events.len()..]);
+        self.superseded_jobs.extend(&after.superseded_jobs[before.superseded_jobs.len()..]);
     }
 
     pub(super) fn applied_to(&self, world: &World) -> World {
@@ -48,6 +50,7 @@ impl Writes {
         world.paced = with_elements(world.paced, &self.paced);
         world.key_events.extend(&self.key_events);
         world.batch_events.extend(&self.batch_events);
+        world.superseded_jobs.extend(&self.superseded_jobs);
         world
     }
 }

@@ -240,6 +240,10 @@ pub(super) enum BatchEvent {
     Returned,
     /// A member was acknowledged.
     Succeeded,
+    /// This operation has ended a run that the members descend from. 0 has no undo.
+    Orphaned(i64),
+    /// That operation was undone.
+    Adopted(i64),
 }
 
 #[derive(Debug, Clone)]
@@ -256,6 +260,8 @@ pub(super) struct World {
     pub(super) batch_events: Vec<(i64, BatchEvent)>,
     pub(super) steps: BTreeMap<(Job, Name), JobStep>,
     pub(super) former: BTreeMap<Id, Former>,
+    /// The numbers of the jobs that a newer copy has superseded.
+    pub(super) superseded_jobs: Vec<i64>,
 }
 
 impl World {
@@ -277,6 +283,7 @@ impl World {
             batch_events: Vec::new(),
             steps: BTreeMap::new(),
             former: BTreeMap::new(),
+            superseded_jobs: Vec::new(),
         }
     }
 

@@ -38,15 +38,16 @@ async fn doctor_reports_a_suspended_queue_that_still_needs_ddl() {
 }
 
 /// The columns whose names suggest an ID, and the sequences, that `vtq._id_columns` omits on purpose.
-const UNLISTED: [&str; 8] = [
+const UNLISTED: [&str; 9] = [
     // Its rows name a queue as it was called at the time.
     "vtq._audit.msg_ids",
     // These are positions to search from.
     "vtq._low_water.first_msg_ids",
     // This is the schema revision.
     "vtq._migration.revision",
-    // It never exceeds last_id.
+    // They never exceed last_id.
     "vtq._released_name.last_awaited_id",
+    "vtq._released_name.last_shared_id",
     // A position, and not an ID.
     "vtq._q_front",
     // It stays when a schedule gets another queue.

@@ -257,6 +257,12 @@ async fn failed_child_fails_the_step_and_retries_recover_in_every_order() {
             }
         }
 
+        if order[2] == CHILD {
+            // The parent has not waited for a child that was still dead.
+            assert_eq!(resume(&s, "q").await["labels"], "failed");
+            s.run("SELECT vtq.step_give_up('q', msg_id, read_ct, 'labels') FROM lease").await;
+            s.run("SELECT vtq.redrive('q', 1)").await;
+        }
         assert_eq!(resume(&s, "q").await["labels"], json!([10, 20]), "{order:?}");
     }
 }

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::steps::{TWO_CHILDREN, complete, parent, resume, running, signal, waiting};
-use crate::sql::session::Session;
+use crate::sql::role::Role;
+use crate::sql::session::{Session, buffers};
 
 /// Sends a request of the worker protocol for the running delivery of `q/1`.
 async fn request(s: &Session, request: Value) -> Value {
@@ -417,4 +418,271 @@ async fn making_a_sleeping_job_due_ends_its_sleep() {
 
         assert_eq!(resume(&s, "q").await, json!({"charge": 7, "nap": null}));
     }
+}
+
+#[tokio::test]
+async fn child_that_another_transaction_changes_does_not_escape_the_cancellation() {
+    for (change, end, queue) in [
+        ("vtq.move_all('kids', 'other', '{}')", "COMMIT", "other"),
+        ("vtq.ack_one('kids', msg_id, read_ct) FROM vtq.read('kids')", "ROLLBACK", "kids"),
+        ("vtq.dead_letter('kids', msg_id, read_ct) FROM vtq.read('kids')", "ROLLBACK", "kids"),
+    ] {
+        let s = parent().await;
+        s.rewrite("_cancel_batch", "REVERSE 20..0", "REVERSE 0..0").await;
+        let child = s.another().await;
+        child.run(&format!("BEGIN; SELECT {change}")).await;
+        s.run("SELECT vtq.cancel('q', 1)").await;
+        child.run(end).await;
+        assert!(s.count(&format!("vtq.{queue}")).await > 0, "{change}");
+
+        s.run(&format!("SELECT vtq.sweep('{queue}')")).await;
+
+        assert_eq!(s.count(&format!("vtq.{queue}")).await, 0, "{change}");
+    }
+}
+
+/// Adds parents to `q` that each wait for one delayed child in the same queue.
+async fn add_waiting_parents(s: &Session, count: usize) {
+    s.run(&format!(
+        r#"SELECT vtq.send('q', '0') FROM generate_series(1, {count});
+        SELECT vtq.step_start('q', msg_id, read_ct, 'a', '[{{"queue": "q", "payload": 1, "delay": 86400}}]'),
+            vtq.suspend('q', msg_id, read_ct, 'a', 'children')
+        FROM vtq.read('q', '1 hour', {count})"#
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn sweep_finds_the_children_of_an_orphan_behind_many_waiting_parents() {
+    let s = Session::with_queue("{}").await;
+    s.rewrite("_cancel_batch", "REVERSE 20..0", "REVERSE 0..0").await;
+    add_waiting_parents(&s, 120).await;
+    let start =
+        |id| format!(r#"SELECT vtq.step_start('q', {id}, 1, 'a', '[{{"queue": "q", "payload": 2}}]')"#);
+    s.run(&format!("SELECT vtq.send('q', '2'); SELECT vtq.read('q'); {}; SELECT vtq.read('q')", start(241)))
+        .await;
+    let child = s.another().await;
+    child.run("BEGIN; SELECT vtq.step_save('q', 242, 1, 'charge')").await;
+    s.run("SELECT vtq.cancel('q', 241)").await;
+    child.run(&format!("{}; SELECT vtq.dead_letter('q', 242, 1); COMMIT", start(242))).await;
+    assert_eq!(s.count("vtq.q").await, 241);
+
+    s.run("SELECT vtq.sweep('q')").await;
+
+    assert_eq!(s.count("vtq.q").await, 240);
+}
+
+#[tokio::test]
+async fn purging_or_dropping_a_queue_cancels_the_children_of_its_jobs() {
+    for call in ["pgmq.purge_queue('q')", "vtq.drop_queue('q')"] {
+        let s = parent().await;
+        s.run(&format!("{}; SELECT pgmq.create('q')", vtq::Vtq::pgmq_sql())).await;
+
+        s.run(&format!("SELECT {call}")).await;
+
+        assert_eq!(s.count("vtq.kids").await, 0, "{call}");
+    }
+}
+
+#[tokio::test]
+async fn retried_parent_cannot_suspend_on_children_that_have_ended() {
+    let s = dead_parent().await;
+    s.run("SELECT vtq.cancel_all('kids', '{}'); SELECT vtq.redrive('q', 1)").await;
+
+    s.run("SELECT vtq.suspend('q', msg_id, read_ct, 'labels', 'children') FROM vtq.read('q')").await;
+
+    assert_eq!(resume(&s, "q").await["labels"], "failed");
+}
+
+#[tokio::test]
+async fn import_keeps_a_timeout_of_children() {
+    let s = running("").await;
+    s.run(&format!("SELECT vtq.step_start('q', 1, 1, 'labels', {TWO_CHILDREN})")).await;
+    s.run("SELECT vtq.suspend('q', 1, 1, 'labels', 'children', '0')").await;
+    resume(&s, "q").await;
+    s.run("SELECT vtq.step_save('q', 1, 2, 'refund'); SELECT vtq.dead_letter('q', 1, 2)").await;
+
+    s.run("SELECT vtq.dlq_import('other', ARRAY(SELECT letter FROM vtq.dlq_export('q'))); SELECT vtq.redrive_all('other')").await;
+
+    assert_eq!(resume(&s, "other").await["labels"], "timed_out");
+}
+
+#[tokio::test]
+async fn test_helper_rejects_a_snapshot_that_would_leave_a_parent_waiting() {
+    let s = parent().await;
+    s.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await;
+    s.another().await.run("SELECT vtq.send('other', '1')").await;
+    complete(&s, "kids").await;
+
+    let refusal = s.refusal(r#"SELECT vtq.inline_read('[{"name": "q", "kinds": [null]}]')"#).await;
+
+    assert!(refusal.starts_with("22023 a job cannot get the results of its children"), "{refusal}");
+}
+
+#[tokio::test]
+async fn audit_log_names_the_children_that_an_operation_has_cancelled() {
+    for (action, call) in [
+        ("cancel", "cancel_all('q', '{}', act => ACT)"),
+        ("dlq_purge", "dlq_purge_all('q', '{}', act => ACT)"),
+        ("dlq_retry", "redrive_from_start('q', '{}', act => ACT)"),
+    ] {
+        let s = if action == "cancel" { parent().await } else { dead_parent().await };
+        let act: i64 = s.value("SELECT vtq._new_operation_id()").await;
+        let entry = json!({
+            "actor": "ann", "actor_type": "user", "action": action, "queue": "q", "msg_ids": [1],
+            "details": {"act": act}, "retention": 3600,
+        });
+        s.run(&format!(
+            "SELECT vtq._audit_write('[{entry}]'), vtq.{}",
+            call.replace("ACT", &act.to_string())
+        ))
+        .await;
+
+        s.run(&format!("SELECT vtq._audit_complete('{entry}', '{{}}') FROM generate_series(1, 2)")).await;
+
+        assert_eq!(
+            s.rows("SELECT actor_name, action_name, msg_ids FROM vtq.audit_log(queue => 'kids')").await,
+            json!([{"actor_name": "ann", "action_name": "cancel", "msg_ids": [1, 2]}]),
+            "{action}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn id_of_a_job_without_steps_follows_moves_and_their_undo() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('b'), vtq.create_queue('c'), vtq.send('q', '1'), vtq.send('c', '2')")
+        .await;
+    s.run("SELECT vtq.move_all('q', 'b', '{}'); SELECT vtq.dead_letter('b', msg_id, read_ct) FROM vtq.read('b')").await;
+    s.run("SELECT vtq.redrive_with('b', '{}', to_queue => 'c')").await;
+    assert!(!s.value::<bool>("SELECT vtq._may_have_steps()").await, "plain queues keep their shortcut");
+
+    assert_eq!(signal(&s, "first").await, "stored");
+    s.run("SELECT vtq.undo('b', act) FROM vtq.acts('b')").await;
+    assert_eq!(s.value::<String>("SELECT vtq.signal('c', 2, 'second')").await, "stored");
+    assert_eq!(signal(&s, "third").await, "stored");
+
+    assert_eq!(s.values::<String>("SELECT name FROM vtq.steps('b', 1)").await, ["first", "second", "third"]);
+}
+
+#[tokio::test]
+async fn earlier_id_lasts_while_its_job_can_return_and_reaches_no_later_message() {
+    let s = waiting("").await;
+    let maintain = "UPDATE vtq._forward SET check_at = now(); SELECT vtq.maintain('other')";
+    s.run(&format!("SELECT vtq.move_all('q', 'other', '{{}}'); {maintain}")).await;
+    s.run(&format!("SELECT vtq.cancel_all('other', '{{}}'); {maintain}")).await;
+    s.run("SELECT vtq.undo('other', act) FROM vtq.acts('other')").await;
+    assert_eq!(signal(&s, "first").await, "stored");
+
+    s.run("TRUNCATE vtq.other; ALTER SEQUENCE vtq._other_seq RESTART; SELECT vtq.send('other', '2')").await;
+    assert_eq!(signal(&s, "second").await, "unknown");
+
+    s.run(&format!("SELECT vtq.cancel('other', 1); {maintain}")).await;
+    assert_eq!(s.count("vtq._forward").await, 0);
+}
+
+#[tokio::test]
+async fn sender_without_a_grant_on_the_target_of_a_move_gets_an_error() {
+    let s = waiting("").await;
+    let hook = Role::create(&s, "hook").await;
+    s.run(&format!("SELECT vtq.grant('q', '{}', 'signal'), vtq.move_all('q', 'other', '{{}}')", hook.name()))
+        .await;
+
+    s.run(&format!("SET SESSION AUTHORIZATION {}", hook.name())).await;
+    let refusal = s.refusal("SELECT vtq.signal('q', 1, 'approved')").await;
+
+    assert!(refusal.starts_with("42501 message q/1 has moved to queue \"other\""), "{refusal}");
+    assert_eq!(s.value::<String>("SELECT vtq.signal('q', 2, 'approved')").await, "unknown");
+    hook.drop(&s).await;
+}
+
+#[tokio::test]
+async fn only_a_name_that_another_queue_has_had_makes_an_id_ambiguous() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('other'); SELECT vtq.send('q', '1'), vtq.send('other', '2')").await;
+
+    s.run("SELECT vtq.rename_queue('q', 'old'); SELECT vtq.rename_queue('old', 'q')").await;
+    assert_eq!(signal(&s, "first").await, "stored");
+
+    s.run("SELECT vtq.rename_queue('other', 'older'); SELECT vtq.rename_queue('q', 'other')").await;
+    assert_eq!(s.code("SELECT vtq.signal('other', 1, 'second')").await, "VT005");
+}
+
+#[tokio::test]
+async fn acknowledgement_of_a_child_does_not_grow_with_its_siblings() {
+    let mut counts = Vec::new();
+    for child_ct in [300, 3000] {
+        let s = running("").await;
+        // The statistics then say that the tables are empty.
+        s.run("SELECT vtq.request_result('q', 1); DELETE FROM vtq._result; DELETE FROM vtq._step").await;
+        s.run("VACUUM vtq._result, vtq._step").await;
+        s.run(&format!(
+            "ALTER TABLE vtq._result SET (autovacuum_enabled = false);
+            ALTER TABLE vtq._step SET (autovacuum_enabled = false);
+            SELECT vtq.step_start('q', 1, 1, 'a', jsonb_agg(jsonb_build_object('queue', 'kids', 'payload', n)))
+            FROM generate_series(1, {child_ct}) AS n;
+            SELECT vtq.read('kids', '1 hour')"
+        ))
+        .await;
+
+        counts.push(
+            buffers(&s, "SELECT vtq.ack_with_result('kids', 1, 1, '1'), vtq.batch_finish('{1}')").await,
+        );
+    }
+
+    assert!(counts[1] < counts[0] * 3 / 2, "only the depth of the indexes may grow: {counts:?}");
+}
+
+#[tokio::test]
+async fn empty_read_does_not_grow_with_the_waiting_parents() {
+    let s = Session::with_queue("{}").await;
+    let mut counts = Vec::new();
+    for added_ct in [300, 2700] {
+        add_waiting_parents(&s, added_ct).await;
+        s.run("VACUUM vtq.q").await;
+
+        // Some reads also sweep. The sweep's random position decides how many of 200 batches it checks.
+        s.run("SELECT setseed(0)").await;
+        counts.push(buffers(&s, "SELECT (SELECT count(*) FROM vtq.read('q')), vtq.sweep('q')").await);
+    }
+
+    assert!(counts[1] < counts[0] * 2, "only the depth of the indexes may grow: {counts:?}");
+}
+
+#[tokio::test]
+async fn undo_restores_a_member_that_a_sender_has_added_to_the_children() {
+    let s = parent().await;
+    s.run(r#"SELECT vtq.send('other', '3', '{"vtq_batch_id": 1}'); SELECT vtq.cancel_all('q', '{}')"#).await;
+    assert_eq!(s.count("vtq.other").await, 0);
+
+    undo(&s).await;
+
+    assert_eq!((s.count("vtq.kids").await, s.count("vtq.other").await), (2, 1));
+}
+
+#[tokio::test]
+async fn step_beyond_the_limit_is_rejected_before_it_runs() {
+    let s = running("").await;
+    let check = json!({"type": "check", "name": "next", "value": "checkpoint"});
+    s.run("SELECT vtq.step_save('q', 1, 1, n::text) FROM generate_series(1, 998) AS n").await;
+    assert_eq!(request(&s, check.clone()).await["steps"], json!({}));
+
+    s.run("SELECT vtq.step_save('q', 1, 1, 'last')").await;
+
+    assert_eq!(request(&s, check).await["error"]["class"], "rejected");
+}
+
+#[tokio::test]
+async fn job_cannot_suspend_inside_the_transaction_of_a_step() {
+    let s = running("").await;
+    s.rewrite("_check_committed", "1..80", "1..1").await;
+    let handler = s.another().await;
+    handler.run("BEGIN; SELECT vtq.step_save('q', 1, 1, 'ship')").await;
+    let transaction: String = handler.value("SELECT pg_current_xact_id()::text").await;
+    let check =
+        json!({"type": "committed", "name": "nap", "value": json!({"ship": transaction}).to_string()});
+
+    assert_eq!(request(&s, check.clone()).await["error"]["class"], "rejected");
+    handler.run("COMMIT").await;
+    assert_eq!(request(&s, check).await["steps"], json!({}));
 }

@@ -4,7 +4,7 @@ use std::iter::successors;
 
 use serde_json::{Value, json};
 
-use super::super::jobs::{Job, Name, StepState};
+use super::super::jobs::{Job, JobStep, Name, StepState};
 use super::super::step::{Item, Send};
 use super::super::world::{BatchEvent, Id, Message, Queue, World};
 use super::{Check, Verdict};
@@ -34,6 +34,10 @@ impl Check<'_> {
             return Ok(());
         };
         self.after.batch_events.extend([BatchEvent::Created, BatchEvent::Sealed].map(|event| (batch, event)));
+        let own_batch = parent.batch.filter(|_| self.before.is_child(parent));
+        for operation in own_batch.map(|own| self.before.ending_operations(own)).unwrap_or_default() {
+            self.after.batch_events.push((batch, BatchEvent::Orphaned(operation)));
+        }
         let mut sent: Vec<Id> = Vec::new();
         for (queue, item) in children {
             let id = self.changes.inserted_with(*queue, item.n).ok_or("a child was not sent")?;
@@ -64,6 +68,8 @@ impl Check<'_> {
                 world.batch_counts(batch)[1] == 0 && world.results(step).unwrap_or(Value::Null) == *results
             };
             ensure!(self.may_see(is_right), "the parent got the wrong results\n{results} of batch {batch}");
+            // A retry from a step, or its undo, may have passed the step to another run.
+            let key = self.after.step_of_batch(batch).unwrap();
             let step = self.after.steps.get_mut(&key).unwrap();
             if step.state == StepState::Open {
                 let state = if results.is_null() { StepState::Failed } else { StepState::Done };
@@ -100,30 +106,40 @@ impl Check<'_> {
                     "{} was not cancelled with its parent",
                     child.id
                 );
+                if !self.before.is_child(child) {
+                    continue;
+                }
+                let own_batches = self.before.unfinished_batches(child.job.n);
+                self.situations.extend((!child.is_dead).then_some("locked_child"));
+                self.situations
+                    .extend((child.is_dead && !own_batches.is_empty()).then_some("dead_middle_level"));
+                self.cancel_descendants(own_batches, operation)?;
+            }
+            let purged =
+                self.before.saved.values().filter(|saved| saved.became.is_none() && saved.message.is_dead);
+            let purged = purged.map(|saved| &saved.message).filter(|m| m.batch == Some(batch));
+            for child in purged.filter(|m| self.before.is_child(m)) {
                 self.cancel_descendants(self.before.unfinished_batches(child.job.n), operation)?;
             }
             self.record_cancelled(batch);
+            self.after.batch_events.push((batch, BatchEvent::Orphaned(operation.unwrap_or(0))));
         }
         Ok(())
     }
 
-    /// Accepts the cancellation of children that were locked or dead when an ancestor's run ended.
-    pub(super) fn accept_cancelled_orphans(&mut self) -> Verdict {
-        for child in self
-            .before
-            .queued(self.queue)
-            .filter(|m| self.may_have_seen(|w| w.is_orphan(m)))
-            .collect::<Vec<_>>()
-        {
-            let (id, changes) = (child.id, self.changes);
-            if changes.has_left_queue(id)
-                && !changes.dead.contains_key(&id)
-                && !changes.archived.contains(&id)
-            {
-                let operation = changes.saved.iter().find(|(key, exists)| key.1 == id && **exists);
-                self.cancel(id, operation.map(|(key, _)| key.0))?;
-            }
-        }
+    /// Checks what a load shows of children that have not all succeeded.
+    pub(super) fn check_outcomes(&mut self, id: Id, step: &JobStep, loaded: &Value) -> Verdict {
+        let results: Vec<_> = step.children.iter().map(|n| self.before.result_of(*n)).collect();
+        let failed: Vec<_> = (0..results.len()).filter(|index| results[*index].is_none()).collect();
+        let failures = loaded["failures"].as_array().ok_or("a failed step has no list of failures")?;
+        ensure!(
+            *loaded.get("results").unwrap_or(&loaded["value"]) == json!(results)
+                && failures.iter().map(|failure| &failure["index"]).eq(json!(failed).as_array().unwrap()),
+            "the load of {id} has the wrong outcomes of its children\n{loaded} instead of {results:?}"
+        );
+        let is_gone =
+            |index: &usize| self.before.message_of(Job { n: step.children[*index], run: 0 }).is_none();
+        self.situations.extend(failed.iter().any(is_gone).then_some("purged_child"));
         Ok(())
     }
 
@@ -140,20 +156,13 @@ impl World {
         self.steps_of_all_runs(Job { n, run: 0 }).filter_map(|(_, step)| step.unfinished_batch()).collect()
     }
 
-    pub(in super::super) fn parent_of(&self, child: &Message) -> Option<&Message> {
-        self.message_of(self.step_of_batch(child.batch?)?.0)
+    /// Whether a step has started the message. A sender can add other members to the same batch.
+    fn is_child(&self, message: &Message) -> bool {
+        self.steps.values().any(|step| step.children.contains(&message.job.n))
     }
 
-    /// Whether a run that has started a message or one of its ancestors has ever ended.
-    fn is_orphan(&self, message: &Message) -> bool {
-        let batch = message.batch.filter(|batch| self.step_of_batch(*batch).is_some());
-        batch.is_some_and(|batch| self.has(batch, BatchEvent::Cancelled))
-            && successors(Some(message), |m| self.parent_of(m)).any(|m| {
-                let started_by = m.batch.and_then(|batch| self.step_of_batch(batch));
-                started_by.is_some_and(|(job, _)| {
-                    self.message_of(job).is_none_or(|parent| parent.job != job || parent.was_restored)
-                })
-            })
+    pub(in super::super) fn parent_of(&self, child: &Message) -> Option<&Message> {
+        self.message_of(self.step_of_batch(child.batch?)?.0)
     }
 
     pub(in super::super) fn step_of_batch(&self, batch: i64) -> Option<(Job, Name)> {

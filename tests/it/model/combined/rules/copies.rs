@@ -1,9 +1,10 @@
-//! The rules of the calls that copy a payload: a publish and a resend.
+//! The rules of the calls that copy a payload: a publish, a resend and an import.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::super::jobs::{Job, StepState, kind};
 use super::super::step::{Item, Send};
-use super::super::world::{Id, Lane, Queue, World};
+use super::super::world::{Id, Lane, Message, Payload, Queue, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -64,9 +65,40 @@ impl Check<'_> {
         Ok(())
     }
 
+    /// An imported job keeps the branches that it has taken, but has no children.
+    pub(super) fn import(&mut self, n: i64) -> Verdict {
+        let original = self.existing(self.target())?;
+        self.check_count(&self.rows[0]["imported"], usize::from(original.is_dead))?;
+        let Some(&id) = self.changes.dead.keys().next() else { return Ok(()) };
+        let job = Job { n, ..original.job };
+        let mut copy = Message { id, job, payload: Payload { n, ..original.payload }, ..original.clone() };
+        (copy.batch, copy.key, copy.lane, copy.swept_lease) = (None, None, None, None);
+        (copy.frees_key_at_start, copy.reserves_key, copy.is_redrive_undone) = (false, false, false);
+        self.after.messages.insert(id, copy);
+        for (name, step) in self.before.steps_of(original.job) {
+            let mut step = step.clone();
+            step.children.clear();
+            if kind(name) == "children" && step.state != StepState::Done {
+                step.value = Value::Null;
+                if step.state == StepState::Open {
+                    step.end(StepState::Failed, Value::Null, self.now);
+                }
+            }
+            // The copy's own deliveries come after all of the original's.
+            step.awaited_at = step.awaited_at.map(|_| original.sent_at);
+            self.after.steps.insert((job, name), step);
+        }
+        Ok(())
+    }
+
     /// Remembers the messages that the call has archived.
     pub(super) fn record_archived(&mut self) {
         let archived = self.changes.archived.iter().filter_map(|id| self.before.messages.get(id));
-        self.after.archived.extend(archived.map(|message| (message.id, message.clone())));
+        for message in archived {
+            self.after.archived.insert(message.id, message.clone());
+            if self.after.result_of(message.job.n).is_none() {
+                self.after.superseded_jobs.push(message.job.n);
+            }
+        }
     }
 }

@@ -17,10 +17,12 @@ mod batch;
 mod bulk;
 mod children;
 mod copies;
+mod orphans;
 mod paced;
 mod queue;
 mod read;
 mod redrive;
+mod restart;
 mod rows;
 mod send;
 mod settle;
@@ -57,6 +59,7 @@ pub(super) struct Check<'a> {
     before: &'a World,
     after: World,
     position_ct: i64,
+    situations: Vec<&'static str>,
 }
 
 impl<'a> Check<'a> {
@@ -79,11 +82,12 @@ impl<'a> Check<'a> {
             before: &visibility.latest,
             after: visibility.latest.clone(),
             position_ct: 0,
+            situations: Vec::new(),
         }
     }
 
-    /// Returns the state after the call. With `has_result`, it has passed the message's ID as its result.
-    pub(super) fn run(mut self, has_result: bool) -> Verdict<World> {
+    /// Returns the state after the call, and the words of `coverage::SITUATIONS` that it has met. With `has_result`, it has passed the message's ID as its result.
+    pub(super) fn run(mut self, has_result: bool) -> Verdict<(World, Vec<&'static str>)> {
         self.accept_resumed_parents();
         match &self.statement.call {
             Call::Send(send) => self.send(send)?,
@@ -96,12 +100,14 @@ impl<'a> Check<'a> {
             Call::PgmqSetVt { delay, .. } => self.set_vt(*delay),
             Call::Batch(batch, call) => self.batch(*batch, call)?,
             Call::Handle { request, is_engine, .. } => self.handle(request, *is_engine)?,
-            Call::Signal { name, value, .. } => self.signal(name, *value)?,
-            Call::Sweep => self.accept_cancelled_orphans()?,
+            Call::Signal { name, value, .. } => self.signal(self.target(), &self.rows[0], name, *value)?,
+            Call::SignalByKey { key, name, value } => self.signal_by_key(*key, name, *value)?,
+            Call::Import { new_n, .. } => self.import(*new_n)?,
+            Call::Sweep => self.sweep_orphans()?,
             Call::DropSteps | Call::ExpireSteps => {}
             Call::Maintain => {
                 ensure!(self.rows[0].get("errors").is_none(), "maintenance failed: {}", self.rows[0]);
-                self.accept_cancelled_orphans()?;
+                self.sweep_orphans()?;
             }
             Call::SetLimit(limit) => self.after.options[self.queue as usize].exclusive_limit = *limit,
             Call::SetPausing(pauses) => self.after.options[self.queue as usize].pauses_groups = *pauses,
@@ -127,7 +133,7 @@ impl<'a> Check<'a> {
         if let Call::Read { reader, qty } = self.statement.call {
             self.check_nothing_withheld(reader, qty)?;
         }
-        Ok(self.after)
+        Ok((self.after, self.situations))
     }
 
     /// Checks a call that has raised VT005, VT007 or VT009.
@@ -254,9 +260,7 @@ impl<'a> Check<'a> {
         for message in self.before.messages.values() {
             let id = message.id;
             if !after.messages.contains_key(&id) && after.entry(id.0).exists {
-                let had_steps = self.before.steps_of_all_runs(message.job).next().is_some();
-                let former =
-                    after.former.entry(id).or_insert(Former { job: message.job, result: None, had_steps });
+                let former = after.former.entry(id).or_insert(Former { job: message.job, result: None });
                 if has_result && former.result.is_some() {
                     former.result = Some(json!(id.1));
                 }
@@ -268,9 +272,7 @@ impl<'a> Check<'a> {
     }
 
     fn complete(&mut self, message: &Message) {
-        self.after
-            .former
-            .insert(message.id, Former { job: message.job, result: Some(Value::Null), had_steps: false });
+        self.after.former.insert(message.id, Former { job: message.job, result: Some(Value::Null) });
         self.after.messages.remove(&message.id);
         self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Succeeded)));
         self.record_key_event(message, KeyEvent::Finished(message.id.1));

@@ -42,7 +42,9 @@ impl Check<'_> {
             self.check_count(&self.rows[0], removed.len())?;
         }
         self.after.messages.retain(|id, _| !removed.contains(id));
-        Ok(())
+        let batches =
+            removed.iter().flat_map(|id| self.before.unfinished_batches(self.before.messages[id].job.n));
+        self.cancel_descendants(batches.collect(), None)
     }
 
     pub(super) fn drop_queue(&mut self) -> Verdict {
@@ -63,7 +65,8 @@ impl Check<'_> {
         self.after.paced[queue as usize] = None;
         let entry = self.entry_mut();
         (entry.exists, entry.drop_ct) = (false, entry.drop_ct + 1);
-        Ok(())
+        let dropped = self.before.messages.values().filter(|m| m.id.0 == queue);
+        self.cancel_descendants(dropped.flat_map(|m| self.before.unfinished_batches(m.job.n)).collect(), None)
     }
 
     pub(super) fn create_queue(&mut self) -> Verdict {
@@ -89,7 +92,7 @@ impl Check<'_> {
 
     /// An ID is ambiguous only if another queue has had the name.
     pub(super) fn may_reject_signal(&self) -> bool {
-        self.before.entries.iter().any(|entry| entry.rename_ct > 0 || entry.drop_ct > 0)
+        self.before.entries.iter().any(|entry| entry.has_taken_name || entry.drop_ct > 0)
     }
 
     fn entry_mut(&mut self) -> &mut Entry {

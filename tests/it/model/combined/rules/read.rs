@@ -9,6 +9,7 @@ impl Check<'_> {
         let ids: Vec<Id> =
             self.rows.iter().map(|row| Id(self.queue, row["msg_id"].as_i64().unwrap())).collect();
         ensure!(ids.len() <= qty, "the read delivered too many messages");
+        self.accept_cancelled_orphans(&ids);
         self.accept_sweeps(&ids)?;
         for (id, row) in ids.iter().zip(self.rows) {
             let Some(message) = self.after.get_queued(*id).cloned() else {

@@ -1,7 +1,7 @@
 //! The rules for dead letters: every kind of redrive, and the purge.
 
 use super::super::order::Position;
-use super::super::step::{Filter, Redrive, RedriveFunction, operation_id};
+use super::super::step::{Filter, Redrive, RedriveFunction, Restart, operation_id};
 use super::super::world::{Id, KeyEvent, Message};
 use super::{Check, Verdict};
 
@@ -29,13 +29,16 @@ impl<'a> Check<'a> {
             }
             self.enqueue(copy, &added);
             added.push(new_id);
+            if let Some(restart) = redrive.restart {
+                self.keep_steps(message, new_id, restart)?;
+            }
             if let RedriveFunction::With { operation, .. } = redrive.function {
                 self.save(operation_id(operation), message, Some(new_id));
             }
         }
         added.iter().for_each(|id| self.displace_head(*id));
-        if let (RedriveFunction::With { operation, .. }, true) = (redrive.function, redrive.is_from_start) {
-            let steps = removed.iter().flat_map(|m| self.before.steps_of(m.job));
+        if let (RedriveFunction::With { operation, .. }, Some(_)) = (redrive.function, redrive.restart) {
+            let steps = removed.iter().flat_map(|m| self.after.steps_of(m.job));
             let batches = steps.filter_map(|(_, step)| step.unfinished_batch()).collect();
             self.cancel_descendants(batches, Some(operation_id(operation) + 1))?;
         }
@@ -45,8 +48,12 @@ impl<'a> Check<'a> {
     pub(super) fn redrive(&mut self, redrive: &Redrive) -> Verdict {
         let target = redrive.target(self.queue);
         let removed = self.retry_removed(redrive)?;
+        let has_step = |m: &&Message| match redrive.restart {
+            Some(Restart::FromStep(name)) => self.before.steps.contains_key(&(m.job, name)),
+            _ => true,
+        };
         let matching: Vec<&Message> =
-            self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).collect();
+            self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).filter(has_step).collect();
         ensure!(removed.len() <= redrive.qty, "the call redrove too many messages");
         if !self.is_alone {
             return Ok(());
@@ -77,7 +84,7 @@ impl<'a> Check<'a> {
         if let RedriveFunction::With { operation, patches: true } = redrive.function {
             message.payload.patch = operation;
         }
-        if let (RedriveFunction::With { operation, .. }, true) = (redrive.function, redrive.is_from_start) {
+        if let (RedriveFunction::With { operation, .. }, Some(_)) = (redrive.function, redrive.restart) {
             message.job.run = operation;
         }
         if redrive.to_other_queue {

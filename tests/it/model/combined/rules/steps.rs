@@ -17,6 +17,10 @@ impl<'a> Check<'a> {
                 let message = world.get_queued(id).filter(|m| m.observed.read_ct == read_ct);
                 message.and_then(|m| m.lease).is_some_and(|lease| !lease.is_interrupted)
             };
+            if let Request::Reopen { name } = request {
+                self.reopen(id, name, &is_held)?;
+                continue;
+            }
             let reply = self.reply(request, is_engine, index);
             // A repeated outcome returns the result of the first.
             let is_ignored =
@@ -36,6 +40,8 @@ impl<'a> Check<'a> {
             match request {
                 Request::Load => self.load(message, &reply)?,
                 Request::Save { name, value } => self.save_step(message, name, *value, &reply)?,
+                Request::Fail { name, value } => self.save_failure(message, name, *value),
+                Request::Reopen { .. } => {}
                 Request::Start { name, children } => self.start(message, name, children, &reply)?,
                 Request::Suspend { name, timeout, among } => {
                     self.suspend(message, name, *timeout, among, &reply["outcome"])?;
@@ -80,13 +86,18 @@ impl<'a> Check<'a> {
             was_awaited: false,
             was_reopened: false,
             added_at: self.now,
+            added_in: message.job.run,
             awaited_at: None,
         })
     }
 
     fn load(&mut self, message: &Message, reply: &Value) -> Verdict {
         let (id, job, now) = (message.id, message.job, self.now);
-        let loaded: BTreeMap<String, Shown> = serde_json::from_value(reply.clone()).unwrap();
+        let mut loaded: BTreeMap<String, Shown> = serde_json::from_value(reply.clone()).unwrap();
+        // The value of a failed step is checked separately.
+        for shown in loaded.values_mut().filter(|shown| shown.state == StepState::Failed) {
+            shown.value = Value::Null;
+        }
         // A load fails the steps whose children have ended while the job was away.
         self.check_ended_children()?;
         let mut steps: Vec<_> = self.before.steps_of(job).collect();
@@ -125,12 +136,22 @@ impl<'a> Check<'a> {
             world.steps_of(job).map(|(name, step)| (name.to_owned(), step.shown())).eq(loaded.clone())
         };
         ensure!(self.may_see(shows), "the load of {id} returned the wrong steps");
+        let failed =
+            self.after.steps_of(job).filter(|(_, step)| self.is_alone && step.state == StepState::Failed);
+        for (name, step) in failed.map(|(name, step)| (name, step.clone())).collect::<Vec<_>>() {
+            if kind(name) == "children" {
+                self.check_outcomes(id, &step, &reply[name])?;
+            } else {
+                ensure!(reply[name]["value"] == step.value, "the load of {id} returned the wrong failure");
+            }
+        }
         Ok(())
     }
 
     fn save_step(&mut self, message: &Message, name: Name, value: i64, reply: &Value) -> Verdict {
-        let (is_new, now) = (!self.before.steps.contains_key(&(message.job, name)), self.now);
+        let now = self.now;
         let step = self.step_mut(message, name);
+        let is_new = step.state != StepState::Done;
         if is_new {
             step.end(StepState::Done, json!(value), now);
         }
@@ -143,6 +164,33 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
+    /// A failure replaces an earlier failure, but never a checkpoint.
+    fn save_failure(&mut self, message: &Message, name: Name, value: i64) {
+        let now = self.now;
+        let step = self.step_mut(message, name);
+        if step.state != StepState::Done {
+            step.end(StepState::Failed, json!({"code": value}), now);
+            self.situations.push("saved_failure");
+        }
+    }
+
+    fn reopen(&mut self, id: Id, name: Name, is_held: &dyn Fn(&World) -> bool) -> Verdict {
+        let has_failure = |world: &World| {
+            is_held(world)
+                && world
+                    .steps
+                    .get(&(world.messages[&id].job, name))
+                    .is_some_and(|s| s.state == StepState::Failed)
+        };
+        if self.changes.has_deleted_steps {
+            ensure!(has_failure(self.before), "{id} has lost a step that was not a failure of its delivery");
+            self.after.steps.remove(&(self.before.messages[&id].job, name));
+        } else {
+            ensure!(self.may_have_seen(|world| !has_failure(world)), "the failure of {id} was not reopened");
+        }
+        Ok(())
+    }
+
     fn suspend(
         &mut self,
         message: &Message,
@@ -152,6 +200,8 @@ impl<'a> Check<'a> {
         outcome: &Value,
     ) -> Verdict {
         let (id, now) = (message.id, self.now);
+        // Like a load, it fails the steps whose children have ended while the job was away.
+        self.check_ended_children()?;
         let step = self.step_mut(message, name);
         if step.state == StepState::Open {
             step.due.get_or_insert(now.plus(timeout));
@@ -193,7 +243,12 @@ impl<'a> Check<'a> {
     fn give_up(&mut self, message: &Message, name: Name) -> Verdict {
         let id = message.id;
         let has_failed = |world: &World| {
-            let step = world.steps.get(&(message.job, name));
+            // Neither a saved failure nor a step of imported children is reopened.
+            let step = world.steps.get(&(message.job, name)).filter(|step| match kind(name) {
+                "checkpoint" => false,
+                "children" => !step.children.is_empty(),
+                _ => true,
+            });
             step.is_some_and(|step| matches!(step.state, StepState::TimedOut | StepState::Failed))
         };
         let awaited = self.before.steps.get(&(message.job, name)).filter(|step| step.due.is_some());
@@ -228,17 +283,35 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    pub(super) fn signal(&mut self, name: Name, value: i64) -> Verdict {
-        let (id, outcome, now) = (self.target(), &self.rows[0], self.now);
+    /// A key names its holder, or else the newest queued message or dead letter that has it.
+    pub(super) fn signal_by_key(&mut self, key: u8, name: Name, value: i64) -> Verdict {
+        let (queue, row) = (self.queue, &self.rows[0]);
+        let id = row["msg_id"].as_i64().map(|msg_id| Id(queue, msg_id));
+        let is_named = |world: &World| {
+            let copies = world.messages.values().filter(|m| m.id.0 == queue && m.key == Some(key));
+            copies.max_by_key(|m| (!m.is_dead, !m.is_dead && m.observed.holds_key, m.id)).map(|m| m.id) == id
+        };
+        ensure!(self.may_have_seen(is_named), "the signal by key has chosen the wrong message\n{row}");
+        let Some(id) = id else {
+            ensure!(
+                row["outcome"] == "unknown" && self.changes.is_empty(),
+                "a signal without a job had an effect"
+            );
+            return Ok(());
+        };
+        self.signal(id, &row["outcome"], name, value)
+    }
+
+    pub(super) fn signal(&mut self, id: Id, outcome: &Value, name: Name, value: i64) -> Verdict {
+        let now = self.now;
         let is_outcome = |world: &World| {
-            let former = || world.message_of(world.former.get(&id)?.job);
-            let Some(message) = world.messages.get(&id).or_else(former) else { return outcome == "unknown" };
+            let Some(message) = world.addressee(id) else { return outcome == "unknown" };
             let expected = match world.steps.get(&(message.job, name)).map(|step| step.state) {
                 None | Some(StepState::Open) => "stored",
                 Some(StepState::Done) => "duplicate",
                 Some(_) => "too_late",
             };
-            outcome == expected || outcome == "unknown" && world.addressee(id).is_none()
+            outcome == expected
         };
         if outcome != "stored" {
             ensure!(self.may_have_seen(is_outcome), "the signal to {id} wrongly returned {outcome}");
@@ -249,6 +322,14 @@ impl<'a> Check<'a> {
         let message = message.ok_or_else(|| format!("the signal to {id} was wrongly stored"))?;
         self.step_mut(message, name).end(StepState::Done, json!(value), now);
         self.accept_resumption(message.id);
+        ensure!(
+            self.before.awaited_signal(message).is_none()
+                || !self.after.messages[&message.id].due.is_after(now),
+            "{} waits for a signal, but was not woken",
+            message.id
+        );
+        let earlier_ct = self.before.former.values().filter(|former| former.job.n == message.job.n).count();
+        self.situations.extend((id != message.id && earlier_ct > 1).then_some("second_move"));
         Ok(())
     }
 

@@ -37,20 +37,17 @@ impl Check<'_> {
             ensure!(may_restore, "{id} was restored although another copy has its key");
             let copy = saved.became.and_then(|(copy, ..)| self.after.messages.remove(&copy));
             if let Some(copy) = copy.as_ref().filter(|copy| copy.job != saved.message.job) {
-                let steps = self.before.steps_of_all_runs(copy.job);
-                let earlier = |batch: &i64| {
-                    self.before.step_of_batch(*batch).is_some_and(|(job, _)| job.run <= saved.message.job.run)
-                };
-                let batches =
-                    steps.filter_map(|(_, step)| step.unfinished_batch()).filter(|batch| !earlier(batch));
-                self.cancel_descendants(batches.collect(), None)?;
+                self.undo_restart(copy.job, saved.message.job)?;
             }
             if saved.became.is_none() || saved.message.is_dead {
+                self.adopt(&saved.message, operation);
+                self.situations.extend((id.0 != self.queue).then_some("undo_across_queues"));
                 let batches = self.before.unfinished_batches(saved.message.job.n);
                 let is_left = |(key, child): (&(i64, Id), &Saved)| {
                     key.0 / 2 == operation / 2
                         && !child.message.is_dead
                         && child.became.is_none()
+                        && self.is_key_restorable(self.before, key.0, &child.message)
                         && child.message.batch.is_some_and(|batch| batches.contains(&batch))
                         && !restored.contains(key)
                 };

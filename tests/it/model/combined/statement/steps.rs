@@ -49,6 +49,8 @@ impl Statement {
             Request::Load => format!("vtq.step_load({lease})"),
             Request::Save { name, value } if is_engine => self.answer_sql("save", name, &json!(value)),
             Request::Save { name, value } => format!("vtq.step_save({lease}, '{name}', '{value}')"),
+            Request::Fail { name, value } => self.answer_sql("fail", name, &json!({"code": value})),
+            Request::Reopen { name } => format!("vtq._reopen_steps({lease}, NULL, '{{{name}}}', false)"),
             Request::Start { name, children } => {
                 let children = children.iter().map(|(queue, item)| {
                     let mut child =
