@@ -7,7 +7,7 @@ use vtq_tests::TestDb;
 use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMATS, RELEASE_0_2_0, restore};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
-/// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows that it moves to
+/// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows and earlier IDs that it moves to
 /// other tables, and those that it adds to `vtq._batch_count`, which change no count.
 const ROW_QUERIES: &str = "\
 SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.relname, string_agg(quote_ident(a.attname), ', '), c.oid::regclass,
@@ -18,7 +18,7 @@ SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.r
     END)
 FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 WHERE c.relnamespace IN ('vtq'::regnamespace, to_regnamespace('pgmq')) AND c.relkind = 'r' AND c.relname <> '_migration'
-    AND a.attname <> 'archive_until'
+    AND a.attname NOT IN ('archive_until', 'moved_from')
 GROUP BY c.oid ORDER BY c.relname";
 
 async fn rows(client: &Client, queries: &[String]) -> Vec<String> {

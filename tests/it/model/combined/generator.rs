@@ -1,6 +1,7 @@
 //! Generates histories. Each seed enables a random subset of the features and uses very few keys, so that a fault that
 //! needs many particular steps is likely to occur.
 
+mod family;
 mod steps;
 
 use rand::rngs::StdRng;
@@ -181,6 +182,8 @@ pub(super) struct Generator {
     kinds: Vec<(Kind, u32)>,
     /// The last number that was given to a payload or an operation.
     last_number: i64,
+    /// The steps that precede the random ones.
+    beginning: std::vec::IntoIter<Step>,
     copies: bool,
     has_members: bool,
     has_results: bool,
@@ -244,7 +247,7 @@ impl Generator {
             pauses_groups: rng.random(),
             archives: rng.random(),
         };
-        let setup = Setup {
+        let mut setup = Setup {
             options,
             uses_roles: rng.random(),
             inspects: rng.random_bool(0.06),
@@ -260,19 +263,23 @@ impl Generator {
             has_steps,
             commits_per_check: if is_quick { 10 } else { 1 },
         };
-        (
-            Self {
-                rng,
-                features,
-                kinds,
-                last_number: 0,
-                copies: seed >= FIRST_COPYING_SEED,
-                has_members: setup.has_members,
-                has_results: setup.has_results,
-                has_steps,
-            },
-            setup,
-        )
+        let has_family = has_steps && seed.is_multiple_of(4);
+        setup.has_members |= has_family;
+        let mut generator = Self {
+            rng,
+            features,
+            kinds,
+            last_number: 0,
+            beginning: Vec::new().into_iter(),
+            copies: seed >= FIRST_COPYING_SEED,
+            has_members: setup.has_members,
+            has_results: setup.has_results,
+            has_steps,
+        };
+        if has_family {
+            generator.beginning = generator.family().into_iter();
+        }
+        (generator, setup)
     }
 
     /// Whether the seed has these features and kinds of step, and few others.
@@ -285,6 +292,9 @@ impl Generator {
 
     /// Returns a step that is likely to have an effect in the current state.
     pub(super) fn step(&mut self, history: &History<'_>) -> Step {
+        if let Some(step) = self.beginning.next() {
+            return step;
+        }
         loop {
             let session =
                 if self.has(Feature::Transactions) { self.rng.random_range(0..SESSIONS.len()) } else { 0 };

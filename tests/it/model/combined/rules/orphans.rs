@@ -34,11 +34,11 @@ impl Check<'_> {
             else {
                 return;
             };
-            self.after.messages.remove(&orphan.id);
+            let orphan = self.after.messages.remove(&orphan.id).unwrap();
             let saved = changes.saved.iter().find(|(key, exists)| key.1 == orphan.id && **exists);
             let operation = saved.map_or(0, |(key, _)| key.0);
             if saved.is_some() {
-                self.save(operation, orphan, None);
+                self.save(operation, &orphan, None);
             }
             for batch in self.before.unfinished_batches(orphan.job.n) {
                 self.after.batch_events.push((batch, BatchEvent::Orphaned(operation)));

@@ -30,6 +30,8 @@ impl Check<'_> {
             leased.observed.read_ct += 1;
             leased.observed.holds_key &= !leased.frees_key_at_start;
         }
+        // The read may also sweep after it has claimed an orphan.
+        self.accept_cancelled_orphans(&[]);
         Ok(())
     }
 
