@@ -595,6 +595,11 @@ impl Generator {
         let filter = if is_one { Filter::Payload(dead.payload.n) } else { self.filter(dead) };
         let delay = self.delay().filter(|_| is_one || function == with && !to_other_queue);
         let restart = if self.has_steps && function == with { self.restart(dead, world) } else { None };
+        // The rules cannot follow a child that one call both retries and cancels. A SQL test covers that.
+        let has_dead_child =
+            world.dead(dead.id.0).any(|m| m.batch.is_some_and(|b| world.step_of_batch(b).is_some()));
+        let filter =
+            if restart.is_some() && has_dead_child { Filter::Payload(dead.payload.n) } else { filter };
         Redrive { function, filter, qty, delay, to_other_queue, restart }
     }
 

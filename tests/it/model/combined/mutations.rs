@@ -202,7 +202,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[],
         inspects: false,
-        seed: FIRST_STEP_SEED,
+        seed: FIRST_STEP_SEED + 12,
     },
     Mutation {
         rule: "an earlier ID follows a second move",

@@ -686,3 +686,18 @@ async fn job_cannot_suspend_inside_the_transaction_of_a_step() {
     handler.run("COMMIT").await;
     assert_eq!(request(&s, check).await["steps"], json!({}));
 }
+
+#[tokio::test]
+async fn dead_child_that_is_restarted_together_with_its_parent_is_cancelled() {
+    let s = running("").await;
+    s.run(r#"SELECT vtq.step_start('q', 1, 1, 'a', '[{"queue": "q", "payload": 1}]'); SELECT vtq.read('q')"#)
+        .await;
+    s.run("SELECT vtq.dead_letter('q', 2, 1); SELECT vtq.dead_letter('q', 1, 1)").await;
+
+    s.run("SELECT vtq.redrive_from_start('q', '{}')").await;
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.q").await, [1]);
+
+    undo(&s).await;
+    undo(&s).await;
+    assert_eq!((s.count("vtq.q").await, s.count("vtq.q_dlq").await), (0, 2));
+}
