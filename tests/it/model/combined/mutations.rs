@@ -202,7 +202,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[],
         inspects: false,
-        seed: FIRST_STEP_SEED + 12,
+        seed: FIRST_STEP_SEED + 36,
     },
     Mutation {
         rule: "an earlier ID follows a second move",
@@ -210,7 +210,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[],
         inspects: false,
-        seed: FIRST_STEP_SEED,
+        seed: FIRST_STEP_SEED + 1,
     },
     Mutation {
         rule: "a retry from a step discards the later steps",
