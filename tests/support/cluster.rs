@@ -1,6 +1,7 @@
 //! Clusters that tests may break.
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::statvfs::statvfs;
 use nix::unistd::Pid;
 use vtq_dev::{Builder, Cluster};
 
@@ -14,7 +15,17 @@ use crate::database::connect;
 /// # Panics
 /// If it does not start.
 pub fn own_cluster(options: impl FnOnce(Builder) -> Builder) -> Cluster {
-    options(Cluster::builder().fetch_if_missing()).start().expect("a cluster of the test's own")
+    options(builder()).start().expect("a cluster of the test's own")
+}
+
+/// Keeps the cluster in memory if there is room. Each test copies about 300 files, which is slow on a journaling file system.
+pub(crate) fn builder() -> Builder {
+    const MEMORY: &str = "/dev/shm";
+    const ROOM: u128 = 6 << 30;
+    let free = statvfs(MEMORY)
+        .map_or(0, |size| u128::from(size.blocks_available()) * u128::from(size.fragment_size()));
+    let builder = Cluster::builder().fetch_if_missing();
+    if free >= ROOM { builder.base_dir(MEMORY) } else { builder }
 }
 
 /// A server whose processes are suspended until this is dropped. Its connections stay open, and new ones are accepted.

@@ -80,8 +80,7 @@ fn start() -> Result<Server, String> {
     let (cluster, url) = match env::var("VTQ_TEST_DATABASE_URL") {
         Ok(url) if !url.is_empty() => (None, url),
         _ => {
-            let builder = Cluster::builder()
-                .fetch_if_missing()
+            let builder = crate::cluster::builder()
                 .setting("max_prepared_transactions", "20")
                 // Autovacuum would take locks, remove dead rows and change plans at random moments of a test. It
                 // stays enabled, because doctor reports a server without it.
