@@ -289,6 +289,8 @@ impl<'a> Check<'a> {
         let id = row["msg_id"].as_i64().map(|msg_id| Id(queue, msg_id));
         let is_named = |world: &World| {
             let copies = world.messages.values().filter(|m| m.id.0 == queue && m.key == Some(key));
+            // A dead letter has given up a key that a read releases.
+            let copies = copies.filter(|m| !(m.is_dead && m.frees_key_at_start));
             copies.max_by_key(|m| (!m.is_dead, !m.is_dead && m.observed.holds_key, m.id)).map(|m| m.id) == id
         };
         ensure!(self.may_have_seen(is_named), "the signal by key has chosen the wrong message\n{row}");
