@@ -218,7 +218,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[Kind::Save, Kind::Redrive],
         inspects: false,
-        seed: FIRST_STEP_SEED,
+        seed: FIRST_STEP_SEED + 54,
     },
 ];
 
