@@ -351,7 +351,12 @@ BEGIN
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
-    PERFORM vtq._end_runs(discarded_ids, act);
+    IF change ->> 'from_step' IS NULL THEN
+        PERFORM vtq._end_runs(discarded_ids, act);
+    ELSE
+        -- Without the privileges to cancel the old children, this fails. They would run beside the new ones.
+        PERFORM vtq._cancel_descendants(discarded_ids, act + 1);
+    END IF;
     RETURN moved.old_ids;
 END;
 $$;

@@ -12,8 +12,9 @@ pub(super) const FORMAT_1: Dump = include_bytes!("released/format_1.sql.gz");
 pub(super) const FORMAT_2: Dump = include_bytes!("released/format_2.sql.gz");
 pub(super) const FORMAT_3: Dump = include_bytes!("released/format_3.sql.gz");
 pub(super) const FORMAT_4: Dump = include_bytes!("released/format_4.sql.gz");
+pub(super) const FORMAT_5: Dump = include_bytes!("released/format_5.sql.gz");
 pub(super) const RELEASE_0_2_0: Dump = include_bytes!("released/release_0_2_0.sql.gz");
-pub(super) const FORMATS: [Dump; 4] = [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4];
+pub(super) const FORMATS: [Dump; 5] = [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5];
 
 /// Does what psql does with a dump: statements as they stand, and the rows of a COPY up to the line `\.`.
 pub(super) async fn restore(client: &Client, dump: Dump) {

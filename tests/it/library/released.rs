@@ -4,7 +4,7 @@ use tokio_postgres::Client;
 use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
-use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMATS, RELEASE_0_2_0, restore};
+use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMATS, RELEASE_0_2_0, restore};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
 /// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows and earlier IDs that it moves to
@@ -106,6 +106,23 @@ async fn data_of_format_3_is_usable() {
     assert_eq!(values(&client, "SELECT queue FROM vtq.publish('photo.new', '1')").await, ["albums"]);
     assert_eq!(values(&client, "SELECT name FROM vtq.tokens()").await, ["hooks"]);
     assert_eq!(values(&client, "SELECT started_by FROM vtq.redrive_status('billing')").await, ["ops"]);
+}
+
+#[tokio::test]
+async fn data_of_format_5_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_5).await;
+
+    let resume =
+        "SELECT vtq.signal('inbox', 1, 'paid'), vtq.redrive('parcels', 1); SELECT vtq.maintain('parcels')";
+    client.batch_execute(resume).await.unwrap();
+
+    let steps = "SELECT concat_ws(' ', id, s.name, s.state) FROM unnest('{1,3}'::int[]) AS id, vtq.steps('refunds', id) AS s";
+    assert_eq!(values(&client, steps).await, ["1 ship failed", "1 pause open", "3 paid done"]);
+    assert_eq!(
+        values(&client, "SELECT count(*)::text FROM vtq.parcels").await,
+        ["0"],
+        "the orphan is cancelled"
+    );
 }
 
 #[tokio::test]

@@ -597,6 +597,22 @@ async fn sender_without_a_grant_on_the_target_of_a_move_gets_an_error() {
 }
 
 #[tokio::test]
+async fn retry_from_a_step_fails_if_its_role_cannot_cancel_the_children() {
+    let s = dead_parent().await;
+    let operator = Role::create(&s, "operator").await;
+    s.run(&format!(
+        "SELECT vtq.grant('q', '{0}', 'operate'); SET SESSION AUTHORIZATION {0}",
+        operator.name()
+    ))
+    .await;
+
+    assert_eq!(s.code("SELECT vtq.redrive_from_step('q', '{}', 'labels')").await, "42501");
+
+    assert_eq!(s.count("vtq.q_dlq").await, 1);
+    operator.drop(&s).await;
+}
+
+#[tokio::test]
 async fn only_a_name_that_another_queue_has_had_makes_an_id_ambiguous() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.create_queue('other'); SELECT vtq.send('q', '1'), vtq.send('other', '2')").await;

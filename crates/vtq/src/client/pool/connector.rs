@@ -11,7 +11,7 @@ use deadpool_postgres::Connect;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
-use tokio_postgres::error::DbError;
+use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
 use tokio_util::io::StreamReader;
 use vtq_connect::{Connection, Dialer, Primary};
@@ -85,6 +85,10 @@ async fn run_connection(
     let moving = async {
         while let Some(Ok(message)) = connection.next().await {
             if let AsyncMessage::Notice(remark) = message {
+                // A call has succeeded, but has left out a part that its role may not do.
+                if *remark.code() == SqlState::INSUFFICIENT_PRIVILEGE {
+                    tracing::warn!(event = "privilege_missing", hint = remark.hint(), "{}", remark.message());
+                }
                 watch.remarked(&remark);
             }
         }
