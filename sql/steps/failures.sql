@@ -1,9 +1,9 @@
 -- Steps that have not succeeded. A branch that the handler has taken stays taken.
 --
--- A library reports each error that a step has raised, before the handler goes on to a new step or a suspension. The
+-- A library reports each error that a step has raised, before the handler reaches a new step or a suspension. The
 -- functions here decide what that makes final, and what a retry reopens.
 
--- vtq._save_failure: records that the handler has gone on after a step raised an error.
+-- vtq._save_failure: records that the handler has continued after a step raised an error.
 --   failure  an object with the keys class, message and code. The library can add what it needs to rebuild the error.
 --            For child jobs it has the key failures, as the handler has loaded it. The column among keeps that list
 --   writes   vtq._step
@@ -27,7 +27,7 @@ BEGIN
     IF jsonb_typeof(failure -> 'failures') = 'array' THEN
         UPDATE vtq._writable_step AS s
         SET among = ARRAY(SELECT jsonb_array_elements_text(failure -> 'failures')), state = 'failed',
-            error = coalesce(s.error, 'some of its children had failed when the job went on')
+            error = coalesce(s.error, 'some of its children had failed when the job continued')
         WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'children'
             AND s.state IN ('failed', 'done') AND s.among IS NULL;
     END IF;
@@ -86,7 +86,7 @@ BEGIN
 END;
 $$;
 
--- vtq._reopen_step: reopens a step of a leased message that has timed out or failed, unless the handler has gone on.
+-- vtq._reopen_step: reopens a step of a leased message that has timed out or failed, unless the handler has continued.
 --   writes   vtq._step
 -- Children that have succeeded in the meantime complete the step. Imported children are unknown, so their step stays
 -- failed. Children can fail long before the handler waits for them, so later steps count only after such a wait.
@@ -162,7 +162,7 @@ BEGIN
 END;
 $$;
 
--- vtq._verify_checkpoints: what has become of the checkpoints whose transactions have ended.
+-- vtq._verify_checkpoints: the state of the checkpoints whose transactions have ended.
 --   transactions   as in vtq._check_committed
 --   returns  an object with the state done or rolled_back for each of them
 --   index    _step_pk

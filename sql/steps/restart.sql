@@ -109,6 +109,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
     SELECT EXISTS (
         SELECT FROM vtq._readable_step AS s WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4

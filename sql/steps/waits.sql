@@ -45,7 +45,7 @@ COMMENT ON FUNCTION vtq.suspend(text, bigint, integer, text, text, interval, tex
 -- vtq.step_give_up: dead-letters a leased message because a step has timed out or failed, and reopens that step.
 --   queue, msg_id, read_ct   the lease
 --   name     the step. After a retry, the message waits for it again, with a new timeout. It is not reopened if the
---            handler has gone on after it, by adding a later step or by suspending the message
+--            handler has continued after it, by adding a later step or by suspending the message
 --   error, holder, returns, raises   as in vtq.dead_letter
 --   writes   vtq._step, and as vtq.dead_letter
 CREATE OR REPLACE FUNCTION vtq.step_give_up(

@@ -173,6 +173,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 SET enable_seqscan = off
+SET jit = off
 AS $$
     SELECT max(s.parked_ct) FROM vtq._readable_step AS s WHERE s.queue = $1 AND s.msg_id = $2
 $$;

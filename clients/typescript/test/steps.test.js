@@ -440,7 +440,7 @@ test('a malformed signal is corrected by unique key, and ChildFailed has what th
   assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), [[19, null], [[1, 'repairs', true]]]);
 });
 
-test('a step that was rolled back, has deferred or shares its error stays failed once the handler goes on', async () => {
+test('a step that was rolled back, has deferred or shares its error stays failed once the handler continues', async () => {
   const [calls, shared] = [[], new Error('no token')];
   const once = (name, error) => () => (calls.push(name), calls.filter((call) => call === name).length === 1 ? Promise.reject(error) : null);
   const { finish, result } = await setUp('gone_on', async (ctx) => {

@@ -57,7 +57,7 @@ pub enum StepRequest {
         #[debug(skip)]
         children: String,
     },
-    /// The handler goes on after this step has raised the error in `value`.
+    /// The handler continues after this step has raised the error in `value`.
     Fail {
         name: String,
         #[debug(skip)]
@@ -73,7 +73,7 @@ pub enum StepRequest {
         name: String,
         value: String,
     },
-    /// Asks what has become of the checkpoints that the transactions in `value` have saved.
+    /// Asks for the state of the checkpoints that the transactions in `value` have saved.
     Verify {
         name: String,
         value: String,

@@ -73,7 +73,7 @@ impl Context {
     /// `run` must name its error type. For an `async` block that uses `?`, call [`checkpoint`](Self::checkpoint).
     ///
     /// # Errors
-    /// The error of `run`. Once the handler goes on to a new step, that error is saved, and later deliveries return it
+    /// The error of `run`. Once the handler reaches a new step, that error is saved, and later deliveries return it
     /// without calling `run`. Only returning it from the handler as an ordinary failure makes `run` run again.
     ///
     /// A repeated name, a nested step, an exceeded limit and a value that does not survive JSON are permanent failures.

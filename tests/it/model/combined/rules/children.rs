@@ -75,7 +75,7 @@ impl Check<'_> {
                 let state = if results.is_null() { StepState::Failed } else { StepState::Done };
                 step.end(state, Value::Null, self.now);
             }
-            // Repaired children complete a failed step, unless the handler has gone on.
+            // Repaired children complete a failed step, unless the handler has continued.
             let is_written = self.changes.steps.iter().any(|written| written.2 == key.1);
             if step.state == StepState::Failed && !results.is_null() && is_written {
                 step.state = StepState::Done;

@@ -266,7 +266,7 @@ impl<'a> Check<'a> {
             ensure!(has_failed(self.before), "a step of {id} was reopened, but had not failed");
             ensure!(
                 !has_gone_on || !self.is_alone,
-                "a step of {id} was reopened after the handler had gone on"
+                "a step of {id} was reopened after the handler had continued"
             );
             let step = self.step_mut(message, name);
             (step.state, step.due, step.was_reopened) = (StepState::Done, None, true);
