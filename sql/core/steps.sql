@@ -380,7 +380,8 @@ BEGIN
     END IF;
     -- The children have been repaired before the handler has seen them fail.
     UPDATE vtq._writable_step AS s SET state = 'done', error = NULL
-    WHERE s.batch_id = batch_id AND s.place = 0 AND failure IS NULL AND s.state = 'failed' AND s.among IS NULL
+    WHERE s.batch_id = batch_id AND s.place = 0 AND failure IS NULL AND s.state = 'failed'
+        AND coalesce(s.among, '{}') = '{}'
         AND NOT (s.due_at IS NOT NULL AND vtq._has_gone_on(s.queue, s.msg_id, s.run, s.name));
     UPDATE vtq._writable_step AS s
     SET value = results, bytes = coalesce(octet_length(results::text), 0),

@@ -29,7 +29,7 @@ BEGIN
         SET among = ARRAY(SELECT jsonb_array_elements_text(failure -> 'failures')), state = 'failed',
             error = coalesce(s.error, 'some of its children had failed when the job continued')
         WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'children'
-            AND s.state IN ('failed', 'done') AND s.among IS NULL;
+            AND s.state IN ('failed', 'done') AND coalesce(s.among, '{}') = '{}';
     END IF;
     -- A wait already has its outcome. If it did not suspend the job, due_at now shows that the handler has reached it.
     UPDATE vtq._writable_step AS s SET due_at = coalesce(s.due_at, s.ended_at)

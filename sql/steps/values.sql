@@ -169,7 +169,7 @@ BEGIN
     FOR pass IN 1..2 LOOP
         SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error) || CASE
                 WHEN s.kind = 'children' AND s.state = 'failed'
-                    THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value, s.among)
+                    THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value, nullif(s.among, '{}'))
                 ELSE '{}'
             END), '{}'),
             bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind IN ('any', 'children')))

@@ -149,12 +149,12 @@ async fn calls_that_began_before_the_upgrade_succeed_after_it() {
     let s = restored(FORMAT_3).await;
     s.run("SELECT vtq.create_queue('q'), vtq.subscribe('q', 'news'), vtq.send_batch('q', '{1,2,3,4,5,6}'); SELECT vtq.read('q', '1 h', 6)").await;
     let (holder, _) = holding(&s, "LOCK vtq.q").await;
+    // A waiting `fan_out` has written to `vtq._batch`, so migration 14 would wait for it.
     let calls = [
         "send('q', '1')",
         "send('q', '1', unique_key => 'a')",
         "send_batch('q', '{1}', group_keys => '{g}')",
         "publish('news', '1')",
-        "fan_out('q', '{1}')",
         "read('q')",
         "ack('q', '{1}', '{1}')",
         "fail('q', 2, 1, 'no')",

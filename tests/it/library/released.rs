@@ -113,13 +113,13 @@ async fn data_of_format_5_is_usable() {
     let (_db, client, _) = opened_from(FORMAT_5).await;
 
     let resume =
-        "SELECT vtq.signal('inbox', 1, 'paid'), vtq.redrive('parcels', 1); SELECT vtq.maintain('parcels')";
+        "SELECT vtq.signal('inbox', 1, 'paid'), vtq.redrive('cartons', 1); SELECT vtq.maintain('cartons')";
     client.batch_execute(resume).await.unwrap();
 
-    let steps = "SELECT concat_ws(' ', id, s.name, s.state) FROM unnest('{1,3}'::int[]) AS id, vtq.steps('refunds', id) AS s";
+    let steps = "SELECT concat_ws(' ', id, s.name, s.state) FROM unnest('{1,3}'::int[]) AS id, vtq.steps('returns', id) AS s";
     assert_eq!(values(&client, steps).await, ["1 ship failed", "1 pause open", "3 paid done"]);
     assert_eq!(
-        values(&client, "SELECT count(*)::text FROM vtq.parcels").await,
+        values(&client, "SELECT count(*)::text FROM vtq.cartons").await,
         ["0"],
         "the orphan is cancelled"
     );

@@ -2,6 +2,7 @@
 //! with the code.
 
 mod ack;
+mod audit;
 mod batches;
 mod breaker;
 mod dead_letter;

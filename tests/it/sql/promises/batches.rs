@@ -498,7 +498,7 @@ async fn cancel_waits_briefly_for_a_locked_member_and_then_warns() {
     };
     assert_eq!((warning.severity(), warning.code().code()), ("WARNING", "55P03"));
     // The lock ends during the next call, which has more time for that.
-    canceller.rewrite("batch_cancel", "REVERSE 20..0", "REVERSE 2000..0").await;
+    canceller.rewrite("_cancel_batch", "REVERSE 20..0", "REVERSE 2000..0").await;
     let watcher = s.another().await;
     let (removed, ()) = tokio::join!(canceller.value::<i64>(&cancel), async {
         let sleeping = "pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";

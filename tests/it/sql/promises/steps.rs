@@ -28,7 +28,7 @@ pub(super) async fn waiting(arguments: &str) -> Session {
 }
 
 /// The same, suspended on two children in the queue `kids`.
-pub(super) async fn parent() -> Session {
+pub(in crate::sql) async fn parent() -> Session {
     let s = running("").await;
     s.run(&format!(
         "SELECT vtq.step_start('q', 1, 1, 'labels', {TWO_CHILDREN}); SELECT vtq.suspend('q', 1, 1, 'labels', 'children')"
@@ -257,12 +257,6 @@ async fn failed_child_fails_the_step_and_retries_recover_in_every_order() {
             }
         }
 
-        if order[2] == CHILD {
-            // The parent has not waited for a child that was still dead.
-            assert_eq!(resume(&s, "q").await["labels"], "failed");
-            s.run("SELECT vtq.step_give_up('q', msg_id, read_ct, 'labels') FROM lease").await;
-            s.run("SELECT vtq.redrive('q', 1)").await;
-        }
         assert_eq!(resume(&s, "q").await["labels"], json!([10, 20]), "{order:?}");
     }
 }

@@ -28,7 +28,7 @@ async fn fail(s: &Session, name: &str) {
 }
 
 /// A parent that is a dead letter, with two queued children.
-async fn dead_parent() -> Session {
+pub(in crate::sql) async fn dead_parent() -> Session {
     let s = parent().await;
     s.run("SELECT vtq.run_now('q', 1); SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')")
         .await;
@@ -520,42 +520,16 @@ async fn test_helper_rejects_a_snapshot_that_would_leave_a_parent_waiting() {
 }
 
 #[tokio::test]
-async fn audit_log_names_the_children_that_an_operation_has_cancelled() {
-    for (action, call) in [
-        ("cancel", "cancel_all('q', '{}', act => ACT)"),
-        ("dlq_purge", "dlq_purge_all('q', '{}', act => ACT)"),
-        ("dlq_retry", "redrive_from_start('q', '{}', act => ACT)"),
-    ] {
-        let s = if action == "cancel" { parent().await } else { dead_parent().await };
-        let act: i64 = s.value("SELECT vtq._new_operation_id()").await;
-        let entry = json!({
-            "actor": "ann", "actor_type": "user", "action": action, "queue": "q", "msg_ids": [1],
-            "details": {"act": act}, "retention": 3600,
-        });
-        s.run(&format!(
-            "SELECT vtq._audit_write('[{entry}]'), vtq.{}",
-            call.replace("ACT", &act.to_string())
-        ))
-        .await;
-
-        s.run(&format!("SELECT vtq._audit_complete('{entry}', '{{}}') FROM generate_series(1, 2)")).await;
-
-        assert_eq!(
-            s.rows("SELECT actor_name, action_name, msg_ids FROM vtq.audit_log(queue => 'kids')").await,
-            json!([{"actor_name": "ann", "action_name": "cancel", "msg_ids": [1, 2]}]),
-            "{action}"
-        );
-    }
-}
-
-#[tokio::test]
 async fn id_of_a_job_without_steps_follows_moves_and_their_undo() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.create_queue('b'), vtq.create_queue('c'), vtq.send('q', '1'), vtq.send('c', '2')")
         .await;
     s.run("SELECT vtq.move_all('q', 'b', '{}'); SELECT vtq.dead_letter('b', msg_id, read_ct) FROM vtq.read('b')").await;
     s.run("SELECT vtq.redrive_with('b', '{}', to_queue => 'c')").await;
-    assert!(!s.value::<bool>("SELECT vtq._may_have_steps()").await, "plain queues keep their shortcut");
+    assert!(
+        !s.value::<bool>("SELECT pg_relation_size('vtq._step') > 0").await,
+        "plain queues keep their shortcut"
+    );
 
     assert_eq!(signal(&s, "first").await, "stored");
     s.run("SELECT vtq.undo('b', act) FROM vtq.acts('b')").await;
