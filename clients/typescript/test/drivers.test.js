@@ -60,8 +60,9 @@ for (const [queue, open] of Object.entries(libraries)) {
       await transaction(async (tx) => seen.push(await save(tx)));
       await transaction((tx) => save(tx)).catch(note);
       seen.push(await ctx.wait('go'));
-      // The database rejects a checkpoint that has the name of a signal.
-      await transaction((tx) => ctx.step('b', () => job.signal(tx, ctx.msgId, 'b'), { connection: tx })).catch(note);
+      // The database rejects a checkpoint whose name another kind of step has taken.
+      const takeName = () => rows(`SELECT vtq.step_start('steps', ${ctx.msgId}, ${ctx.readCt}, 'b', '[]')`);
+      await transaction((tx) => ctx.step('b', takeName, { connection: tx })).catch(note);
     });
     const { msgId } = await job.enqueue(db);
 
