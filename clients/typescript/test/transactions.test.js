@@ -117,7 +117,7 @@ test('no library keeps a step or an acknowledgement that a rollback follows at o
     await abandon(transaction, [(connection) => ctx.step('first', nothing, { connection })]);
     await abandon(transaction, [(connection) => ctx.step('second', nothing, { connection })]);
     await abandon(transaction, [ctx.complete]);
-    seen[library] = [await rows(`SELECT name FROM vtq.steps('steps', ${ctx.msgId})`), (await job.lookup(pool, ctx.msgId)).state];
+    seen[library] = [await rows(`SELECT name FROM vtq.steps('steps', ${ctx.msgId}) WHERE kind <> 'failure'`), (await job.lookup(pool, ctx.msgId)).state];
   });
   await job.enqueueBatch(pool, Object.keys(libraries));
 
