@@ -168,7 +168,9 @@ SET jit = off
 AS $$
 DECLARE
     criteria record := vtq._filter(queue, filter);
-    matching_sql CONSTANT text := format('SELECT m.msg_id FROM vtq.%I AS m WHERE %s', queue, vtq._live_condition(queue, criteria.next_ids));
+    matching_sql CONSTANT text := format(
+        'SELECT m.msg_id FROM vtq.%I AS m WHERE %s', queue, vtq._queued_condition(queue, filter, criteria.next_ids)
+    );
     found bigint[];
 BEGIN
     PERFORM vtq._check_qty(qty);

@@ -149,7 +149,7 @@ BEGIN
             ARRAY(SELECT b.msg_id FROM batch AS b WHERE b.is_in_flight),
             least($9, min(r.msg_id) FILTER (WHERE NOT r.is_picked) - 1)
         FROM ranked AS r
-    $sql$, queue, is_movable, vtq._live_condition(queue, wanted.next_ids))
+    $sql$, queue, is_movable, vtq._queued_condition(queue, filter, wanted.next_ids))
     INTO msg_ids, in_flight_ids, last_msg_id
     USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before, batch_ids, batch_end;
 END;

@@ -200,6 +200,19 @@ CREATE OR REPLACE FUNCTION vtq._due_at(m anyelement)
 RETURNS timestamptz LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT CASE WHEN vtq._awaits_turn(m) THEN greatest(m.arrives_at, nullif(m.vt, 'infinity')) ELSE m.ready_at END $$;
 
+-- vtq._due_since: when the message became due, or will, for its current or next delivery. Its wait time begins then.
+-- A head's ready_at is when it got its slot, and its position tells when it joined the lane. A message keeps its
+-- position in a group for later deliveries, so for those the result is its ready_at, or null while it awaits its turn.
+CREATE OR REPLACE FUNCTION vtq._due_since(m anyelement)
+RETURNS timestamptz LANGUAGE sql STABLE PARALLEL SAFE
+AS $$
+    SELECT CASE
+        WHEN m.lane IS NULL OR vtq._is_group(m.lane) AND m.read_ct > vtq._is_leased(m)::integer
+            THEN nullif(m.ready_at, 'infinity')
+        ELSE least(m.ready_at, greatest(m.enqueued_at, coalesce(m.arrives_at, to_timestamp(m.lane_place / 1e6))))
+    END
+$$;
+
 -- vtq._holds_key: whether the message keeps others from being sent with its unique key. This is the predicate of the unique index.
 CREATE OR REPLACE FUNCTION vtq._holds_key(m anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE

@@ -109,7 +109,7 @@ BEGIN
             WITH matched AS MATERIALIZED (SELECT m.msg_id FROM vtq.%I AS m %s WHERE %s)
             SELECT ARRAY(SELECT s.msg_id FROM matched AS s ORDER BY hashint8(s.msg_id) LIMIT 1000), (SELECT count(*) FROM matched)
         $sql$, queue, CASE WHEN share < 1 THEN format('TABLESAMPLE SYSTEM (%s) REPEATABLE (0)', 100 * share) END,
-            vtq._live_condition(queue, criteria.next_ids)
+            vtq._queued_condition(queue, filter, criteria.next_ids)
         ) INTO msg_ids, checked_ct
         USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before;
         EXIT WHEN share = 1 OR checked_ct >= 100;

@@ -3,7 +3,8 @@
 -- vtq.explain: explains why a message is not running, and returns its history.
 --   queue    queue name
 --   msg_id   the message
---   returns  one object. where: live (queued) · dead_letter · archive · gone. For a queued message: state · why: a
+--   returns  one object. where: live (queued) · dead_letter · archive · gone. For a queued message: state ·
+--            wait_reason: as in vtq.wait_reasons · why: a
 --            sentence · next_at: when the state changes without intervention · ahead: the messages before a ready one,
 --            up to 1000 · holder: the lease, its worker, and its state as in vtq.running ·
 --            attempt, max_attempts, read_ct · policy: each option with
@@ -30,6 +31,7 @@ DECLARE
     breaker record := vtq._explain_breaker(queue);
     m record;
     waits_for_dlq boolean;
+    wait_reason text;
     limited_by text;
     next_token timestamptz;
     result jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
@@ -54,10 +56,10 @@ BEGIN
         AND (NOT m.is_leased OR history @> jsonb_build_array(jsonb_build_object('read_ct', m.read_ct)))
         AND (coalesce(m.deadline <= at, false) OR m.is_exhausted) AND NOT m.awaits_turn;
     waits_for_dlq := waits_for_dlq AND NOT m.is_interrupted;
-    IF m.state = 'ready' AND (setting.paused_until > at) IS NOT TRUE THEN
-        SELECT l.says, l.next_at INTO limited_by, next_token FROM vtq._limited_by(queue, setting, at) AS l;
-        limited_by := coalesce(limited_by, breaker.sentence);
-    ELSIF m.state IN ('waiting', 'delayed') AND m.lane IS NOT NULL AND setting.key_rate_limit IS NOT NULL THEN
+    SELECT w.wait_reason INTO wait_reason FROM vtq._wait_reasons(setting, ARRAY[msg_id], at) AS w;
+    IF m.state = 'ready' THEN
+        SELECT h.says, h.next_at INTO limited_by, next_token FROM vtq._queue_hold(setting, at) AS h;
+    ELSIF wait_reason = 'key_rate' THEN
         next_token := vtq._held_by_key_rate(setting, m.lane, m.awaits_turn, m.due_at, at);
         limited_by := format(
             '%s "%s" is limited to %s per %s (key_rate); its next delivery is allowed at ',
@@ -70,6 +72,7 @@ BEGIN
         'kind', m.headers ->> 'vtq_kind',
         'circuit_breaker', breaker.state,
         'state', m.state,
+        'wait_reason', wait_reason,
         'why', CASE
             WHEN limited_by IS NOT NULL THEN limited_by
             WHEN m.steps ? 'waits_for' THEN vtq._explain_wait(m.steps -> 'waits_for', m.due_at, m.deadline, at)

@@ -7,7 +7,7 @@
 --            messages, done for archived ones, superseded for both; default: all queued messages · msg_id: one, or an array ·
 --            batch_id · is_due · min_attempts · sent_before, sent_after: timestamps · unique_key, group_key, exclusive_key ·
 --            error_class, error_code: of the last error · error_contains: text in the last error's message, in any case ·
---            headers, message: JSON that they must contain
+--            headers, message: JSON that they must contain · wait_reason, step: as in vtq.wait_reasons
 --   qty      the maximum number of messages, 1 to 10000
 --   before_msg_id
 --            the last message of the previous page; null: the first page
@@ -121,7 +121,9 @@ DECLARE
     archived_ct bigint := 0;
 BEGIN
     IF criteria.is_live THEN
-        EXECUTE format('SELECT count(*) FROM vtq.%I AS m WHERE %s', queue, vtq._live_condition(queue, criteria.next_ids))
+        EXECUTE format(
+            'SELECT count(*) FROM vtq.%I AS m WHERE %s', queue, vtq._queued_condition(queue, filter, criteria.next_ids)
+        )
         INTO live_ct
         USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before;
     END IF;
@@ -157,7 +159,9 @@ DECLARE
     ids bigint[];
 BEGIN
     LOOP
-        EXECUTE vtq._page_sql(method, queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._live_condition(queue, next_ids), qty) INTO ids
+        EXECUTE vtq._page_sql(
+            method, queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._queued_condition(queue, filter, next_ids), qty
+        ) INTO ids
         USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before,
             before_msg_id;
         EXIT WHEN method <> 'newest' OR cardinality(ids) = qty;
@@ -168,6 +172,7 @@ BEGIN
         -- Only the index can stop at the end of the page, which matters if each row needs a lookup.
         method := CASE
             WHEN cardinality(ids) > qty / 10 OR filter ?| '{error_class,error_code,error_contains}' THEN 'index'
+            WHEN filter ?| '{wait_reason,step}' THEN 'index'
             WHEN next_ids IS NULL AND criteria.states && '{ready,waiting}' AND NOT filter ?| '{headers,message}' THEN 'index'
             ELSE 'scan'
         END;
@@ -179,7 +184,9 @@ BEGIN
             USING filter, criteria.at, criteria.max_attempts, NULL::text[], criteria.few, criteria.sent_after, criteria.sent_before,
                 before_msg_id;
             PERFORM set_config('enable_seqscan', 'off', true);
-            EXECUTE vtq._page_sql('index', queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._live_condition(queue, next_ids), qty) INTO ids
+            EXECUTE vtq._page_sql(
+                'index', queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._queued_condition(queue, filter, next_ids), qty
+            ) INTO ids
             USING filter, criteria.at, criteria.max_attempts, criteria.states, candidates, criteria.sent_after, criteria.sent_before,
                 before_msg_id;
             EXIT WHEN cardinality(ids) = qty OR cardinality(candidates) < max_candidates;
@@ -258,7 +265,7 @@ DECLARE
     arrivals record;
     archived CONSTANT text[] := '{done,superseded}';
     keys CONSTANT text[] := '{state,msg_id,batch_id,is_due,min_attempts,sent_before,sent_after,unique_key,group_key,exclusive_key,
-        error_class,error_code,error_contains,headers,message}';
+        error_class,error_code,error_contains,headers,message,wait_reason,step}';
 BEGIN
     max_attempts := (vtq._setting(queue)).max_attempts;
     IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
@@ -277,7 +284,9 @@ BEGIN
     sent_before := vtq._filter_instant(filter, 'sent_before', NULL);
     few := vtq._candidate_ids(queue, filter, states, at);
     next_ids := '{}';
-    IF states && '{ready,waiting,exhausted,expired,superseded}' THEN
+    IF states && '{ready,waiting,exhausted,expired,superseded}'
+        OR filter ->> 'wait_reason' NOT IN ('suspended', 'delayed', 'retrying')
+    THEN
         IF filter ?| '{group_key,exclusive_key}' THEN
             next_ids := vtq._next_ids(queue, ARRAY[vtq._lane(filter ->> 'group_key', filter ->> 'exclusive_key')], at);
         ELSIF filter ?| '{msg_id,unique_key}' THEN
@@ -302,7 +311,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    texts CONSTANT text[] := '{unique_key,group_key,exclusive_key,error_class,error_code,error_contains}';
+    texts CONSTANT text[] := '{unique_key,group_key,exclusive_key,error_class,error_code,error_contains,step}';
     refused record;
 BEGIN
     SELECT f.key, left(f.value::text, 80) AS value, r.rule INTO refused
@@ -316,6 +325,8 @@ BEGIN
             WHEN f.key = 'batch_id' AND NOT vtq._is_integer(f.value, 1, 1e16) THEN 'the ID of a batch'
             WHEN f.key = 'headers' AND jsonb_typeof(f.value) <> 'object' THEN 'an object such as {"tenant": "acme"}'
             WHEN f.key = 'is_due' AND jsonb_typeof(f.value) <> 'boolean' THEN 'true or false'
+            WHEN f.key = 'wait_reason' AND (f.value #>> '{}' = ANY (vtq._wait_reason_names())) IS NOT TRUE
+                THEN 'one of ' || array_to_string(vtq._wait_reason_names(), ', ')
             WHEN f.key = 'min_attempts' THEN vtq._number_violation(f.value, 0, 2147483647)
             WHEN f.key = 'state' AND (f.value IN ('[]', '{}') OR NOT to_jsonb(states) @> f.value)
                 THEN format('one of %s, or an array of them; for dead letters, use vtq.dlq_find', array_to_string(states, ', '))
@@ -366,7 +377,12 @@ BEGIN
     ELSIF lane IS NOT NULL THEN
         found := 'SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND vtq._is_admitted(m)
             UNION ALL SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND vtq._is_arriving(m)';
-    ELSIF states <@ '{delayed,retrying,waiting}' OR filter -> 'is_due' = 'false' THEN
+    ELSIF filter ? 'step' OR filter ->> 'wait_reason' = 'suspended' THEN
+        found := 'SELECT s.msg_id FROM ' || vtq._visible_steps_sql() || ' AS s
+            WHERE s.queue = $5 AND s.state = ''open'' AND s.parked_ct > 0 AND ($9 IS NULL OR s.name = $9)';
+    ELSIF states <@ '{delayed,retrying,waiting}' OR filter -> 'is_due' = 'false'
+        OR filter ->> 'wait_reason' IN ('delayed', 'retrying', 'key_rate')
+    THEN
         found := 'SELECT l.msg_id FROM vtq._queue AS q CROSS JOIN unnest(q.priorities) AS p (level) CROSS JOIN LATERAL (
             SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.priority = p.level AND m.ready_at > $3 ORDER BY m.ready_at LIMIT $4
         ) AS l WHERE q.queue = $5';
@@ -382,7 +398,7 @@ BEGIN
     EXECUTE format('SELECT ARRAY(SELECT f.msg_id FROM (' || found || ') AS f LIMIT $4)', queue, queue || '_attempts')
     INTO ids
     USING filter ->> 'unique_key', lane, at, max_ids + 1, queue, filter ->> 'error_class', filter ->> 'error_code',
-        filter ->> 'error_contains';
+        filter ->> 'error_contains', filter ->> 'step';
     RETURN CASE WHEN cardinality(ids) <= max_ids THEN ids END;
 END;
 $$;
@@ -424,6 +440,16 @@ EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
 END;
 $$;
 
+-- vtq._queued_condition: vtq._live_condition with the keys wait_reason and step.
+CREATE OR REPLACE FUNCTION vtq._queued_condition(queue text, filter jsonb, next_ids bigint[])
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT vtq._live_condition(queue, next_ids) || vtq._wait_condition(queue, filter, next_ids)
+$$;
+
 -- vtq._live_condition: the SQL condition that selects the queued messages that match a filter.
 --   queue    queue name
 --   next_ids   as vtq._filter returns them
@@ -463,7 +489,7 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format($sql$%1$s
-                AND $1 -> 'exclusive_key' IS NULL AND ($1 -> 'is_due' = 'false') IS NOT TRUE
+                AND NOT $1 ?| '{exclusive_key,wait_reason,step}' AND ($1 -> 'is_due' = 'false') IS NOT TRUE
                 AND ($1 -> 'batch_id' IS NULL OR m.headers -> 'vtq_batch_id' = $1 -> 'batch_id')
                 AND CASE WHEN m.superseded_by IS NULL THEN 'done' ELSE 'superseded' END = ANY ($4)
                 AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR %2$s)$sql$,

@@ -18,7 +18,7 @@ use self::stdio::print_raw;
 pub(crate) use self::stdio::{BrokenPipe, ask, print, print_error, stdout_closed};
 pub(crate) use self::table::{Cell, Table, Tone};
 pub(crate) use self::text::{
-    brief, error_line, letters, messages, millis, timestamp, truncate, unquoted, until,
+    brief, error_line, letters, messages, millis, timestamp, truncate, unquoted, until, wait_reason,
 };
 use crate::args::{Color, Global};
 use crate::environment::is_set;

@@ -7,6 +7,7 @@ mod lost;
 mod quantiles;
 mod shards;
 mod totals;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,7 @@ async fn collect(watch: &Watch) -> Registry {
     }
     let findings = known(deadline, watch.findings()).await;
     findings::register(&mut registry, findings.as_deref().map(Vec::as_slice), &snapshot);
+    waiting::register(&mut registry, watch, &snapshot, deadline).await;
     registry.register_collector(Box::new(quantiles::All(snapshot)));
     registry
 }

@@ -337,6 +337,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/peek",
     "inspect/pgmq",
     "inspect/stats",
+    "inspect/wait_reasons",
     "inspect/workers",
     "schedules/backlog",
     "schedules/fire",

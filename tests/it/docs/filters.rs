@@ -22,6 +22,8 @@ const FILTERS: &[[&str; 3]] = &[
     ["headers", "`--header`, `--kind`", "Headers that contain this JSON. `--kind` matches `vtq_kind`."],
     ["message", "`--message`", "Payloads that contain this JSON, such as `{\"customer\": 7}`"],
     ["state", "`--state`", "One state, or an array of them. The default is all queued messages."],
+    ["wait_reason", "`--wait-reason`", "A [wait reason](monitoring.md#why-a-job-is-not-running)"],
+    ["step", "`--step`", "Jobs that are suspended on the step with this name"],
     ["is_due", "", "Messages that are due, or with `false`, not yet due"],
     ["sent_before", "`--older-than`", "The send time. The key takes a timestamp, and the flag a duration."],
     ["sent_after", "`--newer-than`", "The send time"],

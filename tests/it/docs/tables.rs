@@ -56,6 +56,8 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "count",
             "running",
             "backlog",
+            "wait_reasons",
+            "wait_counts",
             "cancel_all",
             "run_now_all",
             "move_all",

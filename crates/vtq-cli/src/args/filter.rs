@@ -7,7 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use serde_json::Value;
 use vtq::Reason;
-use vtq::admin::{MessageFilter, RedriveFilter};
+use vtq::admin::{MessageFilter, RedriveFilter, WAIT_REASONS};
 
 use super::duration::duration;
 use super::header::headers;
@@ -128,6 +128,12 @@ pub(crate) struct MessageFilterArgs {
     /// The last two are about to be dead-lettered. Archived messages are done or superseded.
     #[arg(long, group = "filter", value_name = "STATE", value_delimiter = ',', value_parser = Item(PossibleValuesParser::new(STATES)), hide_possible_values = true)]
     pub(crate) state: Vec<String>,
+    /// Is not running for this reason, such as suspended or key_rate
+    #[arg(long, group = "filter", value_name = "REASON", value_parser = PossibleValuesParser::new(WAIT_REASONS))]
+    pub(crate) wait_reason: Option<String>,
+    /// Is suspended on this step
+    #[arg(long, group = "filter", value_name = "NAME")]
+    pub(crate) step: Option<String>,
     #[command(flatten)]
     pub(crate) common: CommonArgs,
 }
@@ -135,12 +141,14 @@ pub(crate) struct MessageFilterArgs {
 impl MessageFilterArgs {
     /// Tells whether any flag narrows the selection.
     pub(crate) fn is_given(&self) -> bool {
-        !self.state.is_empty() || self.common.is_given()
+        !self.state.is_empty() || self.wait_reason.is_some() || self.step.is_some() || self.common.is_given()
     }
 
     /// Builds the library's filter. Ages count back from `now`.
     pub(crate) fn at(&self, now: DateTime<Utc>) -> anyhow::Result<MessageFilter> {
         let mut filter = self.state.iter().fold(MessageFilter::new(), MessageFilter::state);
+        filter = self.wait_reason.iter().fold(filter, MessageFilter::wait_reason);
+        filter = self.step.iter().fold(filter, MessageFilter::step);
         if let Some(age) = self.common.older_than {
             filter = filter.sent_before(ago(now, "--older-than", age)?);
         }

@@ -16,6 +16,8 @@ Examples:
   vtq messages orders --state retrying
   vtq messages orders --message '{\"customer\": 7}' --payload
   vtq messages orders --running
+  vtq messages orders --waiting
+  vtq messages orders --step approved
   vtq messages orders --state ready --common
   vtq messages orders --state done --newer-than 10m --count")]
 pub(crate) struct MessagesArgs {
@@ -42,6 +44,9 @@ pub(crate) struct MessagesArgs {
     /// List the most frequent kinds, keys, headers and payload values in a sample of the matches
     #[arg(long, conflicts_with_all = ["limit", "before", "payload", "count", "running"])]
     pub(crate) common: bool,
+    /// Count the messages by why they are not running, and suspended ones by kind and step
+    #[arg(long, conflicts_with_all = ["limit", "before", "payload", "reveal", "count", "running", "common"])]
+    pub(crate) waiting: bool,
     #[command(flatten)]
     pub(crate) select: MessageFilterArgs,
 }

@@ -2,6 +2,7 @@
 
 mod common;
 mod running;
+mod waiting;
 
 use serde_json::json;
 use vtq::QueueName;
@@ -11,7 +12,7 @@ use crate::args::Global;
 use crate::args::messages::MessagesArgs;
 use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, error_line, messages, timestamp, truncate};
+use crate::output::{Cell, Output, Table, error_line, messages, timestamp, truncate, wait_reason};
 use crate::support::per_queue::WithQueue;
 
 pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> anyhow::Result<Exit> {
@@ -24,6 +25,10 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
             "--running takes no filter; to filter, use --state in_flight"
         );
         return running::run(output, &queue, args.limit).await;
+    }
+    if args.waiting {
+        anyhow::ensure!(!args.select.is_given(), "--waiting takes no filter; to filter, use --wait-reason");
+        return waiting::run(output, &queue).await;
     }
     if args.common {
         return common::run(output, &queue, &filter, args.secrets).await;
@@ -55,12 +60,17 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
 fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool, secrets: RevealArgs) -> Table {
     let has_keys = found.iter().any(|message| keys(message).is_some());
     let has_kinds = found.iter().any(|message| message.kind.is_some());
+    // The column is last, and omitted if the states say it all, so that the other columns keep their positions.
+    let is_news = |reason: &str, state: &str| reason != state && !matches!(reason, "worker" | "sweep");
+    let has_reasons =
+        found.iter().any(|one| one.wait_reason.as_ref().is_some_and(|reason| is_news(reason, &one.state)));
     let mut heads = vec!["message"];
     heads.extend(has_kinds.then_some("kind"));
     heads.extend(["state", "sent", "due", "attempts"]);
     heads.extend(has_keys.then_some("key"));
     heads.push("last error");
     heads.extend(has_payload.then_some("headers and payload"));
+    heads.extend(has_reasons.then_some("wait reason"));
     let mut table = Table::new(heads);
     for message in found {
         let error = error_line(&[&message.error_class, &message.error_message]);
@@ -77,6 +87,11 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool, secrets: 
         let payload =
             [&message.headers, &message.body].into_iter().flatten().map(|json| secrets.apply(json.get()));
         cells.extend(has_payload.then(|| Cell::whole(payload.collect::<Vec<_>>().join(" "))));
+        let reason = message
+            .wait_reason
+            .as_deref()
+            .map(|reason| wait_reason(reason, message.step_kind.as_deref(), message.step.as_deref()));
+        cells.extend(has_reasons.then(|| Cell::optional(reason)));
         table.row(cells);
     }
     table

@@ -31,6 +31,13 @@ pub(crate) fn letters(number: u64) -> String {
     format!("{number} dead letter{}", if number == 1 { "" } else { "s" })
 }
 
+/// Says why a message is not running: `key_rate`, `suspended on signal "approved"`.
+pub(crate) fn wait_reason(reason: &str, step_kind: Option<&str>, step: Option<&str>) -> String {
+    step_kind
+        .zip(step)
+        .map_or_else(|| reason.to_owned(), |(kind, step)| format!("{reason} on {kind} \"{step}\""))
+}
+
 /// Truncates a text for a table row. `--json` prints the full text.
 pub(crate) fn truncate(text: &str) -> String {
     const SHOWN: usize = 80;

@@ -47,6 +47,7 @@ const PUBLIC: &[&str] = &[
     "source_queue", "superseded_by", "version", "worker", "worker_id",
     // States and outcomes.
     "error_class", "error_code", "is_paused", "is_waiting", "last_error_class", "outcome", "partially_paused", "state", "where",
+    "step_kind", "wait_reason",
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
     "operation", "operation.act", "operation.began_at", "operation.is_alone", "operation.kept_until", "operation.role",
     "operation.sent_to", "operation.verb",
@@ -72,7 +73,7 @@ pub(super) fn classify(parent: &str, key: &str) -> Class {
         _ if PUBLIC.iter().any(matches) => Class::Public,
         "options" | "policy" | "shard_differences" => Class::Settings,
         "why" => Class::Explanation,
-        "unique_key" | "group_key" | "exclusive_key" => Class::Stored(Field::Key),
+        "unique_key" | "group_key" | "exclusive_key" | "step" => Class::Stored(Field::Key),
         "name" if matches!(parent, "steps" | "waits_for") => Class::Stored(Field::Key),
         "backtrace" | "error" | "error_detail" | "error_message" | "last_error" | "reason" => {
             Class::Stored(Field::Error)

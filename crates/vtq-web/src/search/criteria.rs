@@ -3,7 +3,7 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use vtq::admin::{MessageFilter, RedriveFilter};
+use vtq::admin::{MessageFilter, RedriveFilter, WAIT_REASONS};
 use vtq::{KIND_HEADER, shell_word};
 
 use crate::exact_json::ExactJson;
@@ -51,12 +51,13 @@ pub(crate) struct Field {
     pub(crate) example: &'static str,
     /// Whether the matches reveal something about payloads, so that the filter requires read access.
     pub(crate) is_sensitive: bool,
-    pub(crate) is_for_dead_letters: bool,
+    /// Whether it is only for dead letters, or only for messages. `None` is for both.
+    is_for_dead_letters: Option<bool>,
 }
 
 impl Field {
     const fn new(name: &'static str, label: &'static str, example: &'static str) -> Self {
-        Self { name, label, example, is_sensitive: false, is_for_dead_letters: false }
+        Self { name, label, example, is_sensitive: false, is_for_dead_letters: None }
     }
 
     const fn sensitive(self) -> Self {
@@ -64,7 +65,16 @@ impl Field {
     }
 
     const fn for_dead_letters(self) -> Self {
-        Self { is_for_dead_letters: true, ..self }
+        Self { is_for_dead_letters: Some(true), ..self }
+    }
+
+    const fn for_messages(self) -> Self {
+        Self { is_for_dead_letters: Some(false), ..self }
+    }
+
+    /// Whether a search of dead letters, or else of messages, can have this filter.
+    pub(crate) fn applies(&self, is_dead: bool) -> bool {
+        self.is_for_dead_letters.is_none_or(|only| only == is_dead)
     }
 }
 
@@ -74,6 +84,8 @@ pub(crate) const FIELDS: &[Field] = &[
     Field::new("class", "Error class", ""),
     Field::new("error", "Error text", "").sensitive(),
     Field::new("code", "Error code", ""),
+    Field::new("wait_reason", "Wait reason", "such as suspended").for_messages(),
+    Field::new("step", "Suspended on step", "").sensitive().for_messages(),
     Field::new("min_attempts", "Minimum attempts", ""),
     Field::new("newer_than", "Newer than", "such as 10m"),
     Field::new("older_than", "Older than", "such as 2d"),
@@ -178,6 +190,14 @@ impl Filter {
                 return Err(invalid(&format!("expected one of {}", vtq::Reason::NAMES.join(", "))));
             }
             ("cause", Self::DeadLetters(filter)) => Self::DeadLetters(filter.cause(value.to_lowercase())),
+            ("wait_reason", Self::Messages(filter)) if WAIT_REASONS.contains(&value) => {
+                Self::Messages(filter.wait_reason(value))
+            }
+            ("wait_reason", Self::Messages(_)) => {
+                return Err(invalid(&format!("expected one of {}", WAIT_REASONS.join(", "))));
+            }
+            ("step", Self::Messages(filter)) => Self::Messages(filter.step(value)),
+            (_, Self::DeadLetters(_)) => return Err("applies only to queued messages: clear it".to_owned()),
             _ => return Err("applies only to dead letters: clear it, or search dead letters".to_owned()),
         })
     }
@@ -218,7 +238,7 @@ impl Search {
     #[must_use]
     pub(crate) fn in_state(&self, state: Option<&str>) -> Self {
         let mut search = Self { state: state.map(Into::into), ..self.clone() };
-        search.values.retain(|(field, _)| state == Some(DEAD) || !field.is_for_dead_letters);
+        search.values.retain(|(field, _)| field.applies(state == Some(DEAD)));
         search
     }
 

@@ -26,6 +26,10 @@ pub(crate) struct Row {
     pub(crate) kind: Option<String>,
     /// The state of a message, or the reason of a dead letter.
     pub(crate) state: String,
+    /// Why a message is not running, and the step on which it is suspended.
+    pub(crate) wait_reason: Option<String>,
+    pub(crate) step: Option<String>,
+    pub(crate) step_kind: Option<String>,
     /// When a message was sent, or when a dead letter was dead-lettered.
     pub(crate) at: DateTime<Utc>,
     /// When a message is due or was completed.
@@ -45,6 +49,9 @@ impl Row {
             id: message.id,
             kind: message.kind,
             state: message.state,
+            wait_reason: message.wait_reason,
+            step: message.step,
+            step_kind: message.step_kind,
             at: message.enqueued_at,
             due_at: message.archived_at.or(message.visible_at),
             attempts: message.attempts,
@@ -61,6 +68,9 @@ impl Row {
             id: letter.id,
             kind: letter.kind,
             state: letter.reason,
+            wait_reason: None,
+            step: None,
+            step_kind: None,
             at: letter.dead_lettered_at,
             due_at: None,
             attempts: letter.attempts,

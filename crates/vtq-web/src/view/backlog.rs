@@ -56,7 +56,7 @@ pub(super) fn total(backlog: &Backlog) -> String {
 }
 
 /// Rounds an estimate to two significant digits.
-fn rounded(number: u64) -> u64 {
+pub(super) fn rounded(number: u64) -> u64 {
     let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0).saturating_sub(1));
     (number + unit / 2) / unit * unit
 }

@@ -20,6 +20,7 @@ mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
 mod steps;
+mod waiting;
 pub(crate) mod workers;
 
 use std::time::Duration;

@@ -53,6 +53,7 @@ pub(crate) fn view(
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
         }
         (flow(queue))
+        @if let Some(counts) = &data.jobs.waiting { (super::waiting::section(name, counts, visitor)) }
         (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
         @if !queue.hour.has_recovered() {
@@ -119,7 +120,7 @@ fn lead(queue: &QueueSnapshot) -> String {
     let why = queue.metrics.pause_reason.as_ref().map(|why| format!("Reason: {why}. ")).unwrap_or_default();
     let oldest = match queue.metrics.oldest_ready_age {
         Some(age) => format!(" The oldest ready message has waited {}.", duration(age)),
-        None => " No messages are waiting.".to_owned(),
+        None => " No messages are ready.".to_owned(),
     };
     format!("{why}{workers}{oldest}")
 }

@@ -1,14 +1,15 @@
-//! The cached queries about running jobs and about what a backlog consists of.
+//! The cached queries about running and waiting jobs, and about what a backlog consists of.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use vtq::admin::{Backlog, MessageFilter, RunningMessage};
+use vtq::admin::{Backlog, MessageFilter, RunningMessage, WaitCount};
 use vtq::{Queue, Vtq};
 
 use super::cache::Cached;
 use super::snapshot::{QueueSnapshot, Snapshot};
 use crate::mutex::lock;
+use crate::query_error::QueryError;
 
 /// The most running jobs that a page lists.
 pub(crate) const MAX_RUNNING: u16 = 50;
@@ -25,9 +26,10 @@ pub(crate) type Running = Vec<(String, RunningMessage)>;
 pub(crate) struct QueueJobs {
     pub(crate) running: Option<Arc<Running>>,
     pub(crate) backlog: Option<Arc<Backlog>>,
+    pub(crate) waiting: Option<Arc<Vec<WaitCount>>>,
 }
 
-type QueueCaches = (Cached<Running>, Cached<Backlog>);
+type QueueCaches = (Cached<Running>, Cached<Backlog>, Cached<Vec<WaitCount>>);
 
 /// The caches.
 #[derive(Debug, Default)]
@@ -49,7 +51,7 @@ impl Jobs {
 
     pub(crate) async fn of_queue(&self, queue: &Queue, snapshot: &QueueSnapshot) -> QueueJobs {
         let metrics = &snapshot.metrics;
-        let (running, backlog) = lock(&self.by_queue).entry(queue.name().to_string()).or_default().clone();
+        let (running, backlog, waiting) = self.caches(queue);
         let running = async {
             metrics.in_flight.filter(|in_flight| *in_flight > 0)?;
             running.get_soon(longest_running(vec![queue.clone()])).await.ok()?
@@ -60,14 +62,29 @@ impl Jobs {
             let queue = queue.clone();
             backlog.get_soon(async move { queue.backlog(&filter).await }).await.ok()?
         };
-        let (running, backlog) = tokio::join!(running, backlog);
-        QueueJobs { running, backlog }
+        let waiting = async { waiting.get_soon(wait_counts(queue.clone())).await.ok()? };
+        let (running, backlog, waiting) = tokio::join!(running, backlog, waiting);
+        QueueJobs { running, backlog, waiting }
+    }
+
+    /// Counts a queue's messages by why they are not running.
+    pub(crate) async fn waiting(&self, queue: &Queue) -> Result<Arc<Vec<WaitCount>>, QueryError> {
+        let (_, _, waiting) = self.caches(queue);
+        waiting.get(wait_counts(queue.clone())).await
+    }
+
+    fn caches(&self, queue: &Queue) -> QueueCaches {
+        lock(&self.by_queue).entry(queue.name().to_string()).or_default().clone()
     }
 
     pub(super) fn invalidate(&self) {
         self.all_running.discard();
         lock(&self.by_queue).clear();
     }
+}
+
+async fn wait_counts(queue: Queue) -> vtq::Result<Vec<WaitCount>> {
+    queue.wait_counts().await
 }
 
 /// A queue that cannot be read is omitted. Its health reports that.

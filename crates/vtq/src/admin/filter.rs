@@ -41,6 +41,16 @@ impl MessageFilter {
         self.with("msg_id", ids)
     }
 
+    /// Matches queued messages that are not running for this reason, one of [`WAIT_REASONS`](crate::admin::WAIT_REASONS).
+    pub fn wait_reason(self, reason: impl Into<String>) -> Self {
+        self.with("wait_reason", reason.into())
+    }
+
+    /// Matches messages that are suspended on this step.
+    pub fn step(self, name: impl Into<String>) -> Self {
+        self.with("step", name.into())
+    }
+
     /// Matches messages that are not due yet, which [`run_now_all`](crate::Queue::run_now_all) would make due.
     pub fn not_due(self) -> Self {
         self.with("is_due", false)

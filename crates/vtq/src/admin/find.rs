@@ -35,6 +35,16 @@ pub struct FoundMessage {
     pub id: MessageId,
     /// Its state; see [`MessageFilter::state`].
     pub state: String,
+    /// Why it is not running: one of [`WAIT_REASONS`](crate::admin::WAIT_REASONS). `None` if it is in flight or archived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_reason: Option<String>,
+    /// The step on which it is suspended.
+    #[debug(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// The kind of that step: `sleep`, `signal`, `children` or `any`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step_kind: Option<String>,
     /// Its job kind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
@@ -82,6 +92,9 @@ impl FromRow for FoundMessage {
         Ok(Self {
             id: column(row, "msg_id", what)?,
             state: column(row, "state", what)?,
+            wait_reason: column(row, "wait_reason", what)?,
+            step: column(row, "step", what)?,
+            step_kind: column(row, "step_kind", what)?,
             kind: column(row, "kind", what)?,
             enqueued_at: column(row, "enqueued_at", what)?,
             visible_at: column(row, "vt", what)?,
@@ -153,11 +166,13 @@ impl Queue {
         payload: Payload,
     ) -> Result<Vec<FoundMessage>> {
         let statement = "\
+            WITH page AS (SELECT * FROM vtq.find($1, $2, $3, $4)) \
             SELECT msg_id, state, enqueued_at, CASE WHEN isfinite(vt) THEN vt END AS vt, archived_at, \
             attempts, read_ct, priority, unique_key, group_key, exclusive_key, error_class, error_code, \
             error_message, CASE WHEN $5 THEN headers END AS headers, CASE WHEN $5 THEN message END AS \
-            message, headers ->> 'vtq_kind' AS kind \
-            FROM vtq.find($1, $2, $3, $4)";
+            message, headers ->> 'vtq_kind' AS kind, wait_reason, step, step_kind \
+            FROM page LEFT JOIN vtq.wait_reasons($1, ARRAY(SELECT msg_id FROM page WHERE archived_at IS NULL)) \
+            USING (msg_id) ORDER BY msg_id DESC";
         let params: Params<'_> =
             &[&self.name.as_str(), &filter.encode()?, &i32::from(qty), &before, &(payload == Payload::With)];
         self.query("list messages of", statement, params).on_all().await.map(first(qty))

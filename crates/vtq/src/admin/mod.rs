@@ -46,6 +46,7 @@ pub(crate) mod stats;
 mod steps;
 mod tokens;
 mod undo;
+mod waits;
 pub(crate) mod workers;
 
 pub use self::audit::{AuditEntry, AuditFilter};
@@ -79,6 +80,7 @@ pub use self::stats::{BacklogSample, Figures, Histogram, Percentiles, Throughput
 pub use self::steps::step_advice;
 pub use self::tokens::{Scope, Token};
 pub use self::undo::{Act, KeptMessage, MovedReport, Undo};
+pub use self::waits::{WAIT_REASONS, WaitCount};
 pub use self::workers::{StuckHandler, WorkerInfo, WorkerState};
 pub use crate::migrate::import::{ImportReport, ImportedQueue};
 pub use crate::migrate::{MigrateOptions, MigrateReport, SchemaState};

@@ -25,9 +25,8 @@ const MAIN_FIELDS: usize = 3;
 
 pub(super) fn form(search: &Search, queues: &[String], visitor: &Visitor) -> Markup {
     let is_set = |field: &Field| search.values(field).next().is_some();
-    let applies = |field: &Field| {
-        (search.is_dead() || !field.is_for_dead_letters) && (visitor.rights.may_read || !field.is_sensitive)
-    };
+    let applies =
+        |field: &Field| field.applies(search.is_dead()) && (visitor.rights.may_read || !field.is_sensitive);
     let fields: Vec<&Field> = FIELDS.iter().filter(|field| is_set(field) || applies(field)).collect();
     let (main, more) = fields.split_at(MAIN_FIELDS.min(fields.len()));
     let state = search.state.as_deref().unwrap_or_default();

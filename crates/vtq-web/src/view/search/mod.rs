@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use vtq::Reason;
 use vtq::admin::Preview;
 
-use super::{Tab, View, Visitor, backlog, error_text};
+use super::{Tab, View, Visitor, backlog, error_text, waiting};
 use crate::access::{Field, Reveal};
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{Matches, Row, Total};
@@ -171,7 +171,9 @@ fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) ->
                             a.m href=(format!("/q/{name}")) { (name) }
                         }
                         @if has_kinds { td { @if let Some(kind) = &row.kind { (kind_link(search, kind)) } } }
-                        @if !search.is_dead() { td.when { (state_name(&row.state)) } }
+                        @if !search.is_dead() {
+                            td.state { (waiting::state(&row.state, row.wait_reason.as_deref(), row.step_kind.as_deref(), reveal.text(Field::Key, row.step.as_deref()))) }
+                        }
                         td.when data-l=(if search.is_dead() { "dead-lettered" } else { "sent" }) title=(row.at.to_rfc3339()) { (clock.to_the_second(row.at)) }
                         @if !search.is_dead() {
                             td.when.z[row.due_at.is_none()] data-l=(if search.is_archived() { "completed" } else { "due" }) {
