@@ -265,6 +265,26 @@ AS $$
     WHERE w.worker_id = $1
 $$;
 
+-- vtq._record_outcome_errors: replaces the list of queues in which a worker cannot record outcomes.
+--   worker_id   its row in vtq._worker
+--   errors      an array of objects: queue, code (the SQLSTATE, or null), and seconds since the first error
+--   writes   vtq._worker
+-- The row is updated within its page, so this usually succeeds on a full disk.
+CREATE OR REPLACE FUNCTION vtq._record_outcome_errors(worker_id text, errors jsonb)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    UPDATE vtq._worker AS w
+    SET outcome_errors = (
+        SELECT jsonb_object_agg(
+            e.queue, jsonb_build_object('code', e.code, 'since', clock_timestamp() - e.seconds * interval '1 s')
+        )
+        FROM jsonb_to_recordset($2) AS e (queue text, code text, seconds float8)
+    )
+    WHERE w.worker_id = $1
+$$;
+
 -- vtq._queues_for_worker: the candidates for a worker's queue patterns.
 --   prefixes   the text before the first wildcard of each pattern
 --   returns  the queues whose names begin with a prefix · is_permitted: whether the role may read its messages and record

@@ -9,8 +9,9 @@
 --              no_worker       messages are due, and neither a worker nor an unnamed SQL consumer is active
 --              breaker_open    a worker's circuit breaker is open
 --              failing         in the last 5 minutes, at least 5 attempts failed and more failed than succeeded; or
---                              a job kind keeps failing: see vtq.failing_kinds
---              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes
+--                              a job kind keeps failing: see vtq.failing_kinds; or a worker cannot record outcomes
+--              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes; or
+--                              due messages have waited behind their key for over 15 minutes
 --              healthy
 --            since: when the state began; null for healthy and unreadable · detail: one sentence, which never quotes a
 --            handler's error; for paused the reason; for healthy null, unless no worker runs · last_error_class, last_error: the class and the text of the latest
@@ -137,6 +138,10 @@ BEGIN
         INTO state, since, detail;
         RETURN;
     END IF;
+    SELECT 'failing', e.since, e.says INTO state, since, detail FROM vtq._outcome_errors(queue, at) AS e;
+    IF FOUND THEN
+        RETURN;
+    END IF;
     kinds := vtq._describe_failing_kinds(queue);
     SELECT b.* INTO breaker FROM vtq._open_breaker(queue) AS b;
     IF FOUND THEN
@@ -161,7 +166,12 @@ BEGIN
     ELSIF counts.oldest_ready_age > period OR expired_ct > 0 THEN
         SELECT 'falling_behind', least(at - counts.oldest_ready_age, first_expired_at), backlog INTO state, since, detail;
     ELSE
-        SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;
+        IF counts.waiting + counts.delayed > 0 THEN
+            SELECT 'falling_behind', k.since, k.says INTO state, since, detail FROM vtq._starved_key(setting, at) AS k;
+        END IF;
+        IF state IS NULL THEN
+            SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;
+        END IF;
     END IF;
 END;
 $$;

@@ -217,6 +217,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_ENDED_RUNS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 15,
+        name: "record_outcome_errors",
+        files: files!("migrations/0015_record_outcome_errors"),
+        is_there: install::HAS_OUTCOME_ERRORS,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -336,6 +343,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/outcomes",
     "inspect/peek",
     "inspect/pgmq",
+    "inspect/standstill",
     "inspect/stats",
     "inspect/wait_reasons",
     "inspect/workers",
@@ -502,6 +510,7 @@ pub(crate) const FAIL_CULPRIT: &str =
 pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";
 pub(crate) const RELEASE_TO_ISOLATE: &str = "SELECT * FROM vtq._release_to_isolate($1, $2, $3, $4, $5)";
 pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
+pub(crate) const RECORD_OUTCOME_ERRORS: &str = "SELECT vtq._record_outcome_errors($1, $2)";
 pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";
 pub(crate) const BREAKER_CLOSED: &str = "SELECT vtq._breaker_closed($1, $2)";

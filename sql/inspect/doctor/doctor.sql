@@ -13,7 +13,9 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT d.severity, d.object, d.says || coalesce('. Last error: ' || d.error_message, ''), d.remedy
+    SELECT d.severity, d.object, d.says || coalesce(
+        CASE d.code WHEN 'queue.key_starved' THEN '. Key: ' ELSE '. Last error: ' END || d.error_message, ''
+    ), d.remedy
     FROM vtq._diagnose(queues) AS d
 $$;
 
@@ -22,7 +24,8 @@ COMMENT ON FUNCTION vtq.doctor(text[])
 
 -- vtq._diagnose: the findings of vtq.doctor, with two more columns.
 --   returns  code: identifies the kind of finding, as "<subject>.<problem>". Every code needs a test that applies its fix ·
---            error_message: a handler's last error. It is separate because it may quote a payload
+--            error_message: a handler's last error, or the key for queue.key_starved. It is separate because it
+--            may quote a payload
 -- Each vtq._doctor_<part> runs one group of checks.
 CREATE OR REPLACE FUNCTION vtq._diagnose(queues text[])
 RETURNS TABLE (code text, severity text, object text, says text, remedy text, error_message text)
@@ -59,7 +62,9 @@ BEGIN
             UNION ALL
             SELECT q.position, p.position, p.part, q.queue
             FROM unnest(known) WITH ORDINALITY AS q (queue, position)
-            CROSS JOIN unnest('{tables,ids,health,dead_letters,unfinished,visibility,storage,settings}'::text[]) WITH ORDINALITY AS p (part, position)
+            CROSS JOIN unnest(
+                '{tables,ids,health,overlaps,dead_letters,unfinished,visibility,storage,settings}'::text[]
+            ) WITH ORDINALITY AS p (part, position)
         ) AS s
         CROSS JOIN LATERAL vtq._doctor_check(s.part, known, s.queue)
             WITH ORDINALITY AS f (code, severity, object, says, remedy, error_message, row_position)

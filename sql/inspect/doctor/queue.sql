@@ -16,6 +16,7 @@ DECLARE
     health record := vtq._assess_health(queue);
     counts record;
     failing_kind text;
+    starved record;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
     error_class text := coalesce('. Error class: ' || health.last_error_class, '');
     start_worker text := format('vtq start --queues %s --exec COMMAND', queue);
@@ -29,6 +30,33 @@ BEGIN
     SELECT m.* INTO counts FROM vtq.metrics(queue) AS m;
     object := format('queue %s', queue);
     severity := 'warning';
+    IF health.state = 'failing' AND EXISTS (SELECT FROM vtq._outcome_errors(queue, at)) THEN
+        RETURN QUERY SELECT 'queue.outcomes_not_recorded', 'error', object,
+            format('%s%s. Finished jobs stay in flight, and run again if their worker stops', health.detail, since),
+            'Fix the cause, which the log of the worker describes. The worker then records the outcomes', NULL;
+        RETURN;
+    END IF;
+    -- Failures do not hide this finding, because the head of the key may be what fails.
+    IF health.state NOT IN ('paused', 'no_worker') THEN
+        SELECT k.* INTO starved FROM vtq._starved_key(setting, at) AS k;
+        RETURN QUERY
+        SELECT 'queue.key_starved', 'warning', object, starved.says,
+            CASE starved.cause
+                WHEN 'key_rate' THEN format(
+                    'If the handlers can take more load, raise or remove the limit: vtq queue set %s -o key_rate=null',
+                    queue
+                )
+                WHEN 'dead' THEN format('Retry or purge it: vtq dlq retry %s/%s', queue, starved.blocker_id)
+                ELSE format('Check what the first message does: vtq explain %s/%s', queue, starved.blocker_id)
+            END,
+            substr(starved.lane, 3)
+        WHERE starved.lane IS NOT NULL;
+        IF health.state = 'falling_behind' AND health.expired_ct = 0
+            AND (counts.oldest_ready_age > interval '5 min') IS NOT TRUE
+        THEN
+            RETURN;
+        END IF;
+    END IF;
     CASE health.state
         WHEN 'paused' THEN
             code := 'queue.paused';

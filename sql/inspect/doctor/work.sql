@@ -156,3 +156,67 @@ BEGIN
     LIMIT 20;
 END;
 $$;
+
+-- vtq._doctor_overlaps: reports the schedules of a queue that keep skipping runs, because a job has their unique key.
+--   queue    queue name
+--   returns  as vtq._diagnose, in order of name
+--   index    _<queue>_unique, _tick_pk
+-- A few skipped runs are what the key is for. It takes 10 in a row, or a job that was over an hour old at the last one.
+-- The skipped runs are counted only for a role that may read vtq._tick.
+CREATE OR REPLACE FUNCTION vtq._doctor_overlaps(queue text)
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    at CONSTANT timestamptz := clock_timestamp();
+    schedule record;
+    holder record;
+    skipped_ct bigint;
+BEGIN
+    -- The grants read and operate do not include the keys of schedules.
+    IF NOT has_table_privilege('vtq._schedule', 'SELECT') THEN
+        RETURN;
+    END IF;
+    FOR schedule IN
+        SELECT s.name, s.unique_key, s.last_overlap_at, coalesce(s.last_tick_at, '-infinity') AS last_tick_at
+        FROM vtq._schedule AS s
+        WHERE s.queue = _doctor_overlaps.queue AND s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
+            AND (s.paused_until > at) IS NOT TRUE
+        ORDER BY s.name COLLATE "C"
+        LIMIT 20
+    LOOP
+        EXECUTE format(
+            'SELECT m.msg_id, m.enqueued_at FROM vtq.%I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)', queue
+        ) INTO holder USING schedule.unique_key;
+        CONTINUE WHEN holder.msg_id IS NULL;
+        IF has_table_privilege('vtq._tick', 'SELECT') THEN
+            SELECT count(*) INTO skipped_ct FROM vtq._tick AS t
+            WHERE t.name = schedule.name AND t.tick_at > schedule.last_tick_at AND t.msg_id = holder.msg_id;
+        END IF;
+        CONTINUE WHEN coalesce(skipped_ct, 0) < 10 AND holder.enqueued_at >= schedule.last_overlap_at - interval '1 h';
+        RETURN QUERY
+        SELECT 'schedule.blocked', 'warning', format('schedule %s', schedule.name),
+            format(
+                'it %s, because %s/%s has its unique key. That job was sent %s ago, and is %s',
+                CASE
+                    WHEN skipped_ct > 1 THEN format('has skipped %s runs in a row', skipped_ct)
+                    ELSE 'skips its runs'
+                END,
+                queue, holder.msg_id, vtq._span(at - holder.enqueued_at), CASE
+                    WHEN w.wait_reason IS NULL THEN 'running'
+                    WHEN w.wait_reason IN ('suspended', 'delayed', 'retrying') THEN w.wait_reason
+                    ELSE 'waiting to run'
+                END
+            ),
+            format(
+                'Check it with `vtq explain %1$s/%2$s`. If it cannot finish, cancel it: vtq cancel %1$s/%2$s',
+                queue, holder.msg_id
+            )
+        FROM vtq._wait_reasons(vtq._setting(queue), ARRAY[holder.msg_id], at) AS w;
+    END LOOP;
+END;
+$$;

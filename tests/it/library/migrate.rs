@@ -153,6 +153,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (10, "record_stuck_handlers"),
             (13, "separate_tables"),
             (14, "follow_jobs"),
+            (15, "record_outcome_errors"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -231,6 +232,7 @@ async fn second_migration_changes_nothing() {
         "add_steps",
         "separate_tables",
         "follow_jobs",
+        "record_outcome_errors",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

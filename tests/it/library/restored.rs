@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 14] = [
+const ALL: [(i32, &str); 15] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -43,6 +43,7 @@ const ALL: [(i32, &str); 14] = [
     (12, "add_steps"),
     (13, "separate_tables"),
     (14, "follow_jobs"),
+    (15, "record_outcome_errors"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

@@ -29,7 +29,8 @@ fn table(found: &[Diagnosis]) -> Table {
     let mut table = Table::new([]);
     for diagnosis in found {
         let last_error = diagnosis.error_message.as_ref().map(|error| format!(". Last error: {error}"));
-        let sentence = format!("{}: {}{}", diagnosis.object, diagnosis.says, last_error.unwrap_or_default());
+        let more = last_error.or_else(|| diagnosis.key.as_ref().map(|key| format!(". Key: {key}")));
+        let sentence = format!("{}: {}{}", diagnosis.object, diagnosis.says, more.unwrap_or_default());
         table.row([severity_cell(diagnosis.severity), Cell::text(sentence)]);
         if let Some(remedy) = &diagnosis.remedy {
             let remedy = command::of(remedy).unwrap_or_else(|| remedy.clone());

@@ -73,7 +73,7 @@ pub(super) fn classify(parent: &str, key: &str) -> Class {
         _ if PUBLIC.iter().any(matches) => Class::Public,
         "options" | "policy" | "shard_differences" => Class::Settings,
         "why" => Class::Explanation,
-        "unique_key" | "group_key" | "exclusive_key" | "step" => Class::Stored(Field::Key),
+        "unique_key" | "group_key" | "exclusive_key" | "key" | "step" => Class::Stored(Field::Key),
         "name" if matches!(parent, "steps" | "waits_for") => Class::Stored(Field::Key),
         "backtrace" | "error" | "error_detail" | "error_message" | "last_error" | "reason" => {
             Class::Stored(Field::Error)

@@ -3,7 +3,9 @@
 use maud::{Markup, html};
 use vtq::admin::{Diagnosis, HealthState};
 
+use super::error_text::cut;
 use super::{Visitor, act_button, command, health, kinds};
+use crate::access::Field;
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{duration, pluralize};
@@ -37,7 +39,7 @@ pub(super) fn section(
                     @for (finding, queue) in found {
                         li {
                             i class=(finding.severity) { (finding.severity) }
-                            p { (finding.object) ": " span { (description(finding, queue, visitor)) } }
+                            p { (finding.object) ": " span { (description(finding, queue, visitor)) (key(finding, queue, visitor)) } }
                             (remedy(finding, queue, visitor))
                         }
                     }
@@ -81,6 +83,13 @@ fn description(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Vis
     }
 }
 
+/// Names the key that a finding is about, if the visitor may read it.
+fn key(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+    let key = queue
+        .and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Key, finding.key.as_deref()));
+    html! { @if let Some(key) = key { ". Key: " bdi.m { (cut(key, 100)) } } }
+}
+
 fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
     let link = |url: &str, text: &str| html! { a.btn.quiet href=(url) { (text) } };
     let name = queue.map(QueueSnapshot::name);
@@ -104,6 +113,7 @@ fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor)
                 "View failed messages",
             )
         }
+        ("queue.key_starved", Some(name), _) => link(&format!("/q/{name}#waiting"), "View waiting jobs"),
         ("batch.stalled", ..) => link(
             &format!("/batches/{}", finding.object.split(' ').nth(1).unwrap_or_default()),
             "View the batch",

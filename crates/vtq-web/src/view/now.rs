@@ -179,7 +179,6 @@ fn describe(
         }
         Headline::Unhealthy(queue) => {
             let (before, after) = health::heading(queue, visitor);
-            let is_failing = matches!(queue.health.state, HealthState::Failing | HealthState::BreakerOpen);
             let others =
                 snapshot.queues.iter().filter(|queue| queue.health.needs_attention()).count() as u64 - 1;
             let head = html! {
@@ -193,9 +192,18 @@ fn describe(
                 }
             };
             let act = match queue.health.state {
-                _ if is_failing => outage_actions(queue),
+                // A queue whose outcomes cannot be recorded has no failed attempts to show.
+                HealthState::Failing if queue.health.last_error.is_some() => outage_actions(queue),
+                HealthState::BreakerOpen => outage_actions(queue),
                 HealthState::NoWorker => {
                     command(&format!("vtq start --queues {} --exec 'COMMAND'", queue.name()))
+                }
+                HealthState::FallingBehind
+                    if queue.metrics.waiting > queue.metrics.ready || queue.metrics.ready == Some(0) =>
+                {
+                    html! {
+                        a.btn href=(format!("/q/{}#waiting", queue.name())) { "View waiting jobs" }
+                    }
                 }
                 HealthState::FallingBehind => html! {
                     a.btn href=(format!("/q/{}/messages?state=ready", queue.name())) { "View ready messages" }

@@ -44,6 +44,10 @@ pub struct Diagnosis {
     #[debug(skip)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_message: Option<String>,
+    /// The group or exclusive key, if the finding is about one.
+    #[debug(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// The shard on which it was found. A remedy in SQL must be run on that shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shard: Option<usize>,
@@ -52,7 +56,7 @@ pub struct Diagnosis {
 impl Diagnosis {
     fn new(severity: Severity, code: &str, object: &str, says: impl Into<String>) -> Self {
         let (code, object, says) = (code.into(), object.into(), says.into());
-        Self { code, severity, object, says, remedy: None, error_message: None, shard: None }
+        Self { code, severity, object, says, remedy: None, error_message: None, key: None, shard: None }
     }
 
     fn with_remedy(self, remedy: impl Into<String>) -> Self {
@@ -174,9 +178,13 @@ async fn diagnoses<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Di
     let names = (!queues.is_empty()).then(|| queues.iter().map(QueueName::as_str).collect::<Vec<_>>());
     let rows = call::rows(client, what, DOCTOR, &[&names]).await?;
     let diagnosis = |row| {
+        let (code, stored): (String, Option<String>) =
+            (column(row, "code", what)?, column(row, "error_message", what)?);
+        let (key, error_message) = if code == "queue.key_starved" { (stored, None) } else { (None, stored) };
         Ok(Diagnosis {
-            code: column(row, "code", what)?,
-            error_message: column(row, "error_message", what)?,
+            code,
+            error_message,
+            key,
             severity: Severity::of(&column::<String>(row, "severity", what)?),
             object: column(row, "object", what)?,
             says: column(row, "says", what)?,

@@ -26,10 +26,11 @@ pub enum HealthState {
     Healthy,
     /// Reads are paused, possibly [on some shards only](QueueHealth::is_partially_paused).
     Paused,
-    /// A message has been ready for over five minutes, or one expired in the last five minutes.
+    /// A message has been ready for over five minutes, or one expired in the last five minutes. Or due messages have
+    /// waited behind their key for over 15 minutes.
     FallingBehind,
     /// In the last five minutes, at least five attempts failed and more failed than succeeded. Or a
-    /// [job kind](QueueHealth::failing_kinds) keeps failing.
+    /// [job kind](QueueHealth::failing_kinds) keeps failing, or a worker cannot record outcomes.
     Failing,
     /// A worker's circuit breaker is open.
     BreakerOpen,

@@ -226,6 +226,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch
 pub(super) const HAS_ENDED_RUNS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch') AND a.attname = 'ending_acts')";
 
+/// Whether migration 15 has run.
+pub(super) const HAS_OUTCOME_ERRORS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'outcome_errors')";
+
 /// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
 /// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
 /// settings, and SECURITY DEFINER.

@@ -32,6 +32,7 @@ SELECT * FROM vtq._prepare_queues();
 SELECT * FROM vtq._queues_to_copy();
 SELECT * FROM vtq._rebuild_queue(NULL::text);
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
+SELECT * FROM vtq._record_outcome_errors(NULL::text, NULL::jsonb);
 SELECT * FROM vtq._record_stuck_handlers(NULL::text, NULL::jsonb);
 SELECT * FROM vtq._record_upgrade_successes();
 SELECT * FROM vtq._release_interrupted(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer);

@@ -5,6 +5,7 @@ mod coverage;
 mod queues;
 mod schema;
 mod server;
+mod standstill;
 mod workers;
 
 use std::path::Path;

@@ -8,6 +8,7 @@ use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::ending::Ending;
 use crate::worker::event::WorkerEvent;
+use crate::worker::mutex::lock;
 use crate::worker::settle::finish::{Recorded, account_for};
 use crate::worker::settle::record::Recorder;
 use crate::worker::shared::report::Ended;
@@ -78,6 +79,9 @@ impl Backlog {
                 }
             }
         }
+        if self.waiting.is_empty() {
+            *lock(&shared.queues[self.queue].outcome_error) = None;
+        }
         shared.wake.up(WakeReason::Recorded);
     }
 
@@ -114,6 +118,9 @@ impl Backlog {
 
     /// Schedules the next try after outcomes could not be recorded.
     fn back_off(&mut self, shared: &Shared, session: &mut Session, error: &Error) {
+        let outcome_error = &shared.queues[self.queue].outcome_error;
+        let since = lock(outcome_error).as_ref().map_or_else(Instant::now, |(since, _)| *since);
+        *lock(outcome_error) = Some((since, error.code().map(str::to_owned)));
         if let Some(wait) = session.failed(error) {
             self.is_repeat = true;
             self.backoff.retry_at = Some(Instant::now() + wait);

@@ -25,6 +25,8 @@ pub(crate) struct ServedQueue {
     pub(crate) channel: String,
     pub(crate) setting: Mutex<QueueSetting>,
     pub(crate) breaker: Mutex<Breaker>,
+    /// Since when its outcomes cannot be recorded, and the SQLSTATE of the last error.
+    pub(crate) outcome_error: Mutex<Option<(Instant, Option<String>)>>,
     /// How many of its deliveries have ended.
     pub(crate) ended_ct: AtomicU64,
     /// The [`News`] since the last read, as a bit set.
@@ -72,6 +74,7 @@ impl ServedQueue {
             is_current: AtomicBool::default(),
             setting: Mutex::new(setting),
             breaker: Mutex::default(),
+            outcome_error: Mutex::default(),
             ended_ct: AtomicU64::default(),
             news: AtomicU8::default(),
         }

@@ -1,8 +1,9 @@
 //! The worker's periodic writes, on the settler's connection: `renew.rs` extends its leases, `heartbeat.rs`
-//! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck, and
-//! `stats.rs` sends its statistics.
+//! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck,
+//! `outcome_errors.rs` reports that outcomes cannot be recorded, and `stats.rs` sends its statistics.
 
 pub(super) mod heartbeat;
+mod outcome_errors;
 mod progress;
 pub(super) mod renew;
 mod stats;
@@ -14,6 +15,7 @@ use crate::worker::connection::Session;
 use crate::worker::shared::idle::KEEP_CONNECTIONS;
 use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
+use crate::worker::upkeep::outcome_errors::OutcomeErrors;
 use crate::worker::upkeep::renew::Renewal;
 use crate::worker::upkeep::stuck::StuckHandlers;
 
@@ -25,6 +27,7 @@ pub(super) struct Upkeep {
     renewal: Renewal,
     heartbeat: Heartbeat,
     stuck: StuckHandlers,
+    outcome_errors: OutcomeErrors,
 }
 
 impl Upkeep {
@@ -34,6 +37,7 @@ impl Upkeep {
             renewal: Renewal::default(),
             heartbeat: Heartbeat::default(),
             stuck: StuckHandlers::default(),
+            outcome_errors: OutcomeErrors::default(),
         }
     }
 
@@ -42,6 +46,7 @@ impl Upkeep {
         self.renewal.tick(shared, session).await;
         self.heartbeat.tick(shared, session).await;
         self.stuck.tick(shared, session).await;
+        self.outcome_errors.tick(shared, session).await;
         progress::flush(shared, session).await;
         stats::flush(shared, session).await;
         if shared.is_dormant() {
