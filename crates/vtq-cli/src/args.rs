@@ -26,6 +26,7 @@ pub(crate) mod resend;
 pub(crate) mod result;
 pub(crate) mod reveal;
 pub(crate) mod schedule;
+pub(crate) mod search;
 pub(crate) mod secret;
 pub(crate) mod send;
 pub(crate) mod serve;
@@ -100,6 +101,7 @@ pub(crate) enum Command {
     Status(StatusArgs),
     Doctor(doctor::DoctorArgs),
     Messages(messages::MessagesArgs),
+    Search(search::SearchArgs),
     Keys(message::KeysArgs),
     Explain(message::ExplainArgs),
     Result(result::ResultArgs),

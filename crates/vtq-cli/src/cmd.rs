@@ -26,6 +26,7 @@ mod read;
 mod resend;
 mod result;
 mod schedule;
+mod search;
 mod send;
 mod serve;
 mod settle;
@@ -75,6 +76,7 @@ fn is_read_only(command: &Command) -> bool {
         | Command::Status(_)
         | Command::Doctor(_)
         | Command::Messages(_)
+        | Command::Search(_)
         | Command::Keys(_)
         | Command::Audit(_)
         | Command::Explain(_)
@@ -150,6 +152,7 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Status(args) => status::run(global, output, &args).await,
         Command::Doctor(args) => doctor::run(global, output, &args).await,
         Command::Messages(args) => messages::run(global, output, args).await,
+        Command::Search(args) => search::run(global, output, &args).await,
         Command::Keys(args) => keys::run(global, output, &args).await,
         Command::Explain(args) => explain::run(global, output, &args).await,
         Command::Result(args) => result::run(global, output, &args).await,

@@ -30,6 +30,7 @@ use crate::access::Access;
 use crate::auth::Auth;
 use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
+use crate::search::criteria::Params;
 use crate::shutdown::Shutdown;
 use crate::view::queue_list::Selection;
 use crate::view::{self, Visitor};
@@ -142,9 +143,18 @@ struct Goal {
     to: String,
 }
 
-/// Redirects to the queue or message that the user typed: `orders`, `orders/42`, `/q/orders/42`.
-async fn go(Query(goal): Query<Goal>) -> Redirect {
+/// Redirects to the queue or message that the user typed: `orders`, `orders/42`, `/q/orders/42`. Anything else is a
+/// value to search for, if the user may search all payloads.
+async fn go(State(watch): State<Arc<Watch>>, visitor: Visitor, Query(goal): Query<Goal>) -> Redirect {
     let to = goal.to.trim().trim_start_matches("/q/").trim_matches('/');
+    let (name, id) = to.split_once(['/', ' ']).unwrap_or((to, "1"));
+    if visitor.rights.may_read
+        && visitor.access.queues().is_none()
+        && let Ok(names) = watch.vtq.queue_names().await
+        && !(names.iter().any(|known| known.as_str() == name) && id.trim().parse::<u64>().is_ok())
+    {
+        return Redirect::to(&Params::default().with("value", goal.to.trim()).url("/search"));
+    }
     let path: Vec<String> = to
         .splitn(2, ['/', ' '])
         .map(|part| utf8_percent_encode(part.trim(), NON_ALPHANUMERIC).to_string())

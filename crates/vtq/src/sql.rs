@@ -343,6 +343,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/outcomes",
     "inspect/peek",
     "inspect/pgmq",
+    "inspect/search",
     "inspect/standstill",
     "inspect/stats",
     "inspect/wait_reasons",

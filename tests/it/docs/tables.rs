@@ -53,6 +53,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
         "Finding and managing messages",
         &[
             "find",
+            "search",
             "count",
             "running",
             "backlog",

@@ -12,7 +12,7 @@ const COMMON: [&str; 10] =
 
 /// The other commands, by topic. A test checks that no command is missing.
 const OTHERS: [(&str, &[&str]); 5] = [
-    ("Inspect", &["status", "explain", "attempts", "keys", "lint", "backoff", "health"]),
+    ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health"]),
     (
         "Manage",
         &["pause", "resume", "retry", "cancel", "move", "resend", "undo", "batch", "schedule", "topic"],

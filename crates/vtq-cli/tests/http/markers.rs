@@ -52,6 +52,7 @@ const PUBLIC_COLUMNS: [&str; 9] =
 fn variants(route: &str) -> &'static [&'static str] {
     match route {
         "GET /go" => &["?to=orders/1"],
+        "GET /search" | "GET /q/{queue}/messages" => &["", "?value=10", "?message=10"],
         "GET /search/bulk" | "GET /q/{queue}/bulk" => &["?do=remove"],
         "POST /search/bulk" | "POST /q/{queue}/bulk" => {
             &[" do=retry&state=dead&row=orders/1", " do=retry&state=dead&row=orders/8"]

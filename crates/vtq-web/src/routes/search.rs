@@ -1,13 +1,13 @@
 //! The handlers that list matches: `/search`, `/q/NAME/messages` and `/q/NAME/letters`.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use vtq::admin::Scope;
-use vtq::{ErrorKind, Queue};
+use vtq::{ErrorKind, Queue, QueueName};
 
 use super::page::render;
 use super::rejection::Rejection;
@@ -15,9 +15,15 @@ use crate::access::Field;
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{self, Cursor, Matches, Total};
 use crate::view::Visitor;
+use crate::view::search::value::{self, Found};
 use crate::view::search::{self, PageData};
 use crate::watch::Watch;
 use crate::words::capitalize;
+
+/// The time limit of a search for a value, and the one that the visitor can ask for.
+const TIME_LIMIT: Duration = Duration::from_millis(700);
+const LONG_TIME_LIMIT: Duration = Duration::from_secs(20);
+const MAX_VALUE_MATCHES: u16 = 50;
 
 pub(super) async fn all_queues(
     State(watch): State<Arc<Watch>>,
@@ -25,7 +31,7 @@ pub(super) async fn all_queues(
     Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
     let search = Search::read(&params);
-    if search.queue.is_some() {
+    if search.queue.is_some() && params.get("value").is_none() {
         return Ok(Redirect::to(&search.url()).into_response());
     }
     show(&watch, &visitor, &params).await
@@ -67,10 +73,46 @@ async fn show(watch: &Watch, visitor: &Visitor, params: &Params) -> Result<Respo
         Some(name) => vec![watch.vtq.queue(name)?],
         None => names.iter().map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?,
     };
+    if let Some(text) = params.get("value") {
+        let found = find_value(watch, visitor, &search, text, params.get("longer").is_some()).await?;
+        return Ok(render(watch, visitor, &value::view(&found, visitor)));
+    }
     let matches = find(watch, &search, &queues, params.get("after")).await?;
-    let data = PageData { search: &search, queues: &names, matches: &matches, params };
+    // As a filter, a bare value matches only a payload that is nothing else.
+    let has_none = matches.as_ref().is_ok_and(|matches| matches.rows.is_empty());
+    let by_value = match params.get("message").and_then(bare_value).filter(|_| has_none) {
+        Some(text) => Some(find_value(watch, visitor, &search, &text, false).await?),
+        None => None,
+    };
+    let data =
+        PageData { search: &search, queues: &names, matches: &matches, by_value: by_value.as_ref(), params };
     let status = if matches.is_ok() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok((status, render(watch, visitor, &search::view(&data, visitor))).into_response())
+}
+
+/// Returns the text of a JSON number or string.
+fn bare_value(json: &str) -> Option<String> {
+    match serde_json::from_str(json).ok()? {
+        serde_json::Value::String(text) if !text.trim().is_empty() => Some(text),
+        serde_json::Value::Number(_) => Some(json.trim().to_owned()),
+        _ => None,
+    }
+}
+
+/// Searches for a value in the queue of a search, or in all queues.
+async fn find_value(
+    watch: &Watch,
+    visitor: &Visitor,
+    search: &Search,
+    text: &str,
+    is_longer: bool,
+) -> Result<Found, Rejection> {
+    require_read_access(search, visitor)?;
+    let queues = search.queue.iter().map(|name| QueueName::new(name)).collect::<vtq::Result<Vec<_>>>()?;
+    let time_limit = if is_longer { LONG_TIME_LIMIT } else { TIME_LIMIT };
+    let result = watch.vtq.search(text, &queues, MAX_VALUE_MATCHES, time_limit).await?;
+    let longer_limit = (!is_longer).then_some(LONG_TIME_LIMIT);
+    Ok(Found { value: text.to_owned(), queue: search.queue.clone(), time_limit, longer_limit, result })
 }
 
 /// Returns a page of matches, or a sentence that explains why the search is invalid.
@@ -103,9 +145,11 @@ async fn find(
 
 /// Requires read access for filters whose matches reveal the contents of messages, and records their use.
 pub(super) fn check_filters(search: &Search, visitor: &Visitor) -> Result<(), Rejection> {
-    let is_allowed = !search.is_sensitive()
-        || visitor.access.reveal(search.queue.as_deref().unwrap_or("*"), &[]).allows(Field::Payload);
-    if is_allowed {
+    if search.is_sensitive() { require_read_access(search, visitor) } else { Ok(()) }
+}
+
+fn require_read_access(search: &Search, visitor: &Visitor) -> Result<(), Rejection> {
+    if visitor.access.reveal(search.queue.as_deref().unwrap_or("*"), &[]).allows(Field::Payload) {
         return Ok(());
     }
     let text = "Filters on payloads, headers, keys and error texts reveal the contents of messages.";

@@ -118,8 +118,8 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                         }
                     }
                     form.jump role="search" aria-label="Go to" action="/go" {
-                        label.sr for="j" { "Go to a queue or a message" }
-                        input #j name="to" placeholder="Go to orders/42" autocomplete="off" spellcheck="false" required;
+                        label.sr for="j" { "Go to a queue or a message, or search for a value" }
+                        input #j name="to" placeholder="Find 4711 or orders/42" autocomplete="off" spellcheck="false" required;
                         kbd { "/" }
                     }
                     span.clock #clock { (visitor.clock.now()) }

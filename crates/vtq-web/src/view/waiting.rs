@@ -31,6 +31,24 @@ pub(super) fn state(
     }
 }
 
+/// Renders what has become of a job. `location` is the key `where` of `vtq.explain`.
+pub(super) fn status(
+    location: &str,
+    reason: Option<&str>,
+    step_kind: Option<&str>,
+    step: Option<&str>,
+) -> Markup {
+    match (location, reason) {
+        ("live", Some("worker")) => html! { "ready" },
+        ("live", Some("sweep")) => html! { "about to leave the queue" },
+        ("live", Some(reason)) => html! { (words(reason, step_kind)) (step_name(step)) },
+        ("live", None) => html! { "in flight" },
+        ("dead_letter", _) => html! { span.dead { "dead-lettered" } },
+        ("archive", _) => html! { "archived" },
+        (other, _) => html! { (other) },
+    }
+}
+
 fn words<'a>(reason: &'a str, step_kind: Option<&str>) -> &'a str {
     match (reason, step_kind) {
         ("suspended", Some("sleep")) => "sleeping",

@@ -61,6 +61,7 @@ mod repeated_calls;
 mod resend;
 mod results;
 mod schedule;
+mod search;
 mod search_pages;
 mod send;
 pub(super) mod steps;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bulk;
 mod filters;
+pub(crate) mod value;
 
 use maud::{Markup, html};
 use vtq::Reason;
@@ -21,6 +22,8 @@ pub(crate) struct PageData<'a> {
     pub(crate) queues: &'a [String],
     /// The matches, or why the search is invalid.
     pub(crate) matches: &'a Result<Matches, String>,
+    /// The jobs that have the value of the payload filter, if that is a bare value without matches.
+    pub(crate) by_value: Option<&'a value::Found>,
     /// All parameters of the request, which may report an operation.
     pub(crate) params: &'a Params,
 }
@@ -37,6 +40,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         }
         h1 { (title) }
         (bulk::notice(search, data.params, visitor))
+        @if visitor.rights.may_read { (value::form(search.queue.as_deref(), "")) }
         (filters::form(search, data.queues, visitor))
         @match data.matches {
             Ok(matches) => (results(data, matches, visitor)),
@@ -74,7 +78,10 @@ fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup 
     html! {
         @for error in &matches.errors { p.notice.bad { (capitalize(&error.to_string())) "." } }
         @if !matches.rows.is_empty() { (total(search, matches, visitor)) }
-        @if matches.rows.is_empty() {
+        @if let Some(found) = data.by_value {
+            div.total { h2 { "No payload is exactly this value. " (value::title(found)) } }
+            (value::results(found, visitor))
+        } @else if matches.rows.is_empty() {
             p.lead.first {
                 @if search.is_dead() { "No dead letters found. " a href=(search.in_state(None).url()) { "Search queued messages" } }
                 @else { "No messages found. " a href=(search.in_state(Some(DEAD)).url()) { "Search dead letters" } }
