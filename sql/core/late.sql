@@ -92,22 +92,12 @@ $$;
 --   raises   VT001
 CREATE OR REPLACE FUNCTION vtq._held_keys(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, key text, has_lane boolean, key_limit integer)
-LANGUAGE plpgsql
+LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
 AS $$
-DECLARE
-    setting vtq._queue := vtq._setting(vtq._current_name(queue));
-BEGIN
-    RETURN QUERY EXECUTE format($sql$
-        SELECT m.msg_id, coalesce(m.lane, 'u:' || m.unique_key), m.lane IS NOT NULL,
-            CASE WHEN NOT vtq._is_group(m.lane) THEN $2 ELSE 1 END
-        FROM vtq.%I AS m
-        WHERE m.msg_id = ANY ($1) AND (m.lane IS NOT NULL OR vtq._holds_key(m))
-    $sql$, setting.queue) USING msg_ids, setting.exclusive_limit;
-END;
+    SELECT d.msg_id, d.key, d.has_lane, d.key_limit FROM vtq._describe_deliveries($1, $2, false) AS d
+    WHERE d.key IS NOT NULL
 $$;
 
 -- vtq._renew: extends a worker's leases, and returns the state of each.

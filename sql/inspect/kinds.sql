@@ -71,6 +71,38 @@ $$;
 COMMENT ON FUNCTION vtq.kind_figures(text, timestamptz)
     IS 'Returns outcome counts, wait times and run times for each job kind of a queue: SELECT * FROM vtq.kind_figures(''orders'').';
 
+-- vtq.kind_run_times: the mean run time of each job kind of a queue over time.
+--   queue    queue name
+--   since    as in vtq.kind_figures
+--   returns  one row for each kind and each minute in which it ended an attempt, or each hour if since is over two
+--            hours ago, in order of kind and time. kind: as in vtq.kind_figures
+--   index    _kind_figure_pk
+--   raises   as vtq.kind_figures
+CREATE OR REPLACE FUNCTION vtq.kind_run_times(queue text, since timestamptz DEFAULT NULL)
+RETURNS TABLE (kind text, began_at timestamptz, attempt_ct bigint, run_mean interval)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+SET lock_timeout = '1s'
+AS $$
+DECLARE
+    period record := vtq._stats_period(coalesce(since, clock_timestamp() - interval '1 h'), '2 h');
+BEGIN
+    PERFORM vtq._setting(queue);
+    RETURN QUERY
+    SELECT nullif(f.kind, ''), f.began_at, a.ct, make_interval(secs => f.ran_for / a.ct)
+    FROM vtq._kind_figure AS f
+    CROSS JOIN LATERAL (SELECT f.done_ct + f.failed_ct + f.dead_ct) AS a (ct)
+    WHERE f.queue = kind_run_times.queue AND f.minutes = period.minutes AND f.began_at >= period.from_at AND a.ct > 0
+    ORDER BY nullif(f.kind, '') COLLATE "C", f.began_at;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.kind_run_times(text, timestamptz)
+    IS 'Returns the mean run time of each job kind of a queue, by minute or hour.';
+
 -- vtq._max_kinds: how many kinds of a queue have separate statistics. Workers have the same limit for each report.
 CREATE OR REPLACE FUNCTION vtq._max_kinds()
 RETURNS integer

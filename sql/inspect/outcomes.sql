@@ -5,7 +5,7 @@
 --   msg_ids  the messages
 --   returns  one row per id, in the order given. outcome: waiting, it has not run · running · failed, with an attempt
 --            left · dead · done · removed, by an operator or by a newer copy · unknown, the queue has not issued the id ·
---            took: the duration of the successful attempt · error_class, error_message: of the last failed attempt
+--            took: the run time of the successful attempt · error_class, error_message: of the last failed attempt
 --   index    primary keys
 --   raises   VT001; 42501 for a role that may neither send to the queue nor read it
 -- An id that was issued but is in no table is removed, or done in a queue with on_ack = delete. That includes the id of
@@ -120,7 +120,7 @@ BEGIN
         JOIN pg_catalog.pg_sequence AS p ON p.seqrelid = $1::regclass
     $sql$, ids) INTO issued USING ids;
     RETURN QUERY EXECUTE format($sql$
-        SELECT w.msg_id, o.outcome, CASE WHEN o.outcome = 'done' THEN s.archived_at - s.last_read_at END,
+        SELECT w.msg_id, o.outcome, CASE WHEN o.outcome = 'done' THEN s.archived_at - s.last_read_at + s.earlier END,
             e.error_class, e.error_message
         FROM unnest($1) WITH ORDINALITY AS w (msg_id, position)
         LEFT JOIN LATERAL (
@@ -132,8 +132,8 @@ BEGIN
             SELECT d.refunded_ct FROM vtq.%2$I AS d WHERE d.msg_id = w.msg_id
         ) AS d ON true
         LEFT JOIN LATERAL (
-            SELECT a.archived_at, a.last_read_at, a.superseded_by
-            FROM vtq.%3$I AS a WHERE a.msg_id = w.msg_id ORDER BY a.archived_at DESC LIMIT 1
+            SELECT m.archived_at, m.last_read_at, m.superseded_by, %5$s AS earlier
+            FROM vtq.%3$I AS m WHERE m.msg_id = w.msg_id ORDER BY m.archived_at DESC LIMIT 1
         ) AS s ON l.failed_ct IS NULL AND d.refunded_ct IS NULL
         CROSS JOIN LATERAL (
             SELECT CASE
@@ -154,7 +154,7 @@ BEGIN
             ORDER BY a.read_ct DESC LIMIT 1
         ) AS e ON o.outcome IN ('failed', 'dead')
         ORDER BY w.position
-    $sql$, queue, queue || '_dlq', queue || '_archive', queue || '_attempts')
+    $sql$, queue, queue || '_dlq', queue || '_archive', queue || '_attempts', vtq._earlier_run_sql(queue))
     USING msg_ids, clock_timestamp(), setting.on_ack = 'archive', issued, removed;
 END;
 $$;

@@ -8,7 +8,7 @@
 --            since is within the last two hours, otherwise an hour
 --   returns  one row per step, including empty steps. done_ct: completed messages · failed_ct: failed attempts that were
 --            not the last · dead_ct: messages that were dead-lettered, for any reason · wait_p50 .. wait_p99: percentiles
---            of the time from being due to running · run_p50 .. run_p99: percentiles of the run time.
+--            of the wait time · run_p50 .. run_p99: of the run time. sql/core/timing.sql defines both.
 --            The percentiles are accurate to 9 % · estimated: whether the values come from a sample
 --   index    _figure_pk
 --   raises   VT001, 22023; 55P03 where another session has locked a table for over a second
@@ -131,6 +131,7 @@ $$;
 --   index    _<queue>_attempts_age
 -- For a large archive, it reads a random sample of 2000 pages and scales the counts up. It also samples the attempts if
 -- over 100,000 ended in the period. The archive of PGMQ's clients is sampled separately.
+-- The archive has no due times, so the wait time counts from the send, and only for messages with one delivery.
 CREATE OR REPLACE FUNCTION vtq._archived_stats(queue text, from_at timestamptz, duration interval, until timestamptz)
 RETURNS TABLE (
     began_at timestamptz,
@@ -178,12 +179,13 @@ BEGIN
                 percentile_disc('{0.5,0.95,0.99}'::float8[]) WITHIN GROUP (ORDER BY d.waited) AS wait,
                 percentile_disc('{0.5,0.95,0.99}'::float8[]) WITHIN GROUP (ORDER BY d.ran) AS run
             FROM (
-                SELECT date_bin($3, a.archived_at, $2) AS step_at, a.archived_at - a.last_read_at AS ran,
+                SELECT date_bin($3, a.archived_at, $2) AS step_at,
+                    a.archived_at - a.last_read_at + a.earlier AS ran,
                     CASE WHEN a.read_ct = 1 THEN a.last_read_at - a.enqueued_at END AS waited, a.share
                 FROM (
-                    SELECT v.enqueued_at, v.last_read_at, v.archived_at, v.read_ct, $5 AS share
-                    FROM vtq.%I AS v TABLESAMPLE SYSTEM (100 * $5)
-                    WHERE v.superseded_by IS NULL
+                    SELECT m.enqueued_at, m.last_read_at, m.archived_at, m.read_ct, $5 AS share, %s AS earlier
+                    FROM vtq.%I AS m TABLESAMPLE SYSTEM (100 * $5)
+                    WHERE m.superseded_by IS NULL
                     %s
                 ) AS a
                 WHERE a.archived_at >= $2
@@ -196,8 +198,9 @@ BEGIN
         LEFT JOIN done AS d ON d.step_at = s.step_at
         LEFT JOIN vtq._failures($1, $2, $3, $2, $6) AS f ON f.step_at = s.step_at
         ORDER BY s.step_at
-    $sql$, archive, 'UNION ALL SELECT p.enqueued_at, p.last_read_at, p.archived_at, p.read_ct, $7 FROM ' || pgmq_archive::text
-        || ' AS p TABLESAMPLE SYSTEM (100 * $7)')
+    $sql$, vtq._earlier_run_sql(queue), archive,
+        'UNION ALL SELECT p.enqueued_at, p.last_read_at, p.archived_at, p.read_ct, $7, ''0'' FROM '
+        || pgmq_archive::text || ' AS p TABLESAMPLE SYSTEM (100 * $7)')
     USING queue, from_at, duration, until, share, coalesce(attempts_share, 1), pgmq_share;
 END;
 $$;

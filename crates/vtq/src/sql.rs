@@ -279,6 +279,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/suspects",
     "core/sweep",
     "core/tables",
+    "core/timing",
     "core/transactions",
     "core/unique",
     "core/values",
@@ -497,7 +498,7 @@ pub(crate) const ACK: &str = "SELECT ARRAY(SELECT vtq.ack($1, $2, $3, $4))";
 pub(crate) const EXTEND: &str = "SELECT vtq.extend($1, $2, $3, $4)";
 pub(crate) const RENEW: &str =
     "SELECT state FROM vtq._renew($1, $2, $3, $4, $5, vtq._as_worker($6, NULL)) ORDER BY place";
-pub(crate) const HELD_KEYS: &str = "SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys($1, $2)";
+pub(crate) const DESCRIBE_DELIVERIES: &str = "SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries($1, $2, $3)";
 pub(crate) const ENDINGS: &str = "SELECT msg_id, ending FROM vtq._endings($1, $2, $3)";
 pub(crate) const LOCKED: &str = "SELECT vtq._locked($1, $2)";
 pub(crate) const LATE: &str = "SELECT vtq._record_late($1, $2, $3, $4)";

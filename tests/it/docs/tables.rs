@@ -144,6 +144,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "throughput",
             "figures",
             "kind_figures",
+            "kind_run_times",
             "failing_kinds",
             "explain",
             "workers",

@@ -3,13 +3,16 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use vtq::admin::KindFigures;
+use vtq::admin::{KindFigures, KindRunTime};
 
+use super::Visitor;
 use super::done::{durations, number};
 use super::error_text::cut;
 use super::history::{self, Selection};
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::QueueSnapshot;
+use crate::watch::history::{History, Period};
+use crate::words::duration;
 
 /// A value of the parameter `sort`, its column's label, and the number by which it sorts in descending order.
 type Column = (&'static str, &'static str, fn(&KindFigures) -> Option<u128>);
@@ -69,9 +72,14 @@ pub(super) fn actions(queue: &QueueSnapshot, kind: &str) -> Markup {
 }
 
 /// Renders the table. By default, failing kinds come first, and then those with the most failures.
-pub(super) fn section(queue: &QueueSnapshot, kinds: &[KindFigures], selection: &Selection) -> Markup {
+pub(super) fn section(
+    queue: &QueueSnapshot,
+    statistics: &History,
+    selection: &Selection,
+    visitor: &Visitor,
+) -> Markup {
     // The kinds are ordered by name and the sorts are stable, so ties stay in that order.
-    let mut kinds: Vec<&KindFigures> = kinds.iter().collect();
+    let mut kinds: Vec<&KindFigures> = statistics.kinds.iter().collect();
     match COLUMNS.iter().find(|(value, ..)| *value == selection.sort) {
         Some((_, _, number)) => kinds.sort_by_key(|kind| Reverse(number(kind))),
         None if selection.sort == "kind" => {}
@@ -93,10 +101,16 @@ pub(super) fn section(queue: &QueueSnapshot, kinds: &[KindFigures], selection: &
                     tr {
                         (heading("kind", "Kind"))
                         @for (sort, label, _) in COLUMNS { (heading(sort, label)) }
+                        th.trail { "Mean run time" }
                         th { span.sr { "Links" } }
                     }
                 }
-                tbody { @for kind in kinds { (row(queue, kind)) } }
+                tbody {
+                    @for kind in kinds {
+                        @let times: Vec<_> = statistics.run_times.iter().filter(|time| time.kind == kind.kind).collect();
+                        (row(queue, kind, &run_time_chart(&times, selection.period(), visitor)))
+                    }
+                }
             }
         }
     }
@@ -106,7 +120,28 @@ fn is_failing(queue: &QueueSnapshot, kind: &KindFigures) -> bool {
     queue.health.failing_kinds.iter().any(|failing| kind.kind.as_ref() == Some(&failing.kind))
 }
 
-fn row(queue: &QueueSnapshot, figures: &KindFigures) -> Markup {
+/// Draws the mean run time of one kind over the period. Each kind has its own scale, which starts at zero.
+fn run_time_chart(times: &[&KindRunTime], period: Period, visitor: &Visitor) -> Markup {
+    let (Some(last), Some(top)) = (times.last(), times.iter().map(|time| time.mean).max()) else {
+        return html! {};
+    };
+    // A kind has statistics by minute for two hours, and otherwise by hour.
+    let unit = if period.length.as_secs() > 7200 { 3600.0 } else { 60.0 };
+    let width = period.length.as_secs_f64() / unit;
+    let label = format!("Mean run time: at most {}, last {}", duration(top), duration(last.mean));
+    html! {
+        svg.spark role="img" aria-label=(label) viewBox=(format!("0 0 {} 20", width + 1.0)) preserveAspectRatio="none" {
+            path.foot d=(format!("M0 20H{}", width + 1.0)) {}
+            @for time in times {
+                @let x = (width - visitor.clock.since(time.began_at).as_secs_f64() / unit).max(0.0);
+                @let height = (20.0 * time.mean.as_secs_f64() / top.as_secs_f64().max(1e-6)).max(1.0);
+                path.ran d=(format!("M{x:.1} 20h.9v-{height:.1}h-.9z")) { title { (visitor.clock.when(time.began_at)) ": " (duration(time.mean)) } }
+            }
+        }
+    }
+}
+
+fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Markup) -> Markup {
     let rate = failure_rate(figures);
     html! {
         tr {
@@ -122,6 +157,7 @@ fn row(queue: &QueueSnapshot, figures: &KindFigures) -> Markup {
                 @if rate > 0.0 && rate < 1.0 { "< 1%" } @else { (format!("{}%", rate.floor())) }
             }
             (durations(figures.waited, "wait")) (durations(figures.ran, "run time"))
+            td.trail { (chart) }
             td.n.when.why {
                 @if let Some(kind) = &figures.kind { a href=(dead_letters_url(queue.name(), kind)) { "Dead letters" } }
             }

@@ -8,7 +8,7 @@ use vtq::Backoff;
 use vtq::admin::{Act, ShardDifference};
 
 use super::history::{self, Selection};
-use super::{View, Visitor, chart, done, error_text, health, kinds, workers};
+use super::{View, Visitor, done, error_text, health, kinds, workers};
 use crate::watch::done::Span;
 use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
@@ -38,7 +38,6 @@ pub(crate) fn view(
 ) -> View {
     let metrics = &queue.metrics;
     let name = queue.name();
-    let outage = queue.outage.as_ref();
     let dead = metrics.dead.unwrap_or(0);
     let (class, title) = (health::error_class(queue), title(queue, dead, visitor));
     let body = html! {
@@ -56,20 +55,9 @@ pub(crate) fn view(
         @if let Some(counts) = &data.jobs.waiting { (super::waiting::section(name, counts, visitor)) }
         (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
-        @if !queue.hour.has_recovered() {
-            figure #chart {
-                figcaption {
-                    b { "Failures per minute" }
-                    span.key.retry-key { "will be retried" }
-                    span.key.dead-key { "dead-lettered" }
-                    span.read {}
-                }
-                (chart::failures(&queue.hour, outage, visitor))
-            }
-        }
         (recent_acts(name, data.acts, visitor))
         @if let Some(history) = data.history {
-            @if !history.kinds.is_empty() { (kinds::section(queue, &history.kinds, data.selection)) }
+            @if !history.kinds.is_empty() { (kinds::section(queue, history, data.selection, visitor)) }
             (history::section(name, history, data.selection, visitor))
         }
         @if !data.done.is_empty() {
@@ -229,9 +217,6 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ma
                 }
             }
             dt { "Visibility timeout" } dd { (text("visibility_timeout")) }
-            @if let Some((half, most)) = queue.throughput.as_ref().and_then(|throughput| throughput.ran) {
-                dt { "Run time" } dd { "p50 " (duration(half)) ", p95 " (duration(most)) }
-            }
         }
     }
 }

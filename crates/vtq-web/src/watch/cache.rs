@@ -34,6 +34,8 @@ struct Inner<T> {
     /// Held while the query runs, so that concurrent requests share one query.
     refreshing: tokio::sync::Mutex<()>,
     weight: fn(&T) -> u32,
+    /// The longest lifetime of a result, before its weight.
+    longest: Duration,
 }
 
 #[derive(Debug)]
@@ -65,6 +67,15 @@ impl<T> Default for Cached<T> {
 impl<T> Cached<T> {
     /// Creates a cache whose lifetime is multiplied by `weight`, for expensive or slowly changing results.
     pub(crate) fn with_weight(weight: fn(&T) -> u32) -> Self {
+        Self::new(weight, LONGEST)
+    }
+
+    /// Creates a cache with the shortest lifetime, for a cheap result that is wrong as soon as it is old.
+    pub(crate) fn brief() -> Self {
+        Self::new(|_| 1, MIN_TTL)
+    }
+
+    fn new(weight: fn(&T) -> u32, longest: Duration) -> Self {
         let answer = Mutex::new(Answer {
             value: None,
             error: None,
@@ -74,7 +85,7 @@ impl<T> Cached<T> {
             is_invalidated: false,
             is_discarded: false,
         });
-        Self(Arc::new(Inner { answer, refreshing: tokio::sync::Mutex::default(), weight }))
+        Self(Arc::new(Inner { answer, refreshing: tokio::sync::Mutex::default(), weight, longest }))
     }
 }
 
@@ -168,7 +179,7 @@ impl<T> Inner<T> {
         // the previous query was slow too.
         let least = took.saturating_sub(MAX_NOISE).max(took / 4);
         let took = std::mem::replace(&mut answer.took, took).clamp(least, took);
-        answer.until = Some(Instant::now() + MIN_TTL.max(took * TTL_FACTOR).min(LONGEST) * weight);
+        answer.until = Some(Instant::now() + MIN_TTL.max(took * TTL_FACTOR).min(self.longest) * weight);
         match new {
             Ok(value) => (answer.value, answer.error) = (Some(Arc::new(value)), None),
             // An error is cached only briefly.
@@ -200,6 +211,16 @@ mod tests {
         cached.invalidate();
         assert_eq!(*cached.last().unwrap(), 1);
         assert_eq!(*cached.get(query(3)).await.unwrap(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn brief_result_expires_soon_even_if_its_query_was_slow() {
+        let cached = Cached::brief();
+        cached.get(slow(1)).await.unwrap();
+
+        tokio::time::sleep(MIN_TTL).await;
+
+        assert_eq!(*cached.get(async { Ok(2) }).await.unwrap(), 2);
     }
 
     #[tokio::test(start_paused = true)]

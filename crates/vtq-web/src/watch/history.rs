@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use vtq::Queue;
-use vtq::admin::{BacklogSample, Figures, KindFigures};
+use vtq::admin::{BacklogSample, Figures, KindFigures, KindRunTime};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -30,6 +30,7 @@ pub(crate) struct History {
     pub(crate) steps: Vec<Figures>,
     pub(crate) backlog: Vec<BacklogSample>,
     pub(crate) kinds: Vec<KindFigures>,
+    pub(crate) run_times: Vec<KindRunTime>,
 }
 
 pub(super) async fn fetch(queue: Queue, Period { length, step, .. }: Period) -> vtq::Result<History> {
@@ -37,5 +38,6 @@ pub(super) async fn fetch(queue: Queue, Period { length, step, .. }: Period) -> 
         steps: queue.figures(length, step).await?,
         backlog: queue.backlog_history(length, step).await?,
         kinds: queue.kind_figures(length).await?,
+        run_times: queue.kind_run_times(length).await?,
     })
 }

@@ -32,10 +32,16 @@ pub(crate) struct QueueJobs {
 type QueueCaches = (Cached<Running>, Cached<Backlog>, Cached<Vec<WaitCount>>);
 
 /// The caches.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Jobs {
     all_running: Cached<Running>,
     by_queue: Mutex<HashMap<String, QueueCaches>>,
+}
+
+impl Default for Jobs {
+    fn default() -> Self {
+        Self { all_running: Cached::brief(), by_queue: Mutex::default() }
+    }
 }
 
 impl Jobs {
@@ -74,7 +80,8 @@ impl Jobs {
     }
 
     fn caches(&self, queue: &Queue) -> QueueCaches {
-        lock(&self.by_queue).entry(queue.name().to_string()).or_default().clone()
+        let new = || (Cached::brief(), Cached::default(), Cached::default());
+        lock(&self.by_queue).entry(queue.name().to_string()).or_insert_with(new).clone()
     }
 
     pub(super) fn invalidate(&self) {

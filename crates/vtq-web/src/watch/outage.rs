@@ -89,10 +89,6 @@ impl Hour {
         std::array::from_fn(|minute| self.failed(minute))
     }
 
-    pub(crate) fn has_recovered(&self) -> bool {
-        self.failures() == [0; HOUR]
-    }
-
     /// Finds the last outage of the hour, and leaves its `errors`, `left` and `kind` empty. `done` is the number of messages
     /// done within the last minute, if known.
     ///

@@ -29,9 +29,9 @@ pub struct KindFigures {
     pub failed: u64,
     /// Attempts after which the message was dead-lettered.
     pub dead: u64,
-    /// How long messages waited between becoming due and starting.
+    /// How long deliveries waited between becoming due and starting, including the time behind a key.
     pub waited: Option<Percentiles>,
-    /// How long handlers ran.
+    /// How long attempts ran, in all their deliveries.
     pub ran: Option<Percentiles>,
 }
 
@@ -54,6 +54,40 @@ impl FromRow for KindFigures {
 }
 
 listed!(KindFigures: |row| (row.kind.is_none(), row.kind.clone()), merge(done, failed, dead, waited, ran));
+
+/// The mean run time of one job kind in one minute or hour. For the web UI.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KindRunTime {
+    pub kind: Option<String>,
+    pub began_at: DateTime<Utc>,
+    pub attempts: u64,
+    pub mean: Duration,
+}
+
+impl FromRow for KindRunTime {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        Ok(Self {
+            kind: column(row, "kind", what)?,
+            began_at: column(row, "began_at", what)?,
+            attempts: call::count(row, "attempt_ct", what)?,
+            mean: column::<Interval>(row, "run_mean", what)?.0,
+        })
+    }
+}
+
+impl Listed for KindRunTime {
+    fn key(&self) -> impl Ord + use<> {
+        (self.kind.clone(), self.began_at)
+    }
+
+    fn add(&mut self, other: Self) {
+        let total = self.mean.mul_f64(self.attempts as f64) + other.mean.mul_f64(other.attempts as f64);
+        self.attempts += other.attempts;
+        self.mean = total.div_f64(self.attempts as f64);
+    }
+}
 
 /// The cumulative statistics of one job kind. For `/metrics`.
 #[doc(hidden)]
@@ -125,6 +159,14 @@ impl Queue {
             FROM vtq.kind_figures($1, clock_timestamp() - $2)";
         let params: Params<'_> = &[&self.name.as_str(), &Interval(last)];
         self.query("read the statistics by kind of", statement, params).on_all().await
+    }
+
+    /// Returns the mean run time of each job kind over the `last` period, in order of kind and time.
+    #[doc(hidden)]
+    pub async fn kind_run_times(&self, last: Duration) -> Result<Vec<KindRunTime>> {
+        let statement = "SELECT * FROM vtq.kind_run_times($1, clock_timestamp() - $2)";
+        let params: Params<'_> = &[&self.name.as_str(), &Interval(last)];
+        self.query("read the run times by kind of", statement, params).on_all().await
     }
 }
 

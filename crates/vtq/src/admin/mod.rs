@@ -64,7 +64,7 @@ pub use self::grant::Purpose;
 pub use self::health::{HealthState, QueueHealth};
 pub use self::history::{Attempt, Became, MessageOutcome};
 pub use self::keys::KeyInUse;
-pub use self::kinds::{FailingKind, KindFigures, KindTotals};
+pub use self::kinds::{FailingKind, KindFigures, KindRunTime, KindTotals};
 pub use self::lint::{Finding, Severity};
 pub use self::maintain::Swept;
 pub use self::mask::mask_secrets;

@@ -91,6 +91,27 @@ pub(crate) struct Claimed {
     /// Whether other messages may be waiting for this one to end, in a group or for an exclusive key.
     pub(crate) has_lane: bool,
     pub(crate) key: Option<Key>,
+    /// When its wait time began. `sql/core/timing.sql` defines that and the run time.
+    pub(crate) due_since: DateTime<Utc>,
+    /// The run time of the earlier deliveries of this attempt.
+    pub(crate) earlier_run: Duration,
+}
+
+impl Claimed {
+    fn new(message: Message, has_lane: bool) -> Self {
+        // Until its key is looked up, the message has one that makes no other wait.
+        let key = has_lane.then(|| Key { name: String::new(), limit: usize::MAX });
+        Self { due_since: message.ready_at, earlier_run: Duration::ZERO, message, has_lane, key }
+    }
+
+    /// Whether the read has not told all about it.
+    pub(crate) fn needs_look_up(&self) -> bool {
+        self.key.is_some() || self.has_refunded_deliveries()
+    }
+
+    fn has_refunded_deliveries(&self) -> bool {
+        self.message.lease.read_ct > self.message.attempt
+    }
 }
 
 /// The group, exclusive or unique key that a leased message holds.
@@ -129,33 +150,35 @@ pub(crate) async fn claim<C: Caller>(
     let claimed = |row| {
         let mut message = Message::from_row(row)?;
         message.max_attempts = call::column(row, MAX_ATTEMPTS, &what)?;
-        let has_lane: bool = call::column(row, HAS_LANE, &what)?;
-        // Until its key is looked up, the message has one that makes no other wait.
-        let key = has_lane.then(|| Key { name: String::new(), limit: usize::MAX });
-        Ok(Claimed { message, has_lane, key })
+        Ok(Claimed::new(message, call::column(row, HAS_LANE, &what)?))
     };
     let mut claimed: Vec<Claimed> = rows.iter().map(claimed).collect::<Result<_>>()?;
     sort_by_due_time(&mut claimed);
     Ok(claimed)
 }
 
-/// Looks up the keys of the messages that have one.
-pub(crate) async fn look_up_keys<C: Caller>(
-    client: &C,
-    queue: &QueueName,
-    claimed: &mut [Claimed],
-) -> Result<()> {
+/// Looks up the keys, the start of the wait and the earlier run time of the messages that need it.
+pub(crate) async fn look_up<C: Caller>(client: &C, queue: &QueueName, claimed: &mut [Claimed]) -> Result<()> {
     let what = format!("look up keys in queue `{queue}`");
     let ids: Vec<MessageId> =
-        claimed.iter().filter(|one| one.key.is_some()).map(|one| one.message.id()).collect();
+        claimed.iter().filter(|one| one.needs_look_up()).map(|one| one.message.id()).collect();
+    let has_earlier = claimed.iter().any(Claimed::has_refunded_deliveries);
     let mut found = HashMap::<MessageId, _>::new();
-    for row in call::rows(client, &what, sql::HELD_KEYS, &[&queue.as_str(), &ids]).await? {
-        let limit = call::column::<i32>(&row, 3, &what)?.unsigned_abs() as usize;
-        let key = Key { name: call::column(&row, 1, &what)?, limit };
-        found.insert(call::column(&row, 0, &what)?, (Some(key), call::column::<bool>(&row, 2, &what)?));
+    for row in
+        call::rows(client, &what, sql::DESCRIBE_DELIVERIES, &[&queue.as_str(), &ids, &has_earlier]).await?
+    {
+        found.insert(call::column(&row, 0, &what)?, row);
     }
     for one in claimed {
-        (one.key, one.has_lane) = found.remove(&one.message.id()).unwrap_or_default();
+        let Some(row) = found.get(&one.message.id()) else {
+            (one.key, one.has_lane) = (None, false);
+            continue;
+        };
+        let limit = call::column::<i32>(row, 3, &what)?.unsigned_abs() as usize;
+        one.key = call::column::<Option<String>>(row, 1, &what)?.map(|name| Key { name, limit });
+        one.has_lane = call::column(row, 2, &what)?;
+        one.due_since = call::column::<Option<_>>(row, 4, &what)?.unwrap_or(one.due_since);
+        one.earlier_run = Duration::try_from_secs_f64(call::column(row, 5, &what)?).unwrap_or_default();
     }
     Ok(())
 }
@@ -207,7 +230,7 @@ mod tests {
 
     fn claimed(seconds: i64, id: MessageId, priority: i16) -> Claimed {
         let ready_at = DateTime::from_timestamp(seconds, 0).unwrap();
-        Claimed { message: Message::example(id, ready_at, priority), has_lane: false, key: None }
+        Claimed::new(Message::example(id, ready_at, priority), false)
     }
 
     fn lined_up(mut all: Vec<Claimed>) -> Vec<MessageId> {

@@ -21,7 +21,7 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
     let pool = &shared.capsules[shared.queues[queue].source.capsule];
     let (leased_for, read_at) = (shared.visibility_timeout(queue), Instant::now());
     let mut accepted = Vec::with_capacity(claimed.len());
-    for Claimed { mut message, has_lane, key } in claimed {
+    for Claimed { mut message, has_lane, key, due_since, earlier_run } in claimed {
         message.parse_kind();
         let (lease, is_last_attempt) = (message.lease, message.is_last_attempt());
         let (location, grace) = (pool.location, shared.settings.grace);
@@ -31,7 +31,7 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
             Some(read_at + if is_last_attempt { LAST_ATTEMPT_WAIT } else { PREFETCH_WAIT }),
         );
         let attempt = AttemptRecord::new(queue, lease, message.attempt, message.parsed_kind.clone(), state);
-        let due_for = message.last_read_at.unwrap_or(message.ready_at) - message.ready_at;
+        let due_for = message.last_read_at.unwrap_or(due_since) - due_since;
         let held = HeldDelivery {
             record: attempt.clone(),
             enqueued_at: message.enqueued_at,
@@ -43,6 +43,7 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
             leased_for,
             due_for: due_for.to_std().unwrap_or_default(),
             read_at,
+            earlier_run,
         };
         let Ok(older) = shared.deliveries().begin(held) else { continue };
         if let Some(older) = older {

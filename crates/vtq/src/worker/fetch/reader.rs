@@ -119,11 +119,10 @@ impl<'a> Reader<'a> {
             }
             ReadKind::Permitted(permit) => self.prober.after_read(permit, claimed.len()),
         }
-        if claimed.iter().any(|one| one.key.is_some()) {
+        if claimed.iter().any(read::Claimed::needs_look_up) {
             // The messages are leased, and must be registered after an error too.
-            let _ = session
-                .bounded("look up keys", read::look_up_keys(client, &self.served.name, &mut claimed))
-                .await;
+            let _ =
+                session.bounded("look up keys", read::look_up(client, &self.served.name, &mut claimed)).await;
         }
         self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
         if self.has_suspects {

@@ -63,6 +63,7 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
         shared.wake_for(queue, News::Unblocked);
     }
     if let Some(waited) = delivery.waited() {
+        let ran = ran + delivery.earlier_run;
         lock(&shared.stats).count(queue, delivery.record.kind.as_deref(), Attempt { ending, waited, ran });
     }
     if let Some(listener) = delivery.record.output().on_recorded.take() {

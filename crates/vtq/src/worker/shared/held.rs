@@ -32,6 +32,8 @@ pub(crate) struct HeldDelivery {
     /// How long the message had been due when it was read. `read_at` is when this process received it.
     pub(crate) due_for: Duration,
     pub(crate) read_at: Instant,
+    /// The run time of the earlier deliveries of this attempt.
+    pub(crate) earlier_run: Duration,
 }
 
 impl HeldDelivery {
@@ -219,6 +221,7 @@ mod tests {
                 leased_for: Duration::from_secs(3600),
                 due_for: Duration::ZERO,
                 read_at: Instant::now(),
+                earlier_run: Duration::ZERO,
             }
         }
     }

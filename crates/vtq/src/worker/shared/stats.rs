@@ -42,7 +42,7 @@ impl Histogram {
     }
 }
 
-/// An attempt that has ended.
+/// A delivery that has ended. `sql/core/timing.sql` defines the durations.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Attempt {
     pub(crate) ending: Ending,
@@ -69,8 +69,11 @@ impl Counts {
         self.dead_ct += u64::from(ending == Ending::Dead);
         self.waited.add(waited);
         self.waited_for += waited.as_secs_f64();
-        self.ran.add(ran);
-        self.ran_for += ran.as_secs_f64();
+        // The attempt goes on in a later delivery, which includes this run time.
+        if ending != Ending::GivenBack {
+            self.ran.add(ran);
+            self.ran_for += ran.as_secs_f64();
+        }
     }
 }
 
@@ -132,9 +135,9 @@ impl Stats {
     /// Counts an attempt for its queue and its kind.
     pub(crate) fn count(&mut self, queue: usize, kind: Option<&str>, attempt: Attempt) {
         match attempt.ending {
-            Ending::Done | Ending::Retried | Ending::Dead => {}
-            // It is not known how these ended, or they will run again and be counted then.
-            Ending::GivenBack | Ending::Superseded | Ending::LeaseLost | Ending::Unknown => return,
+            Ending::Done | Ending::Retried | Ending::Dead | Ending::GivenBack => {}
+            // It is not known how these ended, or another message replaces them.
+            Ending::Superseded | Ending::LeaseLost | Ending::Unknown => return,
         }
         self.began.get_or_insert_with(Instant::now);
         let QueueStats { counts, kinds, .. } = &mut self.counting[queue];
@@ -167,10 +170,11 @@ impl Stats {
             self.sequence += 1;
             self.kind_ct = 0;
             let all = self.counting.iter_mut();
-            let stats = all.filter(|queue_stats| !queue_stats.counts.ran.0.is_empty()).map(|queue_stats| {
-                let next = QueueStats { queue: queue_stats.queue.clone(), ..QueueStats::default() };
-                std::mem::replace(queue_stats, next)
-            });
+            let stats =
+                all.filter(|queue_stats| !queue_stats.counts.waited.0.is_empty()).map(|queue_stats| {
+                    let next = QueueStats { queue: queue_stats.queue.clone(), ..QueueStats::default() };
+                    std::mem::replace(queue_stats, next)
+                });
             self.sent = Some(StatsBatch { sequence: self.sequence, began, stats: stats.collect() });
         }
         self.sent.clone()
@@ -261,9 +265,18 @@ mod tests {
     }
 
     #[test]
+    fn suspended_delivery_has_only_a_wait_time() {
+        let mut stats = counted(&[]);
+        stats.count(1, None, ended(Ending::GivenBack));
+
+        let expected = Counts { waited: Histogram(vec![1]), ..Counts::default() };
+        assert_eq!(stats.due(true).unwrap().stats[0].counts, expected);
+    }
+
+    #[test]
     fn delivery_without_a_result_is_not_counted() {
         let mut stats = counted(&[]);
-        for ending in [Ending::GivenBack, Ending::LeaseLost, Ending::Unknown, Ending::Superseded] {
+        for ending in [Ending::LeaseLost, Ending::Unknown, Ending::Superseded] {
             stats.count(1, Some("a"), ended(ending));
         }
 
