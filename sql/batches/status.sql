@@ -70,19 +70,21 @@ $$;
 COMMENT ON FUNCTION vtq.batch_status(bigint)
     IS 'Returns the state of a batch, and how many of its members are queued, succeeded, dead and dropped.';
 
--- vtq.batches: lists batches, newest first.
+-- vtq.batches_v2: lists batches, newest first.
 --   in_state         only those in this state; null: all
 --   queue            only those whose members have entered this queue; null: all
 --   qty              the maximum number of batches, 1 to 10000
 --   before_batch_id  the last row of the previous page; null: the first page
+--   with_children    whether to include the batches of child jobs
 --   returns  as vtq.batch_status. Batches that use a queue that the caller may not read are omitted
 --   index    _batch_pk, _batch_states
 --   raises   VT001, 22023
-CREATE OR REPLACE FUNCTION vtq.batches(
+CREATE OR REPLACE FUNCTION vtq.batches_v2(
     in_state text DEFAULT NULL,
     queue text DEFAULT NULL,
     qty integer DEFAULT 100,
-    before_batch_id bigint DEFAULT NULL
+    before_batch_id bigint DEFAULT NULL,
+    with_children boolean DEFAULT false
 )
 RETURNS TABLE (
     batch_id bigint,
@@ -124,7 +126,11 @@ BEGIN
         FROM (
             SELECT b.batch_id FROM vtq._batch AS b
             WHERE (in_state IS NULL OR b.state = in_state) AND (before_batch_id IS NULL OR b.batch_id < before_batch_id)
-                AND (batches.queue IS NULL OR EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = b.batch_id AND c.queue = batches.queue))
+                AND (batches_v2.queue IS NULL OR EXISTS (
+                    SELECT FROM vtq._batch_count AS c WHERE c.batch_id = b.batch_id AND c.queue = batches_v2.queue
+                ))
+                -- A batch outlives the step that has started it. Only the name from vtq.step_start remains.
+                AND (with_children OR (b.name ~ '^children of [^ /]+/[0-9]+$') IS NOT TRUE)
             ORDER BY b.batch_id DESC
             OFFSET 0
         ) AS o
@@ -139,6 +145,44 @@ BEGIN
         END;
     END LOOP;
 END;
+$$;
+
+COMMENT ON FUNCTION vtq.batches_v2(text, text, integer, bigint, boolean)
+    IS 'Like vtq.batches, but omits the batches of child jobs unless with_children is true.';
+
+-- vtq.batches: vtq.batches_v2 with the batches of child jobs.
+CREATE OR REPLACE FUNCTION vtq.batches(
+    in_state text DEFAULT NULL,
+    queue text DEFAULT NULL,
+    qty integer DEFAULT 100,
+    before_batch_id bigint DEFAULT NULL
+)
+RETURNS TABLE (
+    batch_id bigint,
+    name text,
+    state text,
+    total bigint,
+    queued bigint,
+    succeeded bigint,
+    dead bigint,
+    dropped bigint,
+    queues text[],
+    created_at timestamptz,
+    sealed_at timestamptz,
+    cancelled_at timestamptz,
+    ended_at timestamptz,
+    succeeded_at timestamptz,
+    on_end_queue text,
+    on_end_msg_id bigint,
+    on_success_queue text,
+    on_success_msg_id bigint,
+    error text,
+    why text
+)
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT * FROM vtq.batches_v2($1, $2, $3, $4, true)
 $$;
 
 COMMENT ON FUNCTION vtq.batches(text, text, integer, bigint)

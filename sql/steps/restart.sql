@@ -115,3 +115,31 @@ AS $$
         SELECT FROM vtq._readable_step AS s WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4
     )
 $$;
+
+-- vtq.redrive_with_ancestors: retries a dead child job, and each of its dead ancestors that waits for it.
+--   queue, msg_id   the dead letter
+--   returns  the retried jobs, the child first; no rows if it is not a dead letter
+--   writes   as vtq.redrive
+--   raises   as vtq.redrive
+-- An ancestor that has gone on after the failure does not wait for the child. It and those above it are not retried.
+CREATE OR REPLACE FUNCTION vtq.redrive_with_ancestors(queue text, msg_id bigint)
+RETURNS TABLE (queue_name text, job_id bigint)
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    job record;
+BEGIN
+    PERFORM vtq._check_dlq(queue);
+    FOR job IN SELECT l.* FROM vtq._lineage(queue, msg_id) AS l WHERE l.is_waiting ORDER BY l.height LOOP
+        IF job.is_dead AND vtq.redrive(job.queue, job.msg_id) THEN
+            RETURN QUERY SELECT job.queue, job.msg_id;
+        ELSIF job.height = 0 THEN
+            RETURN;
+        END IF;
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.redrive_with_ancestors(text, bigint)
+    IS 'Retries a dead child job and its dead ancestors that wait for it, and returns them.';

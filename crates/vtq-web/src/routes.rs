@@ -67,6 +67,8 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         .route("/q/{queue}/undo", post(queue::undo))
         .route("/q/{queue}/{id}", get(message::show))
         .route("/q/{queue}/{id}/redrive", post(message::redrive))
+        .route("/q/{queue}/{id}/restart", post(message::retry_from_step))
+        .route("/q/{queue}/{id}/signal", post(message::signal))
         .route("/q/{queue}/{id}/run", post(message::run_now))
         .route("/q/{queue}/{id}/interrupt", post(message::interrupt))
         .route("/q/{queue}/{id}/resend", post(message::resend))

@@ -334,6 +334,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/explain",
     "inspect/failing_kinds",
     "inspect/failures",
+    "inspect/family",
     "inspect/find",
     "inspect/health",
     "inspect/keys",

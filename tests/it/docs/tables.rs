@@ -47,6 +47,8 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "step_start",
             "suspend",
             "step_give_up",
+            "family",
+            "redrive_with_ancestors",
         ],
     ),
     (
@@ -115,6 +117,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "batch_resolve",
             "batch_status",
             "batches",
+            "batches_v2",
             "batch_finish",
         ],
     ),

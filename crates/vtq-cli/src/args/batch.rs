@@ -107,6 +107,9 @@ pub(crate) struct ListArgs {
     /// Only batches that have used this queue
     #[arg(long, value_name = "QUEUE")]
     pub(crate) queue: Option<QueueName>,
+    /// Omit the batches of child jobs
+    #[arg(long)]
+    pub(crate) no_children: bool,
     /// The maximum number of batches, 1 to 10000
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = whole::<u16>(1, 10_000))]
     pub(crate) limit: u16,

@@ -159,6 +159,9 @@ pub(crate) struct RetryArgs {
     /// Forget this step and all later ones, so that the handlers repeat that work
     #[arg(long, value_name = "NAME", conflicts_with = "from_start")]
     pub(crate) from_step: Option<String>,
+    /// Also retry the dead ancestors that wait for these child jobs
+    #[arg(long, conflicts_with_all = ["delay", "patch", "body", "to", "from_start", "from_step"])]
+    pub(crate) with_ancestors: bool,
 }
 
 /// Changes to the payloads.

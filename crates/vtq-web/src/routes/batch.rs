@@ -23,6 +23,10 @@ pub(super) async fn list(
     Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
     let mut filter = BatchFilter::new().limit(PAGE_SIZE + 1);
+    let has_children = params.get("children").is_some();
+    if !has_children {
+        filter = filter.without_children();
+    }
     if let Some(state) = params.get("state") {
         filter = filter.state(state.parse()?);
     }
@@ -32,7 +36,11 @@ pub(super) async fn list(
     let mut found = watch.vtq.batches(&filter).await?;
     let has_more = found.len() > PAGE_SIZE.into();
     found.truncate(PAGE_SIZE.into());
-    Ok(render(&watch, &visitor, &batches::list(&found, params.get("state"), has_more, &visitor)))
+    Ok(render(
+        &watch,
+        &visitor,
+        &batches::list(&found, params.get("state"), has_children, has_more, &visitor),
+    ))
 }
 
 pub(super) async fn show(

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, Query, State};
+use axum::extract::{Form, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
-use serde_json::json;
-use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Resent, Undo};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Resent, Scope, Undo};
+use vtq::steps::SignalOutcome;
 
 use super::changes::done;
 use super::page::render;
@@ -15,6 +17,7 @@ use super::rejection::Rejection;
 use crate::access::Field;
 use crate::audit::explain_by_actor;
 use crate::view::Visitor;
+use crate::view::family::Family;
 use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
 use crate::view::payload::{Contents, Mode};
 use crate::watch::Watch;
@@ -40,7 +43,8 @@ pub(super) async fn show(
     let facts = reveal.document(explain_by_actor(&watch.vtq, &queue, id).await?);
     let attempts = queue.attempts(id).await?;
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
-    // If this query fails, the page is shown without the result.
+    // If one of these queries fails, the page is shown without that part.
+    let jobs = queue.family(id).await.unwrap_or_default();
     let result = queue.results(&[id]).await.unwrap_or_default().pop();
     let is_whole = params.size.as_deref() == Some("all");
     let mut contents = None;
@@ -70,6 +74,7 @@ pub(super) async fn show(
         earlier,
         result: result.as_ref(),
         contents,
+        family: Family { queue: &name, id, jobs: &jobs },
         is_whole,
     };
     Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
@@ -88,27 +93,21 @@ fn number(queue: &str, text: &str) -> Result<i64, Rejection> {
 pub(super) struct Retry {
     #[serde(default)]
     from_start: bool,
+    #[serde(default)]
+    with_ancestors: bool,
 }
 
 pub(super) async fn redrive(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path((name, id)): Path<(String, i64)>,
-    Query(Retry { from_start }): Query<Retry>,
+    Query(Retry { from_start, with_ancestors }): Query<Retry>,
 ) -> Result<Response, Rejection> {
     if from_start {
-        let act = watch.vtq.now().await?;
-        let details = json!({ "from_start": true, "act": act.timestamp_micros() });
-        let recorded = visitor.access.act("dlq_retry", &name, &[id], details).await?;
-        let (filter, options) =
-            (RedriveFilter::new().ids(&[id]), RedriveOptions::new().from_start().together(act));
-        let retried = watch.vtq.queue(&name)?.redrive_with(1, &filter, &options).await?;
-        recorded.complete(json!({})).await;
-        if retried.taken > 0 {
-            let (title, why) =
-                (format!("{name}/{id} was not retried."), "Another message has its unique key or its ID.");
-            return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq keys {name}")));
-        }
+        let (options, details) = (RedriveOptions::new().from_start(), json!({ "from_start": true }));
+        restart(&watch, &visitor, &name, id, options, details).await?;
+    } else if with_ancestors {
+        return redrive_with_ancestors(&watch, &visitor, &name, id).await;
     } else {
         visitor.access.act("dlq_retry", &name, &[id], json!({})).await?;
         watch.vtq.queue(&name)?.redrive(id, None).await?;
@@ -116,7 +115,109 @@ pub(super) async fn redrive(
     Ok(done(&watch, &format!("/q/{name}/{id}")))
 }
 
-/// Makes a delayed or retrying message due now.
+/// Retries a dead child job with its dead ancestors, and redirects to the topmost job of the family.
+async fn redrive_with_ancestors(
+    watch: &Watch,
+    visitor: &Visitor,
+    name: &str,
+    id: i64,
+) -> Result<Response, Rejection> {
+    visitor.access.require(Scope::Operate, name)?;
+    let queue = watch.vtq.queue(name)?;
+    let jobs = queue.family(id).await?;
+    let ancestors = Family { queue: name, id, jobs: &jobs }.lineage().into_iter().skip(1).collect::<Vec<_>>();
+    // An ancestor that is still queued may be a dead letter by the time of the retry.
+    if ancestors.iter().any(|job| !visitor.access.allows(Scope::Operate, &job.queue)) {
+        let why = "Its ancestors are in a queue to which your token does not apply.";
+        return Err(Rejection::new(StatusCode::FORBIDDEN, &format!("{name}/{id} was not retried."), why, ""));
+    }
+    let details = json!({ "with_ancestors": true });
+    visitor.access.act("dlq_retry", name, &[id], details.clone()).await?;
+    for job in ancestors.iter().filter(|job| job.location == "dead_letter") {
+        visitor.access.act("dlq_retry", &job.queue, &[job.id], details.clone()).await?;
+    }
+    queue.redrive_with_ancestors(id).await?;
+    let (name, id) = ancestors.last().map_or((name, id), |top| (top.queue.as_str(), top.id));
+    Ok(done(watch, &format!("/q/{name}/{id}")))
+}
+
+#[derive(Deserialize)]
+pub(super) struct FromStep {
+    step: String,
+}
+
+/// Retries a dead letter without one of its steps and all later ones. The audit log omits the name, which is stored text.
+pub(super) async fn retry_from_step(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path((name, id)): Path<(String, i64)>,
+    Form(FromStep { step }): Form<FromStep>,
+) -> Result<Response, Rejection> {
+    let (options, details) = (RedriveOptions::new().from_step(step), json!({ "from_step": true }));
+    restart(&watch, &visitor, &name, id, options, details).await?;
+    Ok(done(&watch, &format!("/q/{name}/{id}")))
+}
+
+/// Retries a dead letter without some of its steps, as an operation that can be undone.
+async fn restart(
+    watch: &Watch,
+    visitor: &Visitor,
+    name: &str,
+    id: i64,
+    options: RedriveOptions,
+    mut details: Value,
+) -> Result<(), Rejection> {
+    let act = watch.vtq.now().await?;
+    details["act"] = act.timestamp_micros().into();
+    let recorded = visitor.access.act("dlq_retry", name, &[id], details).await?;
+    let (filter, options) = (RedriveFilter::new().ids(&[id]), options.together(act));
+    let retried = watch.vtq.queue(name)?.redrive_with(1, &filter, &options).await?;
+    recorded.complete(json!({})).await;
+    if retried.taken > 0 {
+        let (title, why) =
+            (format!("{name}/{id} was not retried."), "Another message has its unique key or its ID.");
+        return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq keys {name}")));
+    }
+    Ok(())
+}
+
+#[derive(Deserialize)]
+pub(super) struct Signal {
+    name: String,
+    /// JSON, or empty for null.
+    #[serde(default)]
+    value: String,
+}
+
+/// Sends a signal. The audit log omits its name and its value, which are stored text.
+pub(super) async fn signal(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path((name, id)): Path<(String, i64)>,
+    Form(signal): Form<Signal>,
+) -> Result<Response, Rejection> {
+    let reject = |status, why: &str| {
+        let title = format!("The signal was not sent to {name}/{id}.");
+        Rejection::new(status, &title, why, &format!("vtq explain {name}/{id}"))
+    };
+    let json = if signal.value.trim().is_empty() { "null".to_owned() } else { signal.value };
+    let value = RawValue::from_string(json).map_err(|error| {
+        reject(
+            StatusCode::BAD_REQUEST,
+            &format!("Its value is not JSON: {error}. Put text in double quotes."),
+        )
+    })?;
+    visitor.access.act("signal", &name, &[id], json!({})).await?;
+    let why = match watch.vtq.queue(&name)?.signal(id, &signal.name, &value).await? {
+        SignalOutcome::Stored => return Ok(done(&watch, &format!("/q/{name}/{id}"))),
+        SignalOutcome::Duplicate => "The job already has this signal, which keeps its first value.",
+        SignalOutcome::TooLate => "The wait has timed out.",
+        _ => "The job is neither queued nor a dead letter.",
+    };
+    Err(reject(StatusCode::CONFLICT, why))
+}
+
+/// Makes a delayed or retrying message due now, or ends its sleep.
 pub(super) async fn run_now(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,

@@ -11,16 +11,26 @@ use crate::words::{capitalize, count, pluralize};
 
 const STATES: [&str; 4] = ["open", "sealed", "ended", "succeeded"];
 
-pub(crate) fn list(batches: &[BatchStatus], state: Option<&str>, has_more: bool, visitor: &Visitor) -> View {
+pub(crate) fn list(
+    batches: &[BatchStatus],
+    state: Option<&str>,
+    has_children: bool,
+    has_more: bool,
+    visitor: &Visitor,
+) -> View {
     let title = state.map_or_else(|| "Batches".to_owned(), |state| format!("{} batches", capitalize(state)));
-    let of_state = state.iter().fold(Params::default(), |params, state| params.with("state", state));
+    let selection = |state: Option<&str>, has_children: bool| {
+        let params = state.iter().fold(Params::default(), |params, state| params.with("state", state));
+        if has_children { params.with("children", true) } else { params }
+    };
     let body = html! {
         h1 { (title) }
         nav.choices aria-label="Filter by state" {
-            a href="/batches" aria-current=[state.is_none().then_some("true")] { "All" }
+            a href=(selection(None, has_children).url("/batches")) aria-current=[state.is_none().then_some("true")] { "All" }
             @for known in STATES {
-                a href=(format!("/batches?state={known}")) aria-current=[(state == Some(known)).then_some("true")] { (capitalize(known)) }
+                a href=(selection(Some(known), has_children).url("/batches")) aria-current=[(state == Some(known)).then_some("true")] { (capitalize(known)) }
             }
+            a href=(selection(state, !has_children).url("/batches")) { @if has_children { "Hide" } @else { "Show" } " batches of child jobs" }
         }
         @if batches.is_empty() {
             p.lead.first { "No batches found. A batch tracks a set of messages, and can send a follow-up when they have finished." }
@@ -37,11 +47,12 @@ pub(crate) fn list(batches: &[BatchStatus], state: Option<&str>, has_more: bool,
             }
         }
         @if let Some(last) = batches.last().filter(|_| has_more) {
-            div.act { a.btn.quiet rel="next" href=(of_state.with("before", last.batch_id).url("/batches")) { "Older" } }
+            div.act { a.btn.quiet rel="next" href=(selection(state, has_children).with("before", last.batch_id).url("/batches")) { "Older" } }
         }
     };
     let flag = state.map(|state| format!(" --state {}", vtq::shell_word(state))).unwrap_or_default();
-    View { tab: Tab::Batches, is_live: false, ..View::new(title, body, format!("vtq batch list{flag}")) }
+    let command = format!("vtq batch list{flag}{}", if has_children { "" } else { " --no-children" });
+    View { tab: Tab::Batches, is_live: false, ..View::new(title, body, command) }
 }
 
 fn row(batch: &BatchStatus, visitor: &Visitor) -> Markup {

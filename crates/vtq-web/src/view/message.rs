@@ -10,6 +10,7 @@ use vtq::results::{JobResult, ResultState};
 use vtq::{MessageId, Reason};
 
 use super::error_text::{self, class_prefix, with_class};
+use super::family::Family;
 use super::payload::{self, Contents};
 use super::{View, Visitor, act_button, steps};
 use crate::access::{Field, Reveal};
@@ -37,6 +38,7 @@ pub(crate) struct PageData<'a> {
     pub(crate) result: Option<&'a JobResult>,
     /// The result, the payload and the headers, if the visitor has requested them.
     pub(crate) contents: Option<Contents>,
+    pub(crate) family: Family<'a>,
     /// Whether the visitor has requested all steps.
     pub(crate) is_whole: bool,
 }
@@ -108,7 +110,10 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         h1 { (class_prefix(class)) (title) }
         p.lead {
             (lead(data, visitor))
-            @if let Some(advice) = data.letter("error_class").and_then(Value::as_str).and_then(step_advice) { " " (advice) }
+            // The button for the family replaces the advice to retry the children first.
+            @let advice = data.letter("error_class").and_then(Value::as_str).and_then(step_advice);
+            @if let Some(advice) = advice.filter(|_| data.family.retry_button(visitor).is_none()) { " " (advice) }
+            (data.family.summary(visitor))
             @if !data.text("kind").is_empty() {
                 @let list = Search::new(Some(data.queue), data.is_dead().then_some(DEAD));
                 " Its kind is " (super::search::kind_link(&list, data.text("kind"))) "."
@@ -120,6 +125,11 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         }
         @if let Some(reported) = data.facts.get("progress").filter(|progress| progress.is_object()) { (progress(reported, visitor)) }
         (actions(data, &name, visitor))
+        @if let Some(all) = data.facts["steps"].as_array() {
+            (steps::signal_forms(&name, all, visitor))
+            @if data.is_dead() { (steps::retry_form(&name, all, visitor)) }
+        }
+        (data.family.section(visitor))
         @if let Some(all) = data.facts["steps"].as_array() { (steps::section(&name, all, data.is_whole, visitor)) }
         @else if data.attempts.len() > 1 { (timeline(data.attempts, data.is_dead(), visitor)) }
         section #history {
@@ -138,7 +148,9 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
 }
 
 fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
+    let for_family = data.family.retry_button(visitor);
     let button = |path: &str, text: &str, is_main: bool, command: &str| {
+        let is_main = is_main && for_family.is_none();
         act_button(&format!("/q/{name}/{path}"), text, is_main, &format!("vtq {command} {name}"), visitor)
     };
     let cancel = button("cancel", "Cancel message", false, "cancel");
@@ -152,9 +164,14 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
                 "A retry from the start repeats the finished steps, and forgets signals.",
             )
         }
-        // Running it now would only suspend it again.
         ("live", _) if data.waits_for().is_some() => {
-            (cancel, "This also cancels its unfinished child jobs. You can undo a cancellation for 24 hours.")
+            // Running it now would only suspend it again, unless that ends a sleep.
+            let mut all = data.facts["steps"].as_array().into_iter().flatten();
+            let is_asleep = all.any(|step| step["kind"] == "sleep" && step["is_waiting"] == true);
+            (
+                html! { @if is_asleep { (button("run", "End the sleep", true, "retry")) } (cancel) },
+                "A cancellation includes its unfinished child jobs. You can undo it for 24 hours.",
+            )
         }
         ("dead_letter", _) if Reason::may_die_again(data.reason()) => (
             button("redrive", "Retry", false, "dlq retry"),
@@ -199,7 +216,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
         }
         _ => return html! {},
     };
-    html! { div.act { (buttons) @if visitor.rights.may_act { span.why { (hint) } } } }
+    html! { div.act { @if let Some(button) = &for_family { (button) } (buttons) @if visitor.rights.may_act { span.why { (hint) } } } }
 }
 
 /// Renders the stored fields that the sentences above them do not state.

@@ -7,6 +7,7 @@ pub(crate) mod dead;
 mod done;
 mod dots;
 pub(crate) mod error_text;
+pub(crate) mod family;
 mod findings;
 mod health;
 pub(crate) mod history;

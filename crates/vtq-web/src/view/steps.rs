@@ -1,10 +1,10 @@
-//! The steps of a message, as a timeline.
+//! The steps of a message as a timeline, and the forms that act on one of them.
 
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{Visitor, error_text};
+use super::{Visitor, command, error_text};
 use crate::words::{count, duration};
 
 /// How many steps are shown, unless all are requested.
@@ -28,6 +28,44 @@ pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Vis
                     }
                 }
                 @for place in shown { (line(&steps[place], place + 1, visitor)) }
+            }
+        }
+    }
+}
+
+/// Renders a form for each signal that the message `name` waits for. Without read access, the visitor types its name.
+pub(super) fn signal_forms(name: &str, steps: &[Value], visitor: &Visitor) -> Markup {
+    let awaited = steps.iter().filter(|step| step["kind"] == "signal" && step["state"] == "open");
+    let mut signals: Vec<Option<&str>> = awaited.map(|step| step["name"].as_str()).take(MAX_SHOWN).collect();
+    signals.dedup();
+    html! {
+        @for signal in signals {
+            @if visitor.rights.may_act {
+                form.inline.release method="post" action=(format!("/q/{name}/signal")) {
+                    @match signal {
+                        Some(signal) => { input type="hidden" name="name" value=(signal); }
+                        None => { input name="name" aria-label="Name of the signal" placeholder="Name of the signal" required; }
+                    }
+                    input name="value" aria-label="Value of the signal, as JSON" placeholder="Value as JSON, such as true" autocomplete="off" spellcheck="false";
+                    button.btn { "Send the signal" @if let Some(signal) = signal { " “" bdi { (error_text::cut(signal, 24)) } "”" } }
+                }
+            } @else {
+                div.act { (command(&format!("vtq signal {name} {} VALUE", vtq::shell_word(signal.unwrap_or("NAME"))))) }
+            }
+        }
+    }
+}
+
+/// Renders the form that retries the dead letter `name` from one of its steps. Their names need read access.
+pub(super) fn retry_form(name: &str, steps: &[Value], visitor: &Visitor) -> Markup {
+    let names: Vec<&str> = steps.iter().rev().filter_map(|step| step["name"].as_str()).collect();
+    html! {
+        @if visitor.rights.may_act && !names.is_empty() {
+            form.inline.release method="post" action=(format!("/q/{name}/restart")) {
+                select name="step" aria-label="The first step to repeat" {
+                    @for step in names { option value=(step) { (error_text::cut(step, 60)) } }
+                }
+                button.btn.quiet { "Retry from this step" }
             }
         }
     }

@@ -143,11 +143,12 @@ pub struct BatchFilter {
     queue: Option<String>,
     limit: u16,
     before: Option<BatchId>,
+    has_children: bool,
 }
 
 impl Default for BatchFilter {
     fn default() -> Self {
-        Self { state: None, queue: None, limit: 100, before: None }
+        Self { state: None, queue: None, limit: 100, before: None, has_children: true }
     }
 }
 
@@ -166,6 +167,12 @@ impl BatchFilter {
     /// Matches batches whose members have entered this queue.
     pub fn queue(mut self, queue: impl AsRef<str>) -> Self {
         self.queue = Some(queue.as_ref().to_owned());
+        self
+    }
+
+    /// Omits the batches of child jobs.
+    pub fn without_children(mut self) -> Self {
+        self.has_children = false;
         self
     }
 
@@ -199,12 +206,17 @@ impl Vtq {
     /// Lists batches in descending order of ID. That is newest first, within each [shard](Self::sharded).
     ///
     /// # SQL
-    /// `vtq.batches`
+    /// `vtq.batches_v2`
     pub async fn batches(&self, filter: &BatchFilter) -> Result<Vec<BatchStatus>> {
         let (what, statement) =
-            ("list batches", &format!("SELECT {COLUMNS} FROM vtq.batches($1, $2, $3, $4)"));
-        let params: Params<'_> =
-            &[&filter.state.map(BatchState::as_str), &filter.queue, &i32::from(filter.limit), &filter.before];
+            ("list batches", &format!("SELECT {COLUMNS} FROM vtq.batches_v2($1, $2, $3, $4, $5)"));
+        let params: Params<'_> = &[
+            &filter.state.map(BatchState::as_str),
+            &filter.queue,
+            &i32::from(filter.limit),
+            &filter.before,
+            &filter.has_children,
+        ];
         let rows = self.on_all(|shard| async move { shard.rows(what, statement, params).await }).await?;
         let batches: Result<Vec<_>> =
             rows.iter().flatten().map(|row| BatchStatus::from_row(row, what)).collect();

@@ -45,6 +45,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "vtq.inline_read vtq.inline_settle",
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
+    ("vtq.redrive_with_ancestors", "it calls vtq.redrive"),
     ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),
@@ -59,7 +60,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 const OTHERS: &str = "
     vtq.redrive_stop vtq.redrive_continue
     vtq.backoff vtq.simulate_backoff vtq.create_queue vtq.pause vtq.resume vtq.grant vtq.revoke
-    vtq.batch_status vtq.batches vtq.batch_resolve vtq.results
+    vtq.batch_status vtq.batches vtq.batches_v2 vtq.batch_resolve vtq.results
     vtq.leave vtq.wait vtq.shard vtq.schedule_add vtq.schedule_pause vtq.schedule_remove vtq.schedule_resume
     vtq.schedule_add_v2 vtq.subscribe vtq.unsubscribe
     pgmq.acquire_queue_lock pgmq.bind_topic pgmq.unbind_topic pgmq.convert_archive_partitioned pgmq.create

@@ -23,6 +23,7 @@ mod error_text;
 mod exclusive_slots;
 mod export;
 mod fail;
+mod family;
 mod fence;
 mod find;
 mod grant;

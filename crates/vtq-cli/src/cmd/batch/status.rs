@@ -116,6 +116,7 @@ fn bar(done: i64, total: i64) -> String {
 pub(super) async fn list(global: &Global, output: Output, args: &ListArgs) -> anyhow::Result<Exit> {
     let filter = args.state.into_iter().fold(BatchFilter::new().limit(args.limit), BatchFilter::state);
     let filter = args.queue.iter().fold(filter, BatchFilter::queue);
+    let filter = if args.no_children { filter.without_children() } else { filter };
     let batches = global.connect().await?.batches(&filter).await?;
     output.list(&batches, || overview(&batches))?;
     if batches.is_empty() {

@@ -33,6 +33,16 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let vtq = global.connect().await?;
     let is_changed =
         args.patch.patch.is_some() || body.is_some() || args.from_start || args.from_step.is_some();
+    if args.with_ancestors {
+        let with_ancestors = async |queue: &Queue, id| {
+            let retried = queue.redrive_with_ancestors(id).await?;
+            for (name, ancestor) in retried.iter().skip(1) {
+                output.remark(&format!("{name}/{ancestor} retried, as an ancestor of {}/{id}", queue.name()));
+            }
+            Ok(!retried.is_empty())
+        };
+        return each_of(&vtq, output, names, words, with_ancestors).await;
+    }
     if args.to.is_none() && !is_changed {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;
         return each_of(&vtq, output, names, words, plain).await;

@@ -1,0 +1,100 @@
+//! `vtq.family` shows a job's relatives and its blocker, and `vtq.redrive_with_ancestors` releases them.
+
+use crate::sql::session::Session;
+
+/// Starts `qty` children in queue `q` for a ready job, and suspends it on them. The other ready jobs are left leased.
+async fn start(s: &Session, id: i64, qty: u32) {
+    s.run(&format!(
+        r#"SELECT vtq.read('q', '1 h', 100);
+        SELECT vtq.step_start('q', {id}, 1, 'parts', (SELECT jsonb_agg('{{"queue": "q", "payload": 1}}'::jsonb) FROM generate_series(1, {qty})));
+        SELECT vtq.suspend('q', {id}, 1, 'parts', 'children')"#
+    ))
+    .await;
+}
+
+/// Dead-letters the one job that is ready, as a library does after its children have failed.
+const GIVE_UP: &str =
+    "SELECT vtq.batch_finish(); SELECT vtq.step_give_up('q', msg_id, read_ct, 'parts') FROM vtq.read('q');";
+const SUSPEND_OR_ACK: &str = "SELECT vtq.batch_finish();
+    SELECT CASE WHEN vtq.step_load('q', msg_id, read_ct) #>> '{parts,state}' = 'open'
+        THEN (vtq.suspend('q', msg_id, read_ct, 'parts', 'children')).outcome
+        ELSE vtq.ack_with_result('q', msg_id, read_ct, '1')::text END
+    FROM vtq.read('q', qty => 10);";
+
+async fn tree(s: &Session, id: i64) -> Vec<String> {
+    s.values(&format!(
+        "SELECT concat_ws(' ', depth, job_id, location, wait_reason, CASE WHEN is_blocker THEN 'blocks' END) FROM vtq.family('q', {id})"
+    ))
+    .await
+}
+
+/// Job 1 has the children 2 and 3. Job 2 has succeeded, and job 3 has the child 4, which is in flight.
+async fn three_generations() -> Session {
+    let s = Session::with_queue("{}").await;
+    s.send().await;
+    start(&s, 1, 2).await;
+    start(&s, 3, 1).await;
+    s.run("SELECT vtq.ack_with_result('q', 2, 1, '1'); SELECT vtq.read('q', '1 h')").await;
+    s
+}
+
+#[tokio::test]
+async fn dead_grandchild_blocks_its_ancestors_and_is_retried_with_them() {
+    let s = three_generations().await;
+    assert_eq!(
+        tree(&s, 1).await,
+        ["0 1 live suspended", "1 3 live suspended", "2 4 live blocks", "1 2 done"]
+    );
+    s.run(&format!("SELECT vtq.dead_letter('q', 4, 1, 'permanent_failure'); {}", GIVE_UP.repeat(2))).await;
+
+    assert_eq!(
+        tree(&s, 1).await,
+        ["0 1 dead_letter", "1 3 dead_letter", "2 4 dead_letter blocks", "1 2 done"]
+    );
+    assert_eq!(tree(&s, 4).await, ["0 1 dead_letter", "1 3 dead_letter", "2 4 dead_letter", "1 2 done"]);
+    assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.redrive_with_ancestors('q', 2)").await, [0; 0]);
+    assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.redrive_with_ancestors('q', 4)").await, [4, 3, 1]);
+
+    s.run(&SUSPEND_OR_ACK.repeat(4)).await;
+    assert_eq!(
+        [s.count("vtq.q").await, s.count("vtq.q_dlq").await, s.count("vtq.q_archive").await],
+        [0, 0, 4]
+    );
+}
+
+#[tokio::test]
+async fn ancestor_that_has_gone_on_is_neither_blocked_nor_retried() {
+    let s = three_generations().await;
+    s.run(&format!(
+        "SELECT vtq.dead_letter('q', 4, 1, 'permanent_failure'); {GIVE_UP} SELECT vtq.batch_finish();
+        SELECT vtq.dead_letter('q', msg_id, read_ct, 'permanent_failure') FROM vtq.read('q')"
+    ))
+    .await;
+
+    assert_eq!(tree(&s, 1).await, ["0 1 dead_letter", "1 3 dead_letter", "2 4 dead_letter", "1 2 done"]);
+    assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.redrive_with_ancestors('q', 4)").await, [4, 3]);
+}
+
+#[tokio::test]
+async fn large_family_is_cut_but_keeps_the_job_and_its_blocker() {
+    let s = Session::with_queue("{}").await;
+    s.send().await;
+    assert_eq!(tree(&s, 1).await, [""; 0]);
+    start(&s, 1, 60).await;
+    start(&s, 50, 1).await;
+    s.run("SELECT vtq.dead_letter('q', msg_id, read_ct, 'permanent_failure') FROM vtq.read('q')").await;
+
+    let (of_root, of_child) = (tree(&s, 1).await, tree(&s, 55).await);
+
+    assert_eq!(of_root[21..], ["1 50 live suspended", "2 62 dead_letter blocks"]);
+    assert_eq!(of_child[21..], ["1 55 live"]);
+    assert_eq!(s.value::<i64>("SELECT child_ct FROM vtq.family('q', 1) WHERE depth = 0").await, 60);
+}
+
+#[tokio::test]
+async fn batches_of_children_are_listed_only_on_request() {
+    let s = three_generations().await;
+    s.run("SELECT vtq.batch_create()").await;
+
+    assert_eq!([s.count("vtq.batches_v2()").await, s.count("vtq.batches()").await], [1, 3]);
+}
