@@ -375,16 +375,11 @@ DECLARE
     pending_ids CONSTANT bigint[] := redrive.pending_ids;
     one record;
     has_failed boolean;
-    suspended_ids bigint[];
 BEGIN
     redrive.pending_ids := '{}';
-    EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND vtq._is_suspended(m, $2, $3))', redrive.queue)
-    INTO suspended_ids USING pending_ids, redrive.queue, clock_timestamp();
-    FOR one IN SELECT o.msg_id, o.outcome FROM vtq.outcomes(redrive.queue, pending_ids) AS o WHERE pending_ids <> '{}' LOOP
-        -- A suspended job has got past its failure, and may wait for days.
-        IF one.outcome = 'waiting' AND one.msg_id = ANY (suspended_ids) THEN
-            one.outcome := 'done';
-        END IF;
+    FOR one IN
+        SELECT o.msg_id, o.outcome FROM vtq._retry_outcomes(redrive.queue, pending_ids) AS o WHERE pending_ids <> '{}'
+    LOOP
         IF one.outcome IN ('waiting', 'running') THEN
             redrive.pending_ids := redrive.pending_ids || one.msg_id;
             CONTINUE;
@@ -402,6 +397,24 @@ BEGIN
         END IF;
     END LOOP;
     RETURN redrive;
+END;
+$$;
+
+-- vtq._retry_outcomes: vtq.outcomes for retried dead letters.
+-- A suspended job counts as done: it has got past its failure, and may wait for days.
+CREATE OR REPLACE FUNCTION vtq._retry_outcomes(queue text, msg_ids bigint[])
+RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT o.msg_id, CASE WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done' ELSE o.outcome END,
+        o.took, o.error_class, o.error_message
+    FROM vtq.outcomes(queue, msg_ids) WITH ORDINALITY AS o
+    LEFT JOIN vtq.wait_reasons(queue, msg_ids) AS w ON w.msg_id = o.msg_id
+    ORDER BY o.ordinality;
 END;
 $$;
 

@@ -152,7 +152,7 @@ impl Redrive {
             let last = attempts.into_iter().rfind(|attempt| attempt.ended_at <= status.started_at);
             cause.error_message = last.and_then(|attempt| attempt.error_message);
         }
-        let outcomes = queue.outcomes(&status.trial_ids).await?;
+        let outcomes = queue.retry_outcomes(&status.trial_ids).await?;
         let tried = outcomes.into_iter().map(|outcome| Tried { id: outcome.id, outcome }).collect();
         Ok(Some(Self { status, phase, tried }))
     }

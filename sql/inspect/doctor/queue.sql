@@ -19,8 +19,15 @@ DECLARE
     starved record;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
     error_class text := coalesce('. Error class: ' || health.last_error_class, '');
-    start_worker text := format('vtq start --queues %s --exec COMMAND', queue);
-    add_capacity text := format('Start more workers, or give them more slots: vtq start --queues "%s: 20" --exec COMMAND', queue);
+    -- The database does not know whether the workers of a queue use a library or run a command.
+    start_worker text := format(
+        'Start the worker of your application. For a command as the handler: vtq start --queues %s --exec COMMAND',
+        queue
+    );
+    add_capacity text := format(
+        'Start more workers, or give them more slots. For a command as the handler: '
+        'vtq start --queues "%s: 20" --exec COMMAND', queue
+    );
     -- vtq bench puts this comment on its queues. It drops them unless it is killed.
     is_benchmark boolean := coalesce(obj_description(to_regclass(format('vtq.%I', queue)), 'pg_class') LIKE 'Made by vtq bench%', false);
 BEGIN
@@ -128,7 +135,8 @@ BEGIN
         ),
         CASE
             WHEN health.state = 'paused' THEN format('SELECT vtq.resume(%L);', queue)
-            ELSE 'This clears 5 minutes after the last expiry. Send messages with a later expiry, or process them sooner: ' || start_worker
+            ELSE 'This clears 5 minutes after the last expiry. '
+                || 'Send messages with a later expiry, or process them sooner. ' || start_worker
         END,
         NULL
     WHERE health.expired_ct > 0;
@@ -255,7 +263,10 @@ BEGIN
             code := 'message.interrupted';
             severity := 'warning';
             says := 'it was interrupted and released ' || says || '. The usual cause is a job that outlasts the drain timeout of each deployment';
-            remedy := format('Give the job time to finish when its worker stops: vtq start --queues %s --drain-timeout 1h --exec COMMAND', queue);
+            remedy := format(
+                'Raise the drain timeout of its worker, so that the job can finish. For a command as the handler: '
+                'vtq start --queues %s --drain-timeout 1h --exec COMMAND', queue
+            );
         ELSE
             code := 'message.deferred';
             -- Polling by deferral is a normal pattern, so it takes a day or a very high count to become a warning.

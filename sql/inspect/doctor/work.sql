@@ -41,7 +41,8 @@ BEGIN
             ),
             'worker.lost', 'warning',
             'no heartbeat for %s, and no other worker has replaced it. It was killed, ran out of memory or lost its connection. Its messages are redelivered after their visibility timeout',
-            'Check its log, then start a replacement: vtq start --queues %s --exec COMMAND'
+            'Check its log, then start a replacement. For a command as the handler: '
+            'vtq start --queues %s --exec COMMAND'
         ),
         (
             w.is_alive AND w.in_flight = 0 AND w.is_quiet, 'worker.stalled', 'warning',
@@ -51,12 +52,16 @@ BEGIN
         (
             w.is_alive AND w.in_flight > 0 AND w.is_quiet, 'worker.busy', 'note',
             'it has not fetched messages for %s. All its slots are busy with long jobs',
-            'Set a shorter timeout, or restart it with more slots: vtq start --queues "%2$s: 20" --exec COMMAND'
+            'Set a shorter timeout, or restart it with more slots. For a command as the handler: '
+            'vtq start --queues "%2$s: 20" --exec COMMAND'
         ),
         (
             w.is_alive AND w.wake_up = 'deaf', 'worker.no_notifications', 'warning',
-            'it is not receiving notifications, so it polls once per second. The usual cause is a transaction pooler',
-            'Restart it with --no-listen, or with a direct connection to the server: vtq start --queues %s --listen-url DIRECT_URL --exec COMMAND'
+            'it is not receiving notifications, so it polls once per second. '
+            'Its log names the cause, such as a connection limit or a transaction pooler',
+            'At a connection limit, raise the limit. Behind a pooler, restart it with --no-listen, or with a direct '
+            'connection to the server. For a command as the handler: '
+            'vtq start --queues %s --listen-url DIRECT_URL --exec COMMAND'
         ),
         (
             w.is_alive AND w.is_old, 'worker.outdated', 'warning',

@@ -196,7 +196,7 @@ fn describe(
                 HealthState::Failing if queue.health.last_error.is_some() => outage_actions(queue),
                 HealthState::BreakerOpen => outage_actions(queue),
                 HealthState::NoWorker => {
-                    command(&format!("vtq start --queues {} --exec 'COMMAND'", queue.name()))
+                    html! { a.btn href="/workers" { "View workers" } span.why { "Start the worker of your application for this queue." } }
                 }
                 HealthState::FallingBehind
                     if queue.metrics.waiting > queue.metrics.ready || queue.metrics.ready == Some(0) =>

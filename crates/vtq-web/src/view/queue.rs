@@ -196,6 +196,10 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ma
     let enough = data
         .dlq_summary
         .zip(outage.as_ref())
+        // More attempts only help messages that ran out of them.
+        .filter(|(dlq_summary, outage)| {
+            dlq_summary.cause_of(outage).is_some_and(|cause| cause.reason == "attempts_exhausted")
+        })
         .and_then(|(dlq_summary, outage)| dlq_summary.enough_attempts(outage));
     html! {
         @for difference in data.differences.iter().filter(|difference| difference.affects(queue.name())) {

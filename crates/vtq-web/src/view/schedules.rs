@@ -49,8 +49,10 @@ pub(crate) fn view(
                                     @match schedule.next_at { Some(at) => { (clock.when(at)) ", in " (duration(clock.until(at))) }, None => "–" }
                                 }
                                 td.z[schedule.last_tick_at.is_none()] data-l="last" { (schedule.last_tick_at.map_or_else(|| "–".to_owned(), |at| clock.when(at))) }
-                                td.why[schedule.state == ScheduleState::Active] {
+                                td.why[schedule.state == ScheduleState::Active && schedule.skip_reason().is_none()] {
                                     (schedule.state) @if let Some(why) = schedule.error.as_ref().or(schedule.pause_reason.as_ref().filter(|reason| *reason != super::PAUSE_REASON)) { ": " (why) }
+                                    @if let Some(why) = schedule.skip_reason() { ": " (why) }
+                                    @if schedule.skipped_total > 0 { ". Missed runs skipped: " (number(schedule.skipped_total)) }
                                     @if let Some(at) = schedule.last_overlap_at {
                                         ". Overlapping runs skipped: " (number(schedule.overlap_total)) ", most recently " (clock.when(at))
                                     }

@@ -31,7 +31,7 @@ pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Vis
     let body = html! {
         h1 { (title) }
         @if all.is_empty() {
-            p.lead { "Workers that shut down cleanly are removed from this list. To start a worker, run: " (super::command("vtq start --queues QUEUE --exec 'COMMAND'")) }
+            p.lead { "Workers that shut down cleanly are removed from this list. To start a worker that runs a command for each message, run: " (super::command("vtq start --queues QUEUE --exec 'COMMAND'")) }
         } @else {
             section.first { h2.sr { "Workers" } (table(&all, true, visitor)) }
             (stuck_handlers(&all, None, visitor))

@@ -251,7 +251,8 @@ fn pooled() -> Diagnosis {
     let says = "this URL leads to a transaction pooler, which does not deliver notifications. A worker that listens \
                 through it polls once per second instead";
     Diagnosis::new(Severity::Note, "connection.pooled", "connection", says).with_remedy(
-        "Give workers a direct connection for notifications: vtq start --queues QUEUE --listen-url DIRECT_URL --exec COMMAND",
+        "Give workers a direct connection for notifications. For a command as the handler: \
+         vtq start --queues QUEUE --listen-url DIRECT_URL --exec COMMAND",
     )
 }
 

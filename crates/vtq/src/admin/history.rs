@@ -135,6 +135,16 @@ impl Queue {
     /// `vtq.outcomes`
     pub async fn outcomes(&self, ids: &[MessageId]) -> Result<Vec<MessageOutcome>> {
         let statement = "SELECT msg_id, outcome, took, error_class, error_message FROM vtq.outcomes($1, $2)";
+        self.outcomes_from(statement, ids).await
+    }
+
+    /// Like [`outcomes`](Self::outcomes), but a suspended job is done, as a paced redrive counts it.
+    #[doc(hidden)]
+    pub async fn retry_outcomes(&self, ids: &[MessageId]) -> Result<Vec<MessageOutcome>> {
+        self.outcomes_from("SELECT * FROM vtq._retry_outcomes($1, $2)", ids).await
+    }
+
+    async fn outcomes_from(&self, statement: &str, ids: &[MessageId]) -> Result<Vec<MessageOutcome>> {
         let params: Params<'_> = &[&self.name.as_str(), &ids];
         let query = self.query("look up message outcomes in", statement, params);
         let all = self.vtq.on_all(|shard| query.on::<Vec<MessageOutcome>>(shard)).await?;

@@ -107,6 +107,15 @@ fn as_millis<S: Serializer>(duration: &Duration, serializer: S) -> std::result::
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).serialize(serializer)
 }
 
+impl ScheduleInfo {
+    /// Says why an active schedule has not sent its latest run. For the CLI and the web UI.
+    #[doc(hidden)]
+    pub fn skip_reason(&self) -> Option<&'static str> {
+        (self.state == ScheduleState::Active && self.last_overlap_at > self.last_tick_at)
+            .then_some("the latest run was skipped, because its unique key was taken")
+    }
+}
+
 /// The state of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -66,6 +66,7 @@ SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
 SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries(NULL::text, NULL::bigint[], NULL::boolean);
+SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcomes(NULL::text, NULL::bigint[]);
 SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);

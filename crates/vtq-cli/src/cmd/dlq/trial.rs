@@ -23,7 +23,7 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 enum Outcome {
-    /// It was completed.
+    /// It was completed, or is suspended on a step.
     Done,
     /// Its attempt failed with this error. It was dead-lettered again or is waiting for a retry.
     Failed { error: Option<String>, is_dead: bool },
@@ -105,7 +105,7 @@ async fn print_outcomes(
 ) -> anyhow::Result<()> {
     let new = redrive.trial_ids.iter().skip(tried.len());
     tried.extend(new.map(|&msg_id| Tried { msg_id, outcome: Outcome::Open }));
-    for found in queue.outcomes(&open(tried)).await? {
+    for found in queue.retry_outcomes(&open(tried)).await? {
         let Some(one) = tried.iter_mut().find(|one| one.msg_id == found.id) else { continue };
         one.outcome = outcome(queue, found).await?;
         print(output, queue, one.msg_id, &one.outcome)?;

@@ -74,10 +74,7 @@ fn why(info: &ScheduleInfo) -> String {
                 .collect::<Vec<_>>()
                 .join(", ")
         }
-        ScheduleState::Active if info.last_overlap_at > info.last_tick_at => {
-            "the latest run was skipped, because its unique key was taken".into()
-        }
-        _ => info.error.clone().unwrap_or_default(),
+        _ => info.error.as_deref().or(info.skip_reason()).unwrap_or_default().to_owned(),
     }
 }
 
