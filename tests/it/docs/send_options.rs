@@ -19,7 +19,7 @@ const KEYS: &[[&str; 3]] = &[
     ["priority", "`--priority`", "Selects a [priority](enqueueing.md#priorities) that the queue declares."],
     ["max_attempts", "`--max-attempts`", "Overrides the queue's attempt limit."],
     ["backoff", "`--backoff`", "Overrides the queue's [backoff](retries.md)."],
-    ["timeout", "", "Overrides the queue's limit for one attempt. `\"none\"` removes the limit."],
+    ["timeout", "`--timeout`", "Overrides the queue's limit for one attempt. `\"none\"` removes the limit."],
     ["expires_at", "`--expires-at`, `--expires-in`", "Sets a [deadline](retries.md#deadlines) for attempts."],
     ["retry_until", "`--retry-until`, `--retry-for`", "Sets a deadline for retries."],
     ["unique_key", "`--unique-key`", "Prevents [duplicates](keys.md#unique-jobs)."],
@@ -92,8 +92,7 @@ const INTERFACES: &[Interface] = &[
             let names = flags.filter_map(|flag| flag.trim_matches('`').strip_prefix("--")).chain([key]);
             names.map(|name| format!(" {}: ", name.replace('-', "_"))).collect()
         },
-        // `--timeout` would read as a limit for the command itself.
-        exceptions: &["timeout"],
+        exceptions: &[],
     },
 ];
 

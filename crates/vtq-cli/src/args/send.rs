@@ -170,6 +170,9 @@ pub(crate) struct OptionArgs {
     /// The last delay of a list repeats. JSON overrides only the keys that it has, as in '{"kind": "fixed", "base": 30}'.
     #[arg(long, value_name = "DURATION,...|JSON", value_parser = backoff)]
     pub(crate) backoff: Option<Value>,
+    /// Time limit for each attempt [default: the queue's]
+    #[arg(long, value_name = "DURATION", value_parser = duration, allow_hyphen_values = true)]
+    pub(crate) timeout: Option<Duration>,
     /// Expire each message this long after it is sent
     ///
     /// An expired message is dead-lettered with the reason `expired`. A running attempt is allowed to finish.

@@ -3,7 +3,7 @@
 use serde_json::json;
 use vtq::{MessageId, Queue, Vtq};
 
-use super::locate::is_at;
+use super::locate::facts;
 use crate::args::Global;
 use crate::args::name::{self, OfQueue};
 use crate::exit::Exit;
@@ -43,12 +43,19 @@ pub(crate) async fn each_of(
     operation: impl AsyncFn(&Queue, MessageId) -> vtq::Result<bool>,
 ) -> anyhow::Result<Exit> {
     let (mut done, mut not, mut elsewhere) = (Vec::new(), Vec::new(), Vec::new());
+    let mut undoable = Vec::new();
     for (name, ids) in names {
         let queue = vtq.queue(&name)?;
         for id in ids {
             let is_done = operation(&queue, id).await?;
-            if !is_done && is_at(&queue, id, words.location).await {
-                elsewhere.push(format!("{name}/{id}"));
+            // If the lookup fails, there is no hint.
+            if !is_done && let Ok(facts) = facts(&queue, id).await {
+                if facts["where"] == words.location {
+                    elsewhere.push(format!("{name}/{id}"));
+                } else if let Some(act) = facts["operation"]["act"].as_i64() {
+                    undoable
+                        .push(format!("; {name}/{id} was removed, and `vtq undo {name}/{act}` restores it"));
+                }
             }
             (if is_done { &mut done } else { &mut not }).push(format!("{name}/{id}"));
         }
@@ -65,6 +72,6 @@ pub(crate) async fn each_of(
     if !elsewhere.is_empty() {
         remark = format!("{remark}; {}", words.instead.replace("{}", &elsewhere.join(" ")));
     }
-    output.remark(&remark);
+    output.remark(&(remark + &undoable.concat()));
     Ok(Exit::Nothing)
 }

@@ -71,8 +71,12 @@ pub(crate) async fn is_at(queue: &Queue, id: MessageId, wanted: &str) -> bool {
     location(queue, id).await.is_ok_and(|at| at == wanted)
 }
 
+/// Returns the result of `vtq.explain`.
+pub(crate) async fn facts(queue: &Queue, id: MessageId) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(queue.explain(id).await?.get())?)
+}
+
 /// Returns the `where` field of `vtq.explain`.
 async fn location(queue: &Queue, id: MessageId) -> anyhow::Result<String> {
-    let facts: Value = serde_json::from_str(queue.explain(id).await?.get())?;
-    Ok(facts["where"].as_str().unwrap_or("gone").to_owned())
+    Ok(facts(queue, id).await?["where"].as_str().unwrap_or("gone").to_owned())
 }

@@ -216,3 +216,12 @@ async fn invalid_keys_are_rejected_with_an_explanation() {
     }
     assert_eq!(cli.sql("SELECT count(*) FROM vtq.mails").await, "0");
 }
+
+#[tokio::test]
+async fn timeout_applies_to_the_message() {
+    let cli = Cli::with_queues(&["orders"]).await;
+
+    cli.run(&["send", "orders", "1", "--timeout", "90s"]).done();
+
+    assert_eq!(cli.sql("SELECT timeout::text FROM vtq.read('orders')").await, "00:01:30");
+}

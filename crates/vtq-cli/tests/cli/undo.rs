@@ -109,3 +109,16 @@ async fn undoing_a_retry_dead_letters_the_messages_that_are_still_queued() {
     cli.sql("DROP TABLE vtq._orders_removed").await;
     assert_eq!(cli.run(&["dlq", "retry-all", "orders"]).done(), "2 dead letters retried");
 }
+
+#[tokio::test]
+async fn retry_of_a_cancelled_job_names_the_undo() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.run(&["send", "orders", "1"]).done();
+    cli.run(&["cancel", "orders", "--all", "--yes"]);
+    let act = cli.sql("SELECT act::text FROM vtq.acts('orders')").await;
+
+    for command in [&["retry", "orders/1"][..], &["dlq", "retry", "orders/1"]] {
+        let remark = cli.run(command).nothing();
+        assert!(remark.contains(&format!("`vtq undo orders/{act}`")), "{remark}");
+    }
+}

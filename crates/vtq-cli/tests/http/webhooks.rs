@@ -105,3 +105,16 @@ async fn repeated_delivery_creates_no_message_even_with_another_body() {
     }
     assert_eq!(site.sql("SELECT count(*) FROM vtq.orders").await, "2");
 }
+
+#[tokio::test]
+async fn one_event_creates_one_job_of_each_kind() {
+    let site = Site::new().await;
+
+    for kind in ["ship", "ship", "invoice", "invoice"] {
+        let request = api("POST", &format!("{WEBHOOKS}?id_header=webhook-id&kind={kind}"), Some(&site.admin));
+        site.call(request.header("webhook-id", "7"), "").await.json(200);
+    }
+
+    let kinds = "SELECT string_agg(headers ->> 'vtq_kind', ' ' ORDER BY msg_id) FROM vtq.orders";
+    assert_eq!(site.sql(kinds).await, "ship invoice");
+}

@@ -74,11 +74,11 @@ pub(super) async fn receive_webhook(
     let WebhookParams { kind, id_header } = query(&uri, |key| matches!(key, "kind" | "id_header"))?;
     let webhook = Webhook::new(&uri, &headers, body, target.secret());
     let (mut message, mut options) = (Outgoing::new(&webhook)?, SendOptions::new());
-    if let Some(kind) = kind {
+    if let Some(kind) = kind.as_deref() {
         message = message.headers(&Map::from_iter([(KIND_HEADER.to_owned(), kind.into())]))?;
     }
     if let Some(name) = id_header {
-        message = message.unique_key(webhook.delivery_key(&name)?);
+        message = message.unique_key(webhook.delivery_key(&name, kind.as_deref())?);
         options = options.unique_for(DELIVERY_ID_RETENTION);
     }
     let report = target.queue.send_report(&message, &options).await?;
@@ -109,11 +109,18 @@ impl Webhook {
         Self { headers: kept, query: pairs.collect::<Vec<_>>().join("&"), body, encoding }
     }
 
-    /// Returns the unique key of this delivery. It includes the header's name, because sources may share a queue.
-    fn delivery_key(&self, name: &str) -> Result<String, Problem> {
+    /// Returns the unique key of this delivery. It includes the header's name, because sources may share a queue, and
+    /// the kind, because a source may send one event to a URL for each kind.
+    fn delivery_key(&self, name: &str, kind: Option<&str>) -> Result<String, Problem> {
         let name = name.to_ascii_lowercase();
         match self.headers.get(&name) {
-            Some(id) if (1..=MAX_DELIVERY_ID_BYTES).contains(&id.len()) => Ok(format!("{name}:{id}")),
+            Some(id) if (1..=MAX_DELIVERY_ID_BYTES).contains(&id.len()) => {
+                // The name of a header has no slash. The kind is cut, because a key can have only 1024 bytes.
+                let kind: Option<String> = kind.map(|kind| {
+                    kind.char_indices().take_while(|(at, _)| *at < 600).map(|(_, letter)| letter).collect()
+                });
+                Ok(kind.map_or_else(|| format!("{name}:{id}"), |kind| format!("{name}/{kind}:{id}")))
+            }
             _ => Err(Problem::invalid(format!(
                 "id_header is {name:?}, so the request needs that header, with a value of 1 to {MAX_DELIVERY_ID_BYTES} \
                  bytes that is not a credential"

@@ -24,6 +24,9 @@ pub(super) fn options(args: &OptionArgs) -> anyhow::Result<SendOptions> {
     if let Some(backoff) = &args.backoff {
         options = options.backoff_json(backoff.clone());
     }
+    if let Some(timeout) = args.timeout {
+        options = options.timeout(timeout);
+    }
     if let Some(at) = args.expires_at {
         options = options.expires_at(at);
     }
