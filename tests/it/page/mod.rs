@@ -19,6 +19,7 @@ mod scopes;
 mod search;
 mod secrets;
 mod text;
+mod waiting;
 
 use std::time::Duration;
 

@@ -104,3 +104,31 @@ async fn batches_and_groups_behind_a_wait_of_days_are_healthy() {
     cli.sql("DELETE FROM vtq._step WHERE msg_id = 4").await;
     assert!(cli.sql(FINDINGS).await.contains("batch.stalled"));
 }
+
+#[tokio::test]
+async fn list_names_the_step_of_a_suspended_job() {
+    let cli = Cli::with_queues(&["q"]).await;
+    cli.sql("SELECT vtq.send('q', '1'), vtq.send('q', '2', delay => '1 h')").await;
+    assert!(!cli.run(&["messages", "q"]).done().contains("WAIT REASON"));
+    deliver(&cli, 1, WAIT).await;
+
+    for words in [&["messages", "q"][..], &["messages", "q", "--waiting"], &["search", "1"]] {
+        let table = cli.run(words).done();
+        assert_eq!(table.matches(r#"suspended on signal "approved""#).count(), 1, "{table}");
+    }
+}
+
+#[tokio::test]
+async fn trial_counts_a_suspended_job_as_its_status_does() {
+    let cli = Cli::with_queues(&["q"]).await;
+    cli.make_dead("q", 1).await;
+    let trial = cli.command(&["dlq", "retry-all", "q", "--trial", "1", "--json"]);
+    let trial = tokio::task::spawn_blocking(|| crate::support::run(trial));
+
+    while !trial.is_finished() {
+        deliver(&cli, 1, WAIT).await;
+    }
+
+    assert_eq!(trial.await.unwrap().json()["done"], 1);
+    assert_eq!(cli.sql("SELECT done_ct::text FROM vtq._paced_redrive").await, "1");
+}

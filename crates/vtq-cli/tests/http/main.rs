@@ -17,3 +17,4 @@ mod site;
 mod steps;
 mod web_ui;
 mod webhooks;
+mod workload;
