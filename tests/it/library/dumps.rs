@@ -13,8 +13,9 @@ pub(super) const FORMAT_2: Dump = include_bytes!("released/format_2.sql.gz");
 pub(super) const FORMAT_3: Dump = include_bytes!("released/format_3.sql.gz");
 pub(super) const FORMAT_4: Dump = include_bytes!("released/format_4.sql.gz");
 pub(super) const FORMAT_5: Dump = include_bytes!("released/format_5.sql.gz");
+pub(super) const FORMAT_6: Dump = include_bytes!("released/format_6.sql.gz");
 pub(super) const RELEASE_0_2_0: Dump = include_bytes!("released/release_0_2_0.sql.gz");
-pub(super) const FORMATS: [Dump; 5] = [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5];
+pub(super) const FORMATS: [Dump; 6] = [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];
 
 /// Does what psql does with a dump: statements as they stand, and the rows of a COPY up to the line `\.`.
 pub(super) async fn restore(client: &Client, dump: Dump) {
@@ -29,6 +30,8 @@ pub(super) async fn restore(client: &Client, dump: Dump) {
             let mut sink = Box::pin(client.copy_in(line).await.unwrap());
             sink.send(Cursor::new(rows.into_bytes())).await.unwrap();
             sink.close().await.unwrap();
+        } else if line.contains(" SET (pg_attver=") {
+            // PostgreSQL 15.20 has added this option to each column, and older servers reject it.
         } else if !line.starts_with('\\') {
             statements.push_str(line);
             statements.push('\n');
