@@ -32,6 +32,8 @@ const { setTimeout, clearTimeout } = timers;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How long a handler may ignore its signal before the next job starts. */
 const GRACE_MS = 1000;
+/** A request without an answer would hang its handler, so the type requires all of them. */
+const STEP_REQUESTS: Record<StepRequest['type'], true> = { load: true, save: true, start: true, fail: true, check: true, committed: true, verify: true };
 const COUNTS: Partial<Record<Settled['outcome'], keyof Summary>> = { done: 'done', retry: 'retried', dead: 'dead', released: 'released' };
 
 const READ = 'SELECT vtq.inline_read($1::text::jsonb, $2::text::boolean) AS frames';
@@ -103,7 +105,7 @@ class Runner implements Link {
 
   readonly send = (line: string): void => {
     if (line.startsWith(`{"type":"result","id":${this.#id},`)) this.#resolve?.(line);
-    else if (/^\{"type":"(load|save|start|fail|check|committed)"/.test(line)) this.#answer(line);
+    else if (Object.hasOwn(STEP_REQUESTS, /^\{"type":"(\w+)"/.exec(line)?.[1] ?? '')) this.#answer(line);
   };
 
   readonly sendNow = this.send;

@@ -118,6 +118,22 @@ test('steps survive an aborted transaction with their writes, and the rollback o
   });
 });
 
+test('a job continues after a step that it has saved in the transaction of the test', () => {
+  let charges = 0;
+  const handler = async (_, ctx, tx) => {
+    await ctx.step('charge', () => ++charges, { connection: tx });
+    await ctx.step('mail', () => null);
+    await ctx.wait('approved');
+  };
+  return withJob({ queue: 'own-transaction' }, handler, async ({ app, job, tx }) => {
+    const { msgId } = await job.enqueue(tx);
+    await runJobs(tx, app);
+    await job.signal(tx, msgId, 'approved', true);
+
+    assert.deepEqual([(await runJobs(tx, app)).done, charges], [1, 1]);
+  });
+});
+
 test('run calls steps and skips sleeps, and needs a replacement for a wait', async () => {
   const job = new App().job('job', async (_, ctx) => {
     await ctx.sleep('nap', '1d');
