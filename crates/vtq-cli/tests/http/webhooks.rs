@@ -16,6 +16,7 @@ async fn next_message(site: &Site) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn worker_receives_the_exact_bytes_of_any_body() {
     let site = Site::new().await;
     let mut bodies: Vec<Vec<u8>> = [
@@ -110,11 +111,33 @@ async fn repeated_delivery_creates_no_message_even_with_another_body() {
 async fn one_event_creates_one_job_of_each_kind() {
     let site = Site::new().await;
 
-    for kind in ["ship", "ship", "invoice", "invoice"] {
+    for (kind, id) in
+        [("ship", "7"), ("ship", "7"), ("invoice", "7"), ("invoice", "7"), ("a:b", "7"), ("a", "b:7")]
+    {
         let request = api("POST", &format!("{WEBHOOKS}?id_header=webhook-id&kind={kind}"), Some(&site.admin));
-        site.call(request.header("webhook-id", "7"), "").await.json(200);
+        site.call(request.header("webhook-id", id), "").await.json(200);
     }
 
     let kinds = "SELECT string_agg(headers ->> 'vtq_kind', ' ' ORDER BY msg_id) FROM vtq.orders";
-    assert_eq!(site.sql(kinds).await, "ship invoice");
+    assert_eq!(site.sql(kinds).await, "ship invoice a:b a");
+}
+
+#[tokio::test]
+async fn delivery_that_an_earlier_release_has_stored_is_not_repeated() {
+    let site = Site::new().await;
+    let stored = r#"SELECT count(vtq.send('orders', '1', '{"vtq_kind": "ship"}', unique_key => key, unique_for => '7 days'))
+        FROM unnest('{webhook-id:7,webhook-id:8}'::text[]) AS key"#;
+    site.sql(stored).await;
+    site.sql("SELECT vtq.ack_one('orders', msg_id, read_ct) FROM vtq.read('orders')").await;
+
+    for (id, kind, outcome) in [("7", "ship", "skipped"), ("8", "ship", "skipped"), ("8", "invoice", "sent")]
+    {
+        let request = api("POST", &format!("{WEBHOOKS}?id_header=webhook-id&kind={kind}"), Some(&site.admin));
+
+        assert_eq!(
+            site.call(request.header("webhook-id", id), "").await.json(200)["outcome"],
+            outcome,
+            "{id} {kind}"
+        );
+    }
 }

@@ -10,7 +10,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
 use utoipa::{IntoParams, ToSchema};
-use vtq::{KIND_HEADER, Outgoing, SendOptions};
+use vtq::admin::{MessageFilter, Payload};
+use vtq::{KIND_HEADER, Outgoing, SendOptions, Vtq};
 
 use super::authorize::Target;
 use super::extract::{Bytes, Json, QueueParam, query};
@@ -78,13 +79,35 @@ pub(super) async fn receive_webhook(
         message = message.headers(&Map::from_iter([(KIND_HEADER.to_owned(), kind.into())]))?;
     }
     if let Some(name) = id_header {
-        message = message.unique_key(webhook.delivery_key(&name, kind.as_deref())?);
+        let mut key = webhook.delivery_key(&name, None)?;
+        // A role that may only send cannot look the key up.
+        if let Some(kind) = &kind
+            && !is_held_by_kind(&api.vtq, target.name(), &key, kind).await.unwrap_or(false)
+        {
+            key = webhook.delivery_key(&name, Some(kind))?;
+        }
+        message = message.unique_key(key);
         options = options.unique_for(DELIVERY_ID_RETENTION);
     }
     let report = target.queue.send_report(&message, &options).await?;
     // Some sources count every status except 200 as a failure.
     announce(&api, &target, &[report]).await;
     Ok(Json(Sent::from(&report)))
+}
+
+/// Returns whether a message of this kind has a key without the kind, as earlier releases stored it.
+async fn is_held_by_kind(vtq: &Vtq, queue: &str, key: &str, kind: &str) -> vtq::Result<bool> {
+    let queue = vtq.shard_for(Some(key)).await?.queue(queue)?;
+    for holder in queue.keys(Some(key), 3).await?.into_iter().filter(|holder| holder.kind == "unique") {
+        let mut filter = MessageFilter::new().ids(holder.id.as_slice()).header(KIND_HEADER, kind);
+        if holder.state.as_deref() == Some("done") {
+            filter = filter.state("done");
+        }
+        if !queue.find(&filter, 1, None, Payload::Without).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Webhook {
@@ -117,6 +140,7 @@ impl Webhook {
             Some(id) if (1..=MAX_DELIVERY_ID_BYTES).contains(&id.len()) => {
                 // The name of a header has no slash. The kind is cut, because a key can have only 1024 bytes.
                 let kind: Option<String> = kind.map(|kind| {
+                    let kind = kind.replace('%', "%25").replace(':', "%3A");
                     kind.char_indices().take_while(|(at, _)| *at < 600).map(|(_, letter)| letter).collect()
                 });
                 Ok(kind.map_or_else(|| format!("{name}:{id}"), |kind| format!("{name}/{kind}:{id}")))
