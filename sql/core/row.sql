@@ -202,13 +202,16 @@ AS $$ SELECT CASE WHEN vtq._awaits_turn(m) THEN greatest(m.arrives_at, nullif(m.
 
 -- vtq._due_since: when the message became due, or will, for its current or next delivery. Its wait time begins then.
 -- A head's ready_at is when it got its slot, and its position tells when it joined the lane. A message keeps its
--- position in a group for later deliveries, so for those the result is its ready_at, or null while it awaits its turn.
+-- position in a group for later deliveries, so for those the result is its ready_at. While such a message awaits its
+-- turn, the result is null unless it has joined the lane again, as a retried dead letter does.
 CREATE OR REPLACE FUNCTION vtq._due_since(m anyelement)
 RETURNS timestamptz LANGUAGE sql STABLE PARALLEL SAFE
 AS $$
     SELECT CASE
         WHEN m.lane IS NULL OR vtq._is_group(m.lane) AND m.read_ct > vtq._is_leased(m)::integer
-            THEN nullif(m.ready_at, 'infinity')
+            THEN coalesce(nullif(m.ready_at, 'infinity'), m.arrives_at, CASE
+                WHEN to_timestamp(m.lane_place / 1e6) > m.last_read_at THEN to_timestamp(m.lane_place / 1e6)
+            END)
         ELSE least(m.ready_at, greatest(m.enqueued_at, coalesce(m.arrives_at, to_timestamp(m.lane_place / 1e6))))
     END
 $$;

@@ -108,13 +108,14 @@ COMMENT ON FUNCTION vtq.errors(text, timestamptz, timestamptz)
 -- vtq.throughput: the number of messages completed in the last minute, with their wait and run times.
 --   queues   queue names; null: all
 --   returns  one row per queue. done_ct: in the last minute · last_done_at: today or yesterday, otherwise null · run_p50,
---            run_p95: percentiles of the run time · wait_p50, wait_p95: from the send, or from the due time of a delayed
---            message, to the last read · estimated: whether done_ct is extrapolated from a shorter period
+--            run_p95, wait_p50, wait_p95: percentiles of the times in sql/core/timing.sql · estimated:
+--            whether done_ct is extrapolated from a shorter period
 --   raises   VT001 for a named queue that does not exist. Locked and unreadable queues are skipped
 -- A completed message is appended to the day's archive partition, so the last pages contain the newest ones. Only the
 -- last 100 pages are read, however large the archive is. For a queue that does not archive, the values are the workers'
 -- statistics for the last full minute (see vtq.figures). They are null if no worker has reported any. SQL workers never
--- report statistics.
+-- report statistics. The times are those of the workers whenever they have reported some, because the archive has no
+-- due times: there the wait counts from the send, and only for messages with one delivery.
 -- The messages that PGMQ's clients archive are added. Those that they delete leave no trace, so done_ct is null instead of 0
 -- if such clients have the queue and no completed message is known.
 CREATE OR REPLACE FUNCTION vtq.throughput(queues text[] DEFAULT NULL)
@@ -143,6 +144,7 @@ DECLARE
     tails text;
     is_cut boolean;
     by_pgmq record;
+    reported record;
 BEGIN
     FOREACH name IN ARRAY vtq._select_queues(queues) LOOP
         queue_name := name;
@@ -176,18 +178,25 @@ BEGIN
                         SELECT count(*) FILTER (WHERE a.is_today) AS today_ct,
                             min(a.archived_at) FILTER (WHERE a.is_today) AS first_at, max(a.archived_at) AS last_at,
                             count(*) FILTER (WHERE a.archived_at > $1 - interval '1 min') AS last_minute_ct,
-                            percentile_disc('{0.5,0.95}'::float8[]) WITHIN GROUP (ORDER BY a.archived_at - a.last_read_at)
+                            percentile_disc('{0.5,0.95}'::float8[]) WITHIN GROUP (ORDER BY a.ran)
                                 FILTER (WHERE a.archived_at > $1 - interval '1 min') AS run,
                             percentile_disc('{0.5,0.95}'::float8[]) WITHIN GROUP (ORDER BY a.last_read_at - a.enqueued_at)
                                 FILTER (WHERE a.archived_at > $1 - interval '1 min' AND a.read_ct = 1) AS wait
-                        FROM (%s) AS a
+                        FROM (SELECT m.*, m.archived_at - m.last_read_at + %s AS ran FROM (%s) AS m) AS a
                     ) AS t
                     CROSS JOIN LATERAL (
                         SELECT $2 AND coalesce(t.first_at > $1 - interval '1 min', false) AS is_short
                     ) AS c
-                $sql$, tails)
+                $sql$, vtq._earlier_run_sql(name), tails)
                 INTO done_ct, last_done_at, run_p50, run_p95, wait_p50, wait_p95, estimated
                 USING at, is_cut, midnight - interval '24 hours', midnight, midnight + interval '24 hours';
+                IF done_ct > 0 AND has_table_privilege('vtq._figure', 'SELECT') THEN
+                    SELECT m.* INTO reported FROM vtq._last_minute(name) AS m WHERE m.run[1] IS NOT NULL;
+                    IF FOUND THEN
+                        SELECT reported.run[1], reported.run[2], reported.wait[1], reported.wait[2]
+                        INTO run_p50, run_p95, wait_p50, wait_p95;
+                    END IF;
+                END IF;
             ELSE
                 SELECT m.done_ct, m.last_done_at, m.run[1], m.run[2], m.wait[1], m.wait[2], false
                 INTO done_ct, last_done_at, run_p50, run_p95, wait_p50, wait_p95, estimated

@@ -6,7 +6,8 @@
 --            queue_name, job_id · parent_queue, parent_job_id · location: live, dead_letter, done, cancelled, gone ·
 --            wait_reason, step, step_kind: as in vtq.wait_reasons · child_ct: its children, of which the first 20
 --            are listed, unfinished ones first · is_blocker: this is the descendant that the given job waits for.
---            That is its deepest dead letter, or else its deepest queued job
+--            That is its deepest dead or cancelled job, or else its deepest queued job · is_awaited: whether its
+--            parent has not gone on without it
 --   index    _step_pk, _step_children, primary keys
 --   raises   VT001
 -- The given job and its blocker are always listed. Children are forgotten when all those of their step have succeeded.
@@ -24,7 +25,8 @@ RETURNS TABLE (
     step text,
     step_kind text,
     child_ct bigint,
-    is_blocker boolean
+    is_blocker boolean,
+    is_awaited boolean
 )
 LANGUAGE plpgsql
 STABLE
@@ -49,14 +51,14 @@ BEGIN
         ) AS q
         CROSS JOIN LATERAL vtq._locate_jobs(q.queue, q.jobs) AS j;
         jobs := jobs || generation;
-        -- path has each job's rank among its siblings. is_awaited: the given job waits for it, through open steps.
+        -- path has each job's rank among its siblings. is_needed: the given job waits for it, through open steps.
         SELECT jsonb_agg(jsonb_build_object(
             'queue', c.queue, 'msg_id', c.msg_id, 'state', c.state, 'path', p.path || c.rank::integer,
-            'parent_queue', p.queue, 'parent_msg_id', p.msg_id,
-            'is_awaited', c.is_open AND (p.is_awaited OR (p.queue, p.msg_id) = (queue, msg_id))
+            'parent_queue', p.queue, 'parent_msg_id', p.msg_id, 'is_awaited', c.is_open,
+            'is_needed', c.is_open AND (p.is_needed OR (p.queue, p.msg_id) = (queue, msg_id))
         )) INTO generation
         FROM jsonb_to_recordset(generation) AS p (
-            queue text, msg_id bigint, run bigint, path integer[], is_awaited boolean
+            queue text, msg_id bigint, run bigint, path integer[], is_needed boolean
         )
         CROSS JOIN LATERAL (
             SELECT k.queue, k.msg_id, k.state, s.state = 'open' AS is_open,
@@ -79,12 +81,12 @@ BEGIN
     WITH job AS MATERIALIZED (
         SELECT j.* FROM jsonb_to_recordset(jobs) AS j (
             queue text, msg_id bigint, parent_queue text, parent_msg_id bigint, kind text, location text,
-            path integer[], is_awaited boolean
+            path integer[], is_needed boolean, is_awaited boolean
         )
     ),
     blocker AS (
-        SELECT j.path FROM job AS j WHERE j.is_awaited AND j.location IN ('live', 'dead_letter')
-        ORDER BY j.location <> 'dead_letter', cardinality(j.path) DESC, j.path
+        SELECT j.path FROM job AS j WHERE j.is_needed AND j.location IN ('live', 'dead_letter', 'cancelled')
+        ORDER BY j.location = 'live', cardinality(j.path) DESC, j.path
         LIMIT 1
     ),
     marked AS (
@@ -104,7 +106,8 @@ BEGIN
         LIMIT greatest(200, (SELECT count(*) FROM ranked AS r WHERE r.is_marked))
     )
     SELECT cardinality(s.path), s.queue, s.msg_id, s.parent_queue, s.parent_msg_id, s.kind, s.location,
-        w.wait_reason, w.step, w.step_kind, coalesce(c.ct, 0), (s.path = (SELECT b.path FROM blocker AS b)) IS TRUE
+        w.wait_reason, w.step, w.step_kind, coalesce(c.ct, 0), (s.path = (SELECT b.path FROM blocker AS b)) IS TRUE,
+        s.is_awaited IS TRUE
     FROM shown AS s
     LEFT JOIN (
         SELECT j.parent_queue, j.parent_msg_id, count(*) AS ct FROM job AS j GROUP BY 1, 2

@@ -155,9 +155,15 @@ DECLARE
     next_ids bigint[] := criteria.next_ids;
     method text := CASE WHEN criteria.few IS NULL THEN 'newest' ELSE 'index' END;
     max_candidates CONSTANT integer := 5000;
+    suspended_sql CONSTANT text := vtq._suspended_ids_sql(queue, filter);
     candidates bigint[];
     ids bigint[];
 BEGIN
+    IF method = 'newest' AND suspended_sql IS NOT NULL THEN
+        -- Suspended jobs are often the oldest messages, so the page starts at the newest of them.
+        EXECUTE format('SELECT coalesce(max(s.msg_id) + 1, 0) FROM (%s) AS s WHERE s.msg_id < $1', suspended_sql)
+        INTO before_msg_id USING before_msg_id;
+    END IF;
     LOOP
         EXECUTE vtq._page_sql(
             method, queue, 'm', '{msg_id}', 'm.msg_id < $8', vtq._queued_condition(queue, filter, next_ids), qty
@@ -165,7 +171,9 @@ BEGIN
         USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before,
             before_msg_id;
         EXIT WHEN method <> 'newest' OR cardinality(ids) = qty;
-        IF next_ids IS NULL AND criteria.states && '{ready,waiting}' AND filter - 'state' = '{}' THEN
+        IF next_ids IS NULL AND (
+            criteria.states && '{ready,waiting}' AND filter - 'state' = '{}' OR filter = '{"wait_reason": "key"}'
+        ) THEN
             -- Checking each lane once is now cheaper than checking each message.
             next_ids := (vtq._filter(queue, filter, is_exhaustive => true)).next_ids;
         END IF;
@@ -364,6 +372,7 @@ AS $$
 DECLARE
     max_ids CONSTANT integer := 5000;
     lane text := vtq._lane(filter ->> 'group_key', filter ->> 'exclusive_key');
+    suspended_sql CONSTANT text := vtq._suspended_ids_sql(queue, filter);
     found text;
     ids bigint[];
 BEGIN
@@ -377,9 +386,8 @@ BEGIN
     ELSIF lane IS NOT NULL THEN
         found := 'SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND vtq._is_admitted(m)
             UNION ALL SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.lane = $2 AND vtq._is_arriving(m)';
-    ELSIF filter ? 'step' OR filter ->> 'wait_reason' = 'suspended' THEN
-        found := 'SELECT s.msg_id FROM ' || vtq._visible_steps_sql() || ' AS s
-            WHERE s.queue = $5 AND s.state = ''open'' AND s.parked_ct > 0 AND ($9 IS NULL OR s.name = $9)';
+    ELSIF suspended_sql IS NOT NULL THEN
+        found := replace(suspended_sql, '%', '%%');
     ELSIF states <@ '{delayed,retrying,waiting}' OR filter -> 'is_due' = 'false'
         OR filter ->> 'wait_reason' IN ('delayed', 'retrying', 'key_rate')
     THEN
@@ -398,7 +406,7 @@ BEGIN
     EXECUTE format('SELECT ARRAY(SELECT f.msg_id FROM (' || found || ') AS f LIMIT $4)', queue, queue || '_attempts')
     INTO ids
     USING filter ->> 'unique_key', lane, at, max_ids + 1, queue, filter ->> 'error_class', filter ->> 'error_code',
-        filter ->> 'error_contains', filter ->> 'step';
+        filter ->> 'error_contains';
     RETURN CASE WHEN cardinality(ids) <= max_ids THEN ids END;
 END;
 $$;

@@ -167,7 +167,8 @@ BEGIN
         SELECT 'falling_behind', least(at - counts.oldest_ready_age, first_expired_at), backlog INTO state, since, detail;
     ELSE
         IF counts.waiting + counts.delayed > 0 THEN
-            SELECT 'falling_behind', k.since, k.says INTO state, since, detail FROM vtq._starved_key(setting, at) AS k;
+            SELECT 'falling_behind', k.since, k.says INTO state, since, detail
+            FROM vtq._starved_keys(setting, at, 1) AS k;
         END IF;
         IF state IS NULL THEN
             SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;

@@ -105,7 +105,7 @@ AS $$
     SELECT format(
         $sql$m.msg_id = %1$L::bigint OR m.keys ~* %2$L OR m.message @? %3$L::jsonpath
             OR m.headers - '{vtq_dead_letter,vtq_batch_id}'::text[] @? %3$L::jsonpath$sql$,
-        CASE WHEN value ~ '^[0-9]{1,18}$' THEN value END, p.pattern,
+        CASE WHEN value ~ '^[1-9][0-9]{0,17}$' THEN value END, p.pattern,
         format(
             'strict $.** ? (%s@ like_regex %s flag "i")',
             CASE WHEN value ~ '^-?(0|[1-9][0-9]*)(\.[0-9]+)?$' THEN format('@ == %s || ', value) END,
@@ -113,7 +113,8 @@ AS $$
         )
     )
     FROM format(
-        '(^|[^[:alnum:]])%s($|[^[:alnum:]])', regexp_replace(value, '[][\\^$.|?*+(){}]', '\\\&', 'g')
+        -- Only ASCII continues a word, in every locale. JSON in a string, such as a webhook's body, has escapes.
+        '(^|[^0-9a-z]|\\[nrt])%s($|[^0-9a-z])', regexp_replace(value, '[][\\^$.|?*+(){}]', '\\\&', 'g')
     ) AS p (pattern)
 $$;
 

@@ -195,7 +195,13 @@ BEGIN
             WHEN reason = 'suspended' THEN 'm.read_ct > 0 AND vtq._due_at(m) > $2'
             WHEN reason = 'retrying' THEN 'vtq._attempt(m) > 0'
             WHEN reason = 'delayed' THEN 'vtq._due_at(m) > $2'
-            WHEN reason IN ('key', 'key_rate') THEN 'm.lane IS NOT NULL'
+            WHEN reason = 'key' THEN 'vtq._awaits_turn(m)'
+            WHEN reason = 'key_rate' AND setting.key_rate_limit IS NULL THEN 'false'
+            WHEN reason = 'key_rate' THEN format(
+                'm.lane IS NOT NULL AND (
+                    vtq._due_at(m) > $2 OR m.lane IN (SELECT vtq._rate_held_lanes(vtq._setting(%L), NULL, $2))
+                )', queue
+            )
             WHEN reason = 'sweep' THEN 'NOT vtq._is_plainly_ready(m, $3, $2)'
             ELSE (reason = coalesce((vtq._queue_hold(setting, clock_timestamp())).reason, 'worker'))::text
         END, vtq._wait_reason_sql(setting, next_ids, NULL), reason);
@@ -208,6 +214,22 @@ BEGIN
     END IF;
     RETURN condition;
 END;
+$$;
+
+-- vtq._suspended_ids_sql: the candidates of a filter that matches only suspended messages.
+--   filter   as given to vtq.find, checked
+--   returns  a query for a column msg_id; null for another filter
+CREATE OR REPLACE FUNCTION vtq._suspended_ids_sql(queue text, filter jsonb)
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT format($sql$
+        SELECT s.msg_id FROM %1$s AS s
+        WHERE s.queue = %2$L AND s.state = 'open' AND s.parked_ct > 0 AND (%3$L IS NULL OR s.name = %3$L)
+    $sql$, vtq._visible_steps_sql(), queue, filter ->> 'step')
+    WHERE filter ? 'step' OR filter ->> 'wait_reason' = 'suspended'
 $$;
 
 -- vtq._awaited_step_sql: the step on which a message is suspended. A step of the kind any stands for all its steps.

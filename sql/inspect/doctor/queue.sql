@@ -16,7 +16,6 @@ DECLARE
     health record := vtq._assess_health(queue);
     counts record;
     failing_kind text;
-    starved record;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
     error_class text := coalesce('. Error class: ' || health.last_error_class, '');
     -- The database does not know whether the workers of a queue use a library or run a command.
@@ -45,7 +44,6 @@ BEGIN
     END IF;
     -- Failures do not hide this finding, because the head of the key may be what fails.
     IF health.state NOT IN ('paused', 'no_worker') THEN
-        SELECT k.* INTO starved FROM vtq._starved_key(setting, at) AS k;
         RETURN QUERY
         SELECT 'queue.key_starved', 'warning', object, starved.says,
             CASE starved.cause
@@ -57,7 +55,7 @@ BEGIN
                 ELSE format('Check what the first message does: vtq explain %s/%s', queue, starved.blocker_id)
             END,
             substr(starved.lane, 3)
-        WHERE starved.lane IS NOT NULL;
+        FROM vtq._starved_keys(setting, at, 5) AS starved;
         IF health.state = 'falling_behind' AND health.expired_ct = 0
             AND (counts.oldest_ready_age > interval '5 min') IS NOT TRUE
         THEN

@@ -27,6 +27,7 @@ pub struct Relative {
     pub step_kind: Option<String>,
     pub child_ct: usize,
     pub is_blocker: bool,
+    pub is_awaited: bool,
 }
 
 impl FromRow for Relative {

@@ -72,7 +72,17 @@ async fn ancestor_that_has_gone_on_is_neither_blocked_nor_retried() {
     .await;
 
     assert_eq!(tree(&s, 1).await, ["0 1 dead_letter", "1 3 dead_letter", "2 4 dead_letter", "1 2 done"]);
+    assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.family('q', 1) WHERE is_awaited").await, [4]);
     assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.redrive_with_ancestors('q', 4)").await, [4, 3]);
+}
+
+#[tokio::test]
+async fn cancelled_grandchild_is_the_blocker_instead_of_its_dead_parent() {
+    let s = three_generations().await;
+
+    s.run(&format!("SELECT vtq.cancel('q', 4); {}", GIVE_UP.repeat(2))).await;
+
+    assert_eq!(tree(&s, 1).await, ["0 1 dead_letter", "1 3 dead_letter", "2 4 cancelled blocks", "1 2 done"]);
 }
 
 #[tokio::test]

@@ -35,6 +35,15 @@ async fn value_is_found_in_every_queue_state_and_part() {
 }
 
 #[tokio::test]
+async fn word_ends_at_an_escape_or_at_another_script_and_an_id_has_no_leading_zero() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"SELECT vtq.send('q', to_jsonb(t)) FROM unnest(ARRAY['"order\n4711"', '订单4711已发货', 'n4711']) AS t"#).await;
+
+    assert_eq!(found(&s, "4711").await, ["q 1 live", "q 2 live"]);
+    assert_eq!(found(&s, "002").await, [""; 0]);
+}
+
+#[tokio::test]
 async fn any_text_finds_itself_and_is_not_a_pattern() {
     const PARTS: [&str; 20] = [
         "a", "é", "7", "-", ".", "*", "\\", "\"", "'", "(", "[", "]", "{", "^", "$", "|", "?", "%", "@", "+",

@@ -39,6 +39,12 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
             for (name, ancestor) in retried.iter().skip(1) {
                 output.remark(&format!("{name}/{ancestor} retried, as an ancestor of {}/{id}", queue.name()));
             }
+            if retried.len() == 1 {
+                output.remark(&format!(
+                    "no ancestor of {}/{id} was retried: no dead letter that this role may read waits for it",
+                    queue.name()
+                ));
+            }
             Ok(!retried.is_empty())
         };
         return each_of(&vtq, output, names, words, with_ancestors).await;

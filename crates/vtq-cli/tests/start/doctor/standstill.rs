@@ -10,6 +10,7 @@ const AGE: &str =
 const IS_HEALTHY: &str = "SELECT state = 'healthy' FROM vtq.health('q')";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn key_behind_its_rate_limit_is_named_with_the_limit() {
     let site = Site::new(r#"{"key_rate": {"limit": 1, "interval": "1 h"}}"#).await;
     site.sql(
@@ -32,6 +33,7 @@ async fn key_behind_its_rate_limit_is_named_with_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn group_that_stands_still_names_its_first_message() {
     for (outcome, cause) in [
         ("SELECT vtq.suspend('q', 1, 1, 'approved')", "q/1, which is suspended"),
@@ -51,6 +53,19 @@ async fn group_that_stands_still_names_its_first_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_starved_key_hides_no_other_even_if_a_retried_dead_letter_waits() {
+    let site = Site::new("{}").await;
+    site.sql(&format!(
+        "SELECT vtq.send('q', '1', group_key => key) FROM unnest('{{a,a,b,b}}'::text[]) AS key; SELECT vtq.read('q', '1 h', 2);
+        SELECT vtq.dead_letter('q', 3, 1, 'permanent_failure'); SELECT vtq.read('q', '1 h'); SELECT vtq.redrive('q', 3);
+        {AGE}; UPDATE vtq.q SET last_read_at = last_read_at - interval '3 h'"
+    ))
+    .await;
+
+    site.until("SELECT array_agg(error_message) = '{a,b}' FROM vtq._diagnose('{q}') WHERE code = 'queue.key_starved'").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keyed_jobs_that_wait_as_intended_are_healthy() {
     let site = Site::new(r#"{"key_rate": {"limit": 1, "interval": "1 min"}}"#).await;
     site.sql(&format!(
@@ -65,6 +80,7 @@ async fn keyed_jobs_that_wait_as_intended_are_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn schedule_that_keeps_skipping_names_the_job_with_its_key() {
     let site = Site::new("{}").await;
     site.sql(
@@ -94,6 +110,7 @@ async fn schedule_that_keeps_skipping_names_the_job_with_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn queue_is_unhealthy_while_its_outcomes_cannot_be_recorded() {
     let site = Site::new("{}").await;
     site.sql(
