@@ -60,7 +60,7 @@ async fn spike_in_a_kind_that_mostly_succeeds_names_it_too() {
 async fn table_of_kinds_is_sorted_by_any_column() {
     let site = Site::new().await;
     work(&site, &[("a", 1), ("b", 3), ("c", 2)], "c").await;
-    site.shows("/q/shop", "Job kinds").await;
+    site.shows("/q/shop", "Mean run time").await;
 
     for (sort, expected) in
         [("", "cab"), ("kind", "abc"), ("done", "bac"), ("failure_rate", "cab"), ("typo", "cab")]
@@ -78,7 +78,7 @@ async fn any_kind_stays_text_in_pages_and_metrics() {
     // A send would reject this kind.
     site.run("INSERT INTO vtq.shop (message, headers) VALUES ('1', jsonb_build_object('vtq_kind', repeat('x', 9999)))").await;
     work(&site, &[("(other kinds)", 2), (ODD_KIND, 5)], ODD_KIND).await;
-    site.shows("/q/shop", "Job kinds").await;
+    site.shows("/q/shop", "Mean run time").await;
 
     let metrics = site.glance("/metrics").await;
 

@@ -98,7 +98,7 @@ async fn work(site: &Site) {
 #[tokio::test]
 async fn worker_statistics_appear_in_the_metrics_and_the_web_ui() {
     let site = Site::new().await;
-    assert!(!site.see("/q/shop").await.contains("<h2>Throughput</h2>"));
+    assert!(!site.see("/q/shop").await.contains("Run time p95"));
 
     work(&site).await;
 
@@ -111,7 +111,7 @@ async fn worker_statistics_appear_in_the_metrics_and_the_web_ui() {
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line} is missing in {metrics}");
     }
-    site.shows("/q/shop", "<h2>Throughput</h2>").await;
+    site.shows("/q/shop", "Run time p95").await;
 }
 
 #[tokio::test]

@@ -53,6 +53,30 @@ async fn suspended_jobs_are_counted_listed_and_released() {
 }
 
 #[tokio::test]
+async fn outdated_page_ends_no_later_sleep_and_signals_no_moved_job() {
+    let site = Site::new().await;
+    site.run(
+        r#"SELECT vtq.create_queue('side'), vtq.send('shop', '1'), vtq.send('shop', '2'); SELECT vtq.read('shop', qty => 2);
+        SELECT vtq.suspend('shop', 1, 1, 'one', 'sleep'), vtq.suspend('shop', 2, 1, 'ok')"#,
+    )
+    .await;
+    let end_sleep = "/q/shop/1/run?read_ct=1";
+    assert!(site.see("/q/shop/1").await.contains(end_sleep));
+    assert_eq!(site.order(end_sleep, "").await.status(), StatusCode::SEE_OTHER);
+    site.run(
+        r#"SELECT vtq.suspend('shop', msg_id, read_ct, 'two', 'sleep') FROM vtq.read('shop');
+        SELECT vtq.move_all('shop', 'side', '{"msg_id": 2}')"#,
+    )
+    .await;
+
+    assert_eq!(site.order(end_sleep, "").await.status(), StatusCode::CONFLICT);
+    assert_eq!(site.order("/q/shop/2/signal", "name=ok").await.status(), StatusCode::CONFLICT);
+
+    assert_eq!(reason(&site, 1).await, "suspended");
+    assert_eq!(site.vtq.queue("side").unwrap().steps(1).await.unwrap()[0].state.as_str(), "open");
+}
+
+#[tokio::test]
 async fn dead_letter_is_retried_from_a_step() {
     let site = Site::new().await;
     site.run(

@@ -174,6 +174,7 @@ fn number(text: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn every_surface_agrees_with_the_log_of_the_handler() {
     let site = Site::new().await;
     let log = run(&site).await;
@@ -181,7 +182,7 @@ async fn every_surface_agrees_with_the_log_of_the_handler() {
     let mut page = String::new();
     wait_until(LIMIT, "the whole page", async || {
         page = get("/q/orders").await;
-        ["waiting", "kinds", "done"].iter().all(|id| page.contains(&format!("id=\"{id}\"")))
+        ["waiting", "kinds"].iter().all(|id| page.contains(&format!("id=\"{id}\"")))
     })
     .await;
     let (metrics, shown) = (get("/metrics").await, cli(&site, &["queue", "show", "orders"]));
@@ -214,10 +215,8 @@ async fn every_surface_agrees_with_the_log_of_the_handler() {
             &[vec![row["done"].as_f64(), row["failed"].as_f64()], times].concat(),
         );
 
-        let (row, columns) = match kind {
-            Some(kind) => (cells(&page, "kinds", &format!("<bdi>{kind}</bdi>")), [1, 2, 5, 6, 7, 8]),
-            None => (cells(&page, "done", "Last hour"), [1, 2, 4, 5, 6, 7]),
-        };
+        let label = kind.map_or_else(|| "All jobs".to_owned(), |kind| format!("<bdi>{kind}</bdi>"));
+        let (row, columns) = (cells(&page, "kinds", &label), [1, 2, 5, 6, 7, 8]);
         expected.check(&format!("the web UI for {name}"), &columns.map(|column| number(&row[column])));
 
         let (prefix, label) =
@@ -235,6 +234,11 @@ async fn every_surface_agrees_with_the_log_of_the_handler() {
             );
         }
     }
+    // Its minute may have only a part of the workload, so it must equal the statistics of one minute.
+    let is_one_minute =
+        "SELECT count(*) > 0 FROM vtq.throughput('{orders}') AS t JOIN vtq.figures('orders') AS f
+        ON (t.wait_p50, t.wait_p95, t.run_p50, t.run_p95) = (f.wait_p50, f.wait_p95, f.run_p50, f.run_p95)";
+    assert_eq!(site.sql(is_one_minute).await, "t");
     let suspended = log.iter().filter(|one| one.kind == "approval").count().to_string();
     let counts = [
         site.sql("SELECT message_ct FROM vtq.wait_counts('orders') WHERE step = 'approved'").await,

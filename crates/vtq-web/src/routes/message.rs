@@ -208,7 +208,12 @@ pub(super) async fn signal(
         )
     })?;
     visitor.access.act("signal", &name, &[id], json!({})).await?;
-    let why = match watch.vtq.queue(&name)?.signal(id, &signal.name, &value).await? {
+    let queue = watch.vtq.queue(&name)?;
+    // A signal would follow a move, into a queue that the visitor has not seen and may have no access to.
+    if !matches!(facts_of(&queue, id).await?["where"].as_str(), Some("live" | "dead_letter")) {
+        return Err(reject(StatusCode::CONFLICT, "The job has left this queue."));
+    }
+    let why = match queue.signal(id, &signal.name, &value).await? {
         SignalOutcome::Stored => return Ok(done(&watch, &format!("/q/{name}/{id}"))),
         SignalOutcome::Duplicate => "The job already has this signal, which keeps its first value.",
         SignalOutcome::TooLate => "The wait has timed out.",
@@ -217,20 +222,33 @@ pub(super) async fn signal(
     Err(reject(StatusCode::CONFLICT, why))
 }
 
+/// Returns `vtq.explain`, for a check of what the visitor has seen.
+async fn facts_of(queue: &vtq::Queue, id: i64) -> vtq::Result<Value> {
+    Ok(serde_json::from_str(queue.explain(id).await?.get()).unwrap_or_default())
+}
+
 /// Makes a delayed or retrying message due now, or ends its sleep.
 pub(super) async fn run_now(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path((name, id)): Path<(String, i64)>,
+    Query(Delivery { read_ct }): Query<Delivery>,
 ) -> Result<Response, Rejection> {
     visitor.access.act("retry", &name, &[id], json!({})).await?;
-    watch.vtq.queue(&name)?.run_now(id).await?;
+    let queue = watch.vtq.queue(&name)?;
+    if let Some(read_ct) = read_ct
+        && facts_of(&queue, id).await?["read_ct"] != read_ct
+    {
+        let (title, why) = (format!("{name}/{id} was not changed."), "That sleep has already ended.");
+        return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq explain {name}/{id}")));
+    }
+    queue.run_now(id).await?;
     Ok(done(&watch, &format!("/q/{name}/{id}")))
 }
 
 #[derive(Deserialize)]
 pub(super) struct Delivery {
-    /// The delivery that the visitor has seen, so that a later one is not interrupted.
+    /// The delivery that the visitor has seen, so that a later one is not affected.
     read_ct: Option<i32>,
 }
 

@@ -29,18 +29,15 @@ pub(super) async fn show(
     let Some(found) = snapshot.queue(&name) else { return Err(Rejection::no_queue(&name, &snapshot)) };
     let handle = watch.vtq.queue(&name)?;
     // If one of these queries fails, the page is shown without that section.
-    let (jobs, options, dlq_summary, acts, done, history) = tokio::join!(
+    let (jobs, options, dlq_summary, acts, history) = tokio::join!(
         watch.jobs.of_queue(&handle, found),
         handle.options(),
         watch.dlq_summary_soon(&handle),
         acts_by_actor(&watch.vtq, &handle),
-        watch.done(&handle),
         watch.history(&handle, selection.period())
     );
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
-    let (dlq_summary, done) = (dlq_summary.ok().flatten(), done.ok().flatten());
-    let done = done.as_ref().map_or(&[][..], |done| done.as_slice());
-    let history = history.ok().flatten();
+    let (dlq_summary, history) = (dlq_summary.ok().flatten(), history.ok().flatten());
     let differences = watch.shard_differences().await.unwrap_or_default();
     let data = PageData {
         options: options.as_ref(),
@@ -48,7 +45,6 @@ pub(super) async fn show(
         dlq_summary: dlq_summary.as_deref(),
         acts: &acts,
         jobs: &jobs,
-        done,
         history: history.as_deref(),
         selection: &selection,
     };

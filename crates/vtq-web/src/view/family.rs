@@ -40,19 +40,23 @@ impl<'a> Family<'a> {
         lineage
     }
 
-    /// Returns the dead letter to retry first, and how many dead ancestors it has. It is the blocker, or else the job.
+    /// Returns the dead letter to retry first, and how many dead ancestors wait for it. It is the blocker, or else the job.
     fn first_to_retry(self) -> Option<(&'a Relative, usize)> {
         let has_dead_blocker = self.jobs.iter().any(|job| job.is_blocker && is_dead(job));
         let lineage = if has_dead_blocker { self.lineage_of(|job| job.is_blocker) } else { self.lineage() };
-        let (first, ancestors) = lineage.split_first()?;
-        let dead_ct = ancestors.iter().filter(|job| is_dead(job)).count();
+        let first = lineage.first()?;
+        let waiting = lineage.windows(2).take_while(|pair| pair[0].is_awaited);
+        let dead_ct = waiting.filter(|pair| is_dead(pair[1])).count();
         (has_dead_blocker || is_dead(first) && dead_ct > 0).then_some((*first, dead_ct))
     }
 
     /// Renders the sentences that name the parent and the blocker.
     pub(super) fn summary(self, visitor: &Visitor) -> Markup {
         html! {
-            @if let Some(parent) = self.lineage().get(1) { " Its parent is " (link(parent, visitor)) "." }
+            @if let [job, parent, ..] = self.lineage()[..] {
+                " Its parent is " (link(parent, visitor)) "."
+                @if is_dead(job) && !job.is_awaited { " The parent has continued without it, and may have compensated for the failure." }
+            }
             @if let Some(blocker) = self.jobs.iter().find(|job| job.is_blocker) {
                 " It is blocked by " (link(blocker, visitor))
                 @if is_visible(blocker, visitor) { ", which is " (status(blocker, visitor)) }

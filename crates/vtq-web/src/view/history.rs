@@ -39,12 +39,12 @@ pub(super) fn url(queue: &str, period: Period, sort: &str) -> String {
     params.url(&format!("/q/{queue}"))
 }
 
-/// Renders the links that select a period, and lead back to the element `anchor`.
-pub(super) fn choices(queue: &str, selection: &Selection, anchor: &str) -> Markup {
+/// Renders the links that select a period.
+fn choices(queue: &str, selection: &Selection) -> Markup {
     html! {
         p.choices {
             @for period in PERIODS {
-                a href=(format!("{}#{anchor}", url(queue, period, &selection.sort)))
+                a href=(format!("{}#history", url(queue, period, &selection.sort)))
                     aria-current=[(period.name == selection.period().name).then_some("true")] { "Last " (period.name) }
             }
         }
@@ -73,13 +73,21 @@ struct Chart {
     if_empty: &'static str,
 }
 
-pub(super) fn section(queue: &str, history: &History, selection: &Selection, visitor: &Visitor) -> Markup {
+/// Renders the selected period: the table of its totals, and its charts.
+pub(super) fn section(
+    queue: &str,
+    history: &History,
+    selection: &Selection,
+    totals: &Markup,
+    visitor: &Visitor,
+) -> Markup {
     html! {
         section #history {
             div.heading {
                 h2 { "History" @if history.steps.iter().any(|step| step.is_estimated) { ", estimated" } }
-                (choices(queue, selection, "history"))
+                (choices(queue, selection))
             }
+            (totals)
             div.trends { @for chart in charts(history, selection.period()) { (chart.render(visitor)) } }
         }
     }

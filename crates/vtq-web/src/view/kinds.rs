@@ -3,16 +3,15 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use vtq::admin::{KindFigures, KindRunTime};
+use vtq::admin::{KindFigures, KindRunTime, Percentiles};
 
 use super::Visitor;
-use super::done::{durations, number};
 use super::error_text::cut;
 use super::history::{self, Selection};
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::QueueSnapshot;
 use crate::watch::history::{History, Period};
-use crate::words::duration;
+use crate::words::{count, duration};
 
 /// A value of the parameter `sort`, its column's label, and the number by which it sorts in descending order.
 type Column = (&'static str, &'static str, fn(&KindFigures) -> Option<u128>);
@@ -21,17 +20,18 @@ const COLUMNS: [Column; 8] = [
     ("done", "Completed", |kind| Some(kind.done.into())),
     ("failed", "Failed", |kind| Some(kind.failed.into())),
     ("dead", "Dead-lettered", |kind| Some(kind.dead.into())),
-    ("failure_rate", "Failure rate", |kind| Some((failure_rate(kind) * 1e12) as u128)),
+    ("failure_rate", "Failure rate", |kind| {
+        Some((failure_rate(kind.done, kind.failed + kind.dead) * 1e12) as u128)
+    }),
     ("wait_p50", "Wait p50", |kind| Some(kind.waited?.p50.as_micros())),
     ("wait_p95", "Wait p95", |kind| Some(kind.waited?.p95.as_micros())),
     ("run_p50", "Run time p50", |kind| Some(kind.ran?.p50.as_micros())),
     ("run_p95", "Run time p95", |kind| Some(kind.ran?.p95.as_micros())),
 ];
 
-/// Returns the percentage of a kind's attempts that failed.
-fn failure_rate(kind: &KindFigures) -> f64 {
-    let failed = kind.failed + kind.dead;
-    100.0 * failed as f64 / (failed + kind.done).max(1) as f64
+/// Returns the percentage of attempts that failed.
+fn failure_rate(done: u64, failed: u64) -> f64 {
+    100.0 * failed as f64 / (failed + done).max(1) as f64
 }
 
 /// Returns a kind in quotes, short enough for a heading.
@@ -71,8 +71,9 @@ pub(super) fn actions(queue: &QueueSnapshot, kind: &str) -> Markup {
     }
 }
 
-/// Renders the table. By default, failing kinds come first, and then those with the most failures.
-pub(super) fn section(
+/// Renders the totals of a period for each kind, and for the whole queue unless one kind has them all.
+/// By default, failing kinds come first, and then those with the most failures.
+pub(super) fn table(
     queue: &QueueSnapshot,
     statistics: &History,
     selection: &Selection,
@@ -93,10 +94,12 @@ pub(super) fn section(
             }
         }
     };
+    let whole = statistics.whole.as_ref().filter(|whole| {
+        !matches!(kinds[..], [only] if (only.done, only.failed, only.dead) == (whole.done, whole.failed, whole.dead))
+    });
     html! {
-        section #kinds {
-            div.heading { h2 { "Job kinds" } (history::choices(queue.name(), selection, "kinds")) }
-            table {
+        @if whole.is_some() || !kinds.is_empty() {
+            table #kinds {
                 thead {
                     tr {
                         (heading("kind", "Kind"))
@@ -109,6 +112,13 @@ pub(super) fn section(
                     @for kind in kinds {
                         @let times: Vec<_> = statistics.run_times.iter().filter(|time| time.kind == kind.kind).collect();
                         (row(queue, kind, &run_time_chart(&times, selection.period(), visitor)))
+                    }
+                    @if let Some(whole) = whole {
+                        tr {
+                            td { "All jobs" }
+                            (cells([whole.done, whole.failed, whole.dead], whole.waited, whole.ran))
+                            td.z colspan="2" {}
+                        }
                     }
                 }
             }
@@ -142,7 +152,6 @@ fn run_time_chart(times: &[&KindRunTime], period: Period, visitor: &Visitor) -> 
 }
 
 fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Markup) -> Markup {
-    let rate = failure_rate(figures);
     html! {
         tr {
             td {
@@ -152,15 +161,40 @@ fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Markup) -> Markup {
                 }
                 @if is_failing(queue, figures) { " " span.dead { "failing" } }
             }
-            (number(figures.done, "completed", "")) (number(figures.failed, "failed", "retry")) (number(figures.dead, "dead-lettered", "dead"))
-            td.n.z[rate == 0.0] data-l="failure rate" {
-                @if rate > 0.0 && rate < 1.0 { "< 1%" } @else { (format!("{}%", rate.floor())) }
-            }
-            (durations(figures.waited, "wait")) (durations(figures.ran, "run time"))
+            (cells([figures.done, figures.failed, figures.dead], figures.waited, figures.ran))
             td.trail { (chart) }
             td.n.when.why {
                 @if let Some(kind) = &figures.kind { a href=(dead_letters_url(queue.name(), kind)) { "Dead letters" } }
             }
         }
+    }
+}
+
+/// Renders the cells of `COLUMNS`.
+fn cells([done, failed, dead]: [u64; 3], waited: Option<Percentiles>, ran: Option<Percentiles>) -> Markup {
+    let rate = failure_rate(done, failed + dead);
+    html! {
+        (number(done, "completed", "")) (number(failed, "failed", "retry")) (number(dead, "dead-lettered", "dead"))
+        td.n.z[rate == 0.0] data-l="failure rate" {
+            @if rate > 0.0 && rate < 1.0 { "< 1%" } @else { (format!("{}%", rate.floor())) }
+        }
+        (durations(waited, "wait")) (durations(ran, "run time"))
+    }
+}
+
+/// Renders the cell of a count. `tone` is its class unless it is zero.
+fn number(number: u64, name: &str, tone: &str) -> Markup {
+    let class = if number == 0 { "n z" } else { "n" };
+    html! { td class=(class) data-l=(name) { span class=[(number > 0).then_some(tone)] { (count(number)) } } }
+}
+
+/// Renders the cells for the median and the 95th percentile.
+fn durations(durations: Option<Percentiles>, name: &str) -> Markup {
+    let shown = |part: fn(Percentiles) -> std::time::Duration| {
+        durations.map_or_else(|| "–".to_owned(), |durations| duration(part(durations)))
+    };
+    html! {
+        td.n.z[durations.is_none()] data-l=(format!("{name} p50")) { (shown(|durations| durations.p50)) }
+        td.n.z[durations.is_none()] data-l=(format!("{name} p95")) { (shown(|durations| durations.p95)) }
     }
 }

@@ -169,7 +169,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
             let mut all = data.facts["steps"].as_array().into_iter().flatten();
             let is_asleep = all.any(|step| step["kind"] == "sleep" && step["is_waiting"] == true);
             (
-                html! { @if is_asleep { (button("run", "End the sleep", true, "retry")) } (cancel) },
+                html! { @if is_asleep { (button(&format!("run?read_ct={}", data.facts["read_ct"]), "End the sleep", true, "retry")) } (cancel) },
                 "A cancellation includes its unfinished child jobs. You can undo it for 24 hours.",
             )
         }

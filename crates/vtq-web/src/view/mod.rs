@@ -4,7 +4,6 @@ mod backlog;
 pub(crate) mod batches;
 mod chart;
 pub(crate) mod dead;
-mod done;
 mod dots;
 pub(crate) mod error_text;
 pub(crate) mod family;

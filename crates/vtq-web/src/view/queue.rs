@@ -8,8 +8,7 @@ use vtq::Backoff;
 use vtq::admin::{Act, ShardDifference};
 
 use super::history::{self, Selection};
-use super::{View, Visitor, done, error_text, health, kinds, workers};
-use crate::watch::done::Span;
+use super::{View, Visitor, error_text, health, kinds, workers};
 use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capitalize, count, duration, number, pluralize};
@@ -24,8 +23,6 @@ pub(crate) struct PageData<'a> {
     /// The recent operations that can be undone.
     pub(crate) acts: &'a [Act],
     pub(crate) jobs: &'a crate::watch::jobs::QueueJobs,
-    /// The statistics of each period. It is empty if workers have recorded none.
-    pub(crate) done: &'a [Span],
     pub(crate) history: Option<&'a History>,
     pub(crate) selection: &'a Selection,
 }
@@ -57,14 +54,7 @@ pub(crate) fn view(
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
         (recent_acts(name, data.acts, visitor))
         @if let Some(history) = data.history {
-            @if !history.kinds.is_empty() { (kinds::section(queue, history, data.selection, visitor)) }
-            (history::section(name, history, data.selection, visitor))
-        }
-        @if !data.done.is_empty() {
-            section #done {
-                h2 { "Throughput" }
-                (done::table(data.done))
-            }
+            (history::section(name, history, data.selection, &kinds::table(queue, history, data.selection, visitor), visitor))
         }
         @let serving = snapshot.serving(name).collect::<Vec<_>>();
         (workers::stuck_handlers(&serving, Some(name), visitor))

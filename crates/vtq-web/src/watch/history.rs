@@ -27,6 +27,8 @@ pub(crate) const PERIODS: [Period; 3] = [
 #[derive(Debug)]
 pub(crate) struct History {
     /// Empty if the queue has neither workers' counts nor an archive.
+    /// The whole period, if an attempt has ended in it.
+    pub(crate) whole: Option<Figures>,
     pub(crate) steps: Vec<Figures>,
     pub(crate) backlog: Vec<BacklogSample>,
     pub(crate) kinds: Vec<KindFigures>,
@@ -34,7 +36,9 @@ pub(crate) struct History {
 }
 
 pub(super) async fn fetch(queue: Queue, Period { length, step, .. }: Period) -> vtq::Result<History> {
+    let whole = queue.figures(length, length).await?.into_iter().next();
     Ok(History {
+        whole: whole.filter(|whole| whole.done + whole.failed + whole.dead > 0),
         steps: queue.figures(length, step).await?,
         backlog: queue.backlog_history(length, step).await?,
         kinds: queue.kind_figures(length).await?,

@@ -1,7 +1,6 @@
 //! The queries behind the web UI, cached and shared by all viewers.
 
 mod cache;
-pub(crate) mod done;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod outage;
@@ -22,7 +21,6 @@ use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
 use self::cache::{Cached, REFRESH_WAIT};
-use self::done::Span;
 use self::history::{History, Period};
 use self::outage::{Hour, Outage};
 use self::snapshot::serving;
@@ -111,8 +109,6 @@ pub(crate) struct Watch {
     /// Which shards were available at the last check.
     available_shards: Mutex<Vec<bool>>,
     dlq_summaries: Mutex<HashMap<String, Cached<DlqSummary>>>,
-    /// By queue.
-    done: Mutex<HashMap<String, Cached<Vec<Span>>>>,
     /// By queue and period.
     histories: Mutex<HashMap<(String, &'static str), Cached<History>>>,
     examples: Mutex<CachedExamples>,
@@ -139,7 +135,6 @@ impl Watch {
             is_down: Arc::default(),
             available_shards: Mutex::default(),
             dlq_summaries: Mutex::default(),
-            done: Mutex::default(),
             histories: Mutex::default(),
             examples: Mutex::default(),
             changes: Mutex::default(),
@@ -285,17 +280,6 @@ impl Watch {
             .entry(queue.name().to_string())
             .or_insert_with(|| Cached::with_weight(weight))
             .clone()
-    }
-
-    /// Returns a queue's statistics for the last hour, day and week, or `None` while a slow first query is running.
-    pub(crate) async fn done(&self, queue: &Queue) -> Result<Option<Arc<Vec<Span>>>, QueryError> {
-        let weight =
-            |spans: &Vec<Span>| if spans.iter().any(|span| span.whole.is_estimated) { 10 } else { 1 };
-        let cached = lock(&self.done)
-            .entry(queue.name().to_string())
-            .or_insert_with(|| Cached::with_weight(weight))
-            .clone();
-        cached.get_soon(done::fetch(queue.clone())).await
     }
 
     /// Returns a queue's statistics over a period, or `None` while a slow first query is running.
