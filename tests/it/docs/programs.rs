@@ -562,11 +562,49 @@ async fn deliver(order: i64, is_carrier_up: bool, context: Context) -> Result<()
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() {
+async fn main() -> Result<(), Failure> {
     let first = Delivery::of(&7);
     assert!(deliver(7, false, first.context()).await.is_err());
     // The carrier is back, but the order stays refunded.
     assert!(deliver(7, true, first.replay().context()).await.is_err());
+{
+async fn review(context: Context) -> Result<(), Failure> {
+    const DAY: Duration = Duration::from_secs(86_400);
+    match context.wait_any("first day", &["approved"], DAY).await {
+        Err(error) if error.error_class() == Some("StepTimeout") => {
+            context.checkpoint("remind", async || Ok(println!("Please approve"))).await?
+        }
+        other => drop(other?),
+    }
+    println!("review: {}", context.wait::<String>("approved", 7 * DAY).await?);
+    Ok(())
+}
+}
+{
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Node {
+    name: String,
+    inputs: Vec<String>,
+}
+
+impl vtq::Job for Node {
+    const QUEUE: &'static str = "nodes";
+    type State = ();
+
+    async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
+        context.set_result(&format!("{}({})", self.name, self.inputs.join(", ")));
+        Ok(())
+    }
+}
+
+async fn chain(context: Context) -> Result<(), Failure> {
+    let fetched: Vec<String> = context.call("fetch", &[Node { name: "fetch".into(), inputs: vec![] }]).await?;
+    let resized: Vec<String> = context.call("resize", &[Node { name: "resize".into(), inputs: fetched }]).await?;
+    println!("chain: {resized:?}");
+    Ok(())
+}
+}
+    Ok(())
 }
 pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
 }
