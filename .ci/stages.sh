@@ -5,8 +5,6 @@
 # Cargo resolves features from the selected packages, so -p would build most dependencies again. The steps select all
 # packages or the default members, which have the same features. The benchmark's peers are hundreds of extra crates.
 workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
-# Many tests wait for a worker or a lock, which leaves cores idle.
-threads=RUST_TEST_THREADS=$(($(nproc) + 1))
 
 # The SQL tests that depend on plans, locks and errors, which can differ between PostgreSQL releases.
 core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
@@ -18,7 +16,7 @@ packages() {
 
 # cargo_test NAME LIMIT [VARIABLE=VALUE...] cargo test ARGUMENT...  is a step that also fails if no test ran.
 cargo_test() {
-    step "$1" "$2" bash .ci/require-tests env "$threads" VTQ_CLIENTS="$cache/clients" "${@:3}"
+    step "$1" "$2" bash .ci/require-tests env VTQ_CLIENTS="$cache/clients" "${@:3}"
 }
 
 # Sets `newest_server` to the variable that selects the distribution's newest PostgreSQL, which a new user gets. It stays
@@ -76,6 +74,7 @@ stage_test() {
     [[ -z $is_full ]] || rejoin
     fetch_newest_server
     cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
+    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests
     # With all packages selected, this shares more of the build above than -p vtq-sqlx-tests would.
     cargo_test 'sqlx transactions' 12m cargo test --workspace --no-default-features --test transactions
 }
@@ -88,7 +87,7 @@ stage_postgres() {
     packages base
     step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
     if [[ -e $bin ]]; then
-        cargo_test "SQL tests on PostgreSQL $version" 20m VTQ_PG_BIN="$bin" cargo test --test it -- "${filters[@]}"
+        cargo_test "SQL tests on PostgreSQL $version" 20m VTQ_PG_BIN="$bin" cargo test --test it -- --include-ignored "${filters[@]}"
     elif [[ ${2:-} == required ]]; then
         give_up "PostgreSQL $version could not be installed"
     else
@@ -102,9 +101,11 @@ stage_clients() {
     step 'build and install the Python wheel' 10m env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
     cargo_test 'language packages, examples, metrics and file conversions' 15m VTQ_PYTHON_VENV="$scratch/wheel" \
         cargo test --test languages --test conversions
-    cargo_test 'conformance of the Rust, Python and TypeScript workers' 10m cargo test --test conformance
+    # These three suites mostly wait.
+    aside 'web UI in Chromium' 15m env VTQ_CLIENTS="$cache/clients" tests/browser/run
+    cargo_test 'conformance of the Rust, Python and TypeScript workers' 12m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
-    step 'web UI in Chromium' 8m env VTQ_CLIENTS="$cache/clients" tests/browser/run
+    rejoin
 }
 
 stage_pgmq() {
@@ -138,6 +139,8 @@ stage_rust() {
 }
 
 stage_chaos() {
+    # Each of these tests keeps a cluster busy.
+    local -x RUST_TEST_THREADS=3
     local pooler
     packages base python node chaos
     step 'build a PgBouncer that supports prepared statements' 4m bash .ci/fetch-pgbouncer "$cache"
@@ -167,7 +170,7 @@ stage_package() {
     aside 'benchmarks without their peers' 8m "$target/debug/vtq-bench" --quick --out /dev/null
 
     # With the workspace's target directory and profile, cargo package reuses some of what the tests built.
-    package=(env CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-line-tables-only}" cargo package -p vtq-connect -p vtq)
+    package=(env CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-false}" cargo package -p vtq-connect -p vtq)
     # A developer's tree may contain work in progress.
     [[ -n ${CI:-} ]] || package+=(--allow-dirty)
     step 'cargo package' 10m "${package[@]}"

@@ -80,7 +80,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - name: Run the core tests
         run: |
-          VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --test it -- \
+          VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --test it -- --include-ignored \
             sql::promises::{dead_letter,fail,fence,read,send}:: worker::{job,outcomes,shutdown}::
 
   audit:

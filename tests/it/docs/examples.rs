@@ -33,6 +33,7 @@ fn read(path: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn rust_programs_print_what_their_pages_show() {
     if let Ok(page) = env::var(PAGE_VARIABLE) {
         for (_, main) in programs::PROGRAMS.iter().filter(|(name, _)| *name == page) {
@@ -55,7 +56,10 @@ fn rust_programs_print_what_their_pages_show() {
 /// The programs read `DATABASE_URL` and handle signals, so they need their own process.
 fn run(page: &str, db: &TestDb) {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", RUNNER, "--nocapture"]).env(PAGE_VARIABLE, page).env("DATABASE_URL", db.url());
+    command
+        .args(["--exact", RUNNER, "--ignored", "--nocapture"])
+        .env(PAGE_VARIABLE, page)
+        .env("DATABASE_URL", db.url());
 
     let output = command.output().unwrap();
 

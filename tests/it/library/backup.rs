@@ -62,6 +62,7 @@ async fn batch_errors(vtq: &Vtq) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn complete_restore_loses_no_success_and_an_incomplete_one_invents_none() {
     let cluster = own_cluster(|builder| builder);
     vtq_tests::install(&cluster.url()).await;
@@ -82,6 +83,7 @@ async fn complete_restore_loses_no_success_and_an_incomplete_one_invents_none() 
 
 /// Release 0.2.0 recorded no successes. Only a table that the dump left empty raises a doubt.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn batches_of_the_previous_release_get_their_records_in_the_upgrade() {
     let cluster = own_cluster(|builder| builder);
     restore(&connect(&cluster.url()).await, RELEASE_0_2_0).await;
@@ -102,6 +104,7 @@ async fn batches_of_the_previous_release_get_their_records_in_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn restore_of_the_manual_replaces_an_existing_database() {
     let cluster = own_cluster(|builder| builder);
     let (vtq, client) = (Vtq::connect(&cluster.url()).await.unwrap(), connect(&cluster.url()).await);

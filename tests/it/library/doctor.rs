@@ -69,6 +69,7 @@ async fn role_without_access_gets_the_required_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn standbys_prepared_transactions_and_a_full_server_are_reported() {
     let mut primary = own_cluster(|builder| {
         let builder =

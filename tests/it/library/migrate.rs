@@ -74,6 +74,7 @@ async fn role_that_may_execute_all_functions_may_execute_new_ones() {
 
 /// Some functions run with the rights of their owner: a superuser's, or those of a member alone, would be the wrong ones.
 #[tokio::test]
+#[ignore = "long"]
 async fn new_functions_belong_to_the_queue_owner_whichever_role_migrates() {
     let db = TestDb::empty().await;
     let client = db.client().await;
@@ -242,6 +243,7 @@ async fn second_migration_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn twenty_concurrent_migrations_install_the_schema_once() {
     let db = TestDb::empty().await;
     let vtq = ConnectOptions::from_url(db.url()).unwrap().pool_size(20).connect().await.unwrap();
@@ -409,6 +411,7 @@ async fn role_without_superuser_installs_vtq() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn role_that_cannot_migrate_gets_the_missing_grant() {
     let db = TestDb::empty().await;
     let client = db.client().await;

@@ -109,6 +109,7 @@ async fn message_that_crashes_its_worker_is_dead_lettered_after_max_attempts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn started_attempt_counts_when_its_worker_crashes() {
     let fixture = fixture(1, 1).await;
     let worker = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), |b| b);

@@ -46,6 +46,7 @@ async fn interrupted_last_attempt_keeps_its_key_until_its_handler_stops_and_then
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn attempt_that_ends_before_its_worker_notices_the_interruption_runs_again() {
     let fixture =
         Fixture::new(QueueOptions::new().max_attempts(1).visibility_timeout(Duration::from_secs(3600))).await;
@@ -66,6 +67,7 @@ async fn attempt_that_ends_before_its_worker_notices_the_interruption_runs_again
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn hung_handler_with_a_long_lease_is_dropped() {
     let options = QueueOptions::new().max_attempts(1).visibility_timeout(Duration::from_secs(3600));
     let fixture = Fixture::new(options).await;

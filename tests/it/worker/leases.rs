@@ -94,6 +94,7 @@ async fn message_with_an_expired_lease_runs_in_isolation_and_shows_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn interrupted_long_job_does_not_block_the_others() {
     let fixture = Fixture::new(long_lease()).await;
     fixture.send_all(0..1).await;

@@ -37,6 +37,7 @@ async fn until_done(fixture: &Fixture, queue: &str, count: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn queues_without_due_messages_are_never_read() {
     let fixture = with_many_queues().await;
     // Any read of these queues now fails, and the worker would report that.
@@ -59,6 +60,7 @@ async fn queues_without_due_messages_are_never_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn every_kind_of_work_in_a_quiet_queue_is_found_without_a_poll() {
     let fixture = with_many_queues().await;
     let open = fixture.db.client().await;
@@ -90,6 +92,7 @@ async fn every_kind_of_work_in_a_quiet_queue_is_found_without_a_poll() {
 
 /// The request for notifications does not report the due times of quiet queues, and the last read finds nothing due.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn delayed_message_that_is_sent_while_the_worker_falls_asleep_is_found_without_a_poll() {
     let fixture = with_many_queues().await;
     run(
@@ -117,6 +120,7 @@ async fn delayed_message_that_is_sent_while_the_worker_falls_asleep_is_found_wit
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn poll_finds_a_message_whose_notification_was_lost() {
     let fixture = with_many_queues().await;
     let worker = start(&fixture, |builder| builder.slowest_poll(Duration::from_secs(1)));

@@ -92,6 +92,7 @@ async fn worker_names_missing_privileges_and_keeps_working() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_worker_reports_a_failed_maintenance_step() {
     let (mut fixture, role) = fixture().await;
     fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();

@@ -24,6 +24,7 @@ async fn sessions_opened(fixture: &Fixture, rounds: i64, round: impl AsyncFn()) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn maintenance_opens_no_session() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = idle_worker(&fixture).await;
@@ -43,6 +44,7 @@ async fn maintenance_opens_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn search_for_schedules_opens_no_session() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     // No worker serves this queue, so its messages cause no maintenance.
@@ -64,6 +66,7 @@ async fn search_for_schedules_opens_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn test_of_the_listener_reuses_a_session() {
     const ROUNDS: i64 = 6;
     let fixture = Fixture::new(QueueOptions::new()).await;

@@ -29,6 +29,7 @@ fn run_examples(cli: &Cli, page: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_readme_quick_start_works_on_an_empty_database() {
     let (_, rest) = include_str!("../../../../README.md").split_once("\n## Quick start\n").unwrap();
     let (quick_start, _) = rest.split_once("\n## ").unwrap();
@@ -43,6 +44,7 @@ async fn the_readme_quick_start_works_on_an_empty_database() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_manual_quick_start_completes_one_message_and_fails_another() {
     let cli = Cli::empty().await;
 

@@ -174,6 +174,7 @@ async fn stream_that_pauses_sends_the_lines_received_so_far() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn memory_does_not_grow_with_the_number_of_long_messages() {
     const HALF: usize = 40;
     let cli = Cli::with_queues(&["orders"]).await;
@@ -202,6 +203,7 @@ async fn memory_does_not_grow_with_the_number_of_long_messages() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn buffered_first_line_causes_a_notice() {
     let cli = Cli::with_queues(&["orders"]).await;
     let mut child = cli.command(&["send", "orders"]).spawn().unwrap();

@@ -124,6 +124,7 @@ async fn error_of_a_child_that_exits_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn bad_reply_fails_the_message_and_stops_the_child() {
     // The worker waits a while for something better than a line that is no JSON, and nothing is to be tried again by then.
     let world = World::with_options(r#"{"backoff": {"base": 1000, "max": 1000}}"#).await;

@@ -102,6 +102,7 @@ async fn several_jobs_are_in_flight_and_finish_in_any_order() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn frames_carry_progress_and_requested_return_values() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;
@@ -172,6 +173,7 @@ async fn ack_in_the_handlers_transaction_counts_as_done() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn handler_that_ignores_its_timeout_keeps_its_slot() {
     let world = World::new().await;
     let send =
@@ -195,6 +197,7 @@ async fn handler_that_ignores_its_timeout_keeps_its_slot() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn signals_and_stop_frames_only_begin_the_shutdown() {
     let world = World::new().await;
     let id = world.send_with("1", KIND_A).await;
@@ -214,6 +217,7 @@ async fn signals_and_stop_frames_only_begin_the_shutdown() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn closed_socket_leaves_running_messages_without_an_outcome() {
     let world = World::with_options(r#"{"visibility_timeout": 600}"#).await;
     let id = world.send_with("1", KIND_A).await;
@@ -319,6 +323,7 @@ async fn worker_runs_although_its_role_cannot_apply_the_manifest() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;

@@ -45,6 +45,7 @@ fn request(request: Request) -> Step {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
     run(&[
         request(Request::Save { name: CHECKPOINTS[0], value: 2 }),
@@ -56,6 +57,7 @@ async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
     let children = vec![(Queue::Other, Item { n: 2, key: None, lane: None })];
     run(&[
@@ -68,6 +70,7 @@ async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn signal_is_forwarded_after_the_source_of_a_move_is_renamed() {
     run(&[
         request(Request::Save { name: CHECKPOINTS[0], value: 2 }),

@@ -155,6 +155,7 @@ async fn messages_that_return_to_an_old_position_are_read_immediately() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn next_mark_finds_an_insert_with_an_old_ready_at() {
     // In the second case, the mark has never seen a message.
     for statement in ["SELECT vtq.send('q', '1')", "SELECT"] {
@@ -235,6 +236,7 @@ async fn worker_role_keeps_a_mark_and_other_roles_read_without_it() {
 
 /// In a shared cluster, the transactions of other tests would keep the dead rows.
 #[tokio::test]
+#[ignore = "long"]
 async fn queue_has_a_mark_only_while_a_snapshot_keeps_its_dead_rows() {
     let cluster = own_cluster(|cluster| cluster.setting("autovacuum", "off"));
     let url = cluster.socket_url_for("postgres");

@@ -79,6 +79,7 @@ async fn filled(rows: i32, ready_at: &str) -> Session {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_empty_table_is_not_scanned() {
     let s = filled(0, "now()").await;
 
@@ -86,6 +87,7 @@ async fn an_empty_table_is_not_scanned() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_hundred_thousand_ready_messages_are_not_scanned() {
     let s = filled(100_000, "now()").await;
 
@@ -93,6 +95,7 @@ async fn a_hundred_thousand_ready_messages_are_not_scanned() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn three_hundred_thousand_delayed_messages_are_not_scanned() {
     let s = filled(300_000, "now() + interval '1 day'").await;
 
@@ -100,6 +103,7 @@ async fn three_hundred_thousand_delayed_messages_are_not_scanned() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_table_of_dead_rows_is_not_scanned() {
     let s = filled(50_000, "now()").await;
     s.run("DELETE FROM vtq.q").await;
@@ -133,6 +137,7 @@ async fn a_million_delayed_messages_cost_a_reader_nothing() {
 /// The verbs that a session plans once, while the queue is small, are as good when it is large: what walks all of a small
 /// table, because that is cheap, would walk all of a large one.
 #[tokio::test]
+#[ignore = "long"]
 async fn plans_for_a_small_queue_are_good_for_a_large_one() {
     for rows in [0, 200] {
         plans_hold_when_the_queue_grows_from(rows).await;
@@ -159,6 +164,7 @@ async fn plans_hold_when_the_queue_grows_from(rows: i32) {
 /// The state that a queue is in most of the time: analyzed when nothing was in it. To the planner all of its indexes are
 /// alike then, and one that has a column somewhere is as good as one that begins with it.
 #[tokio::test]
+#[ignore = "long"]
 async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
     let s = filled(0, "now()").await;
     let leases = |qty: i32| {
@@ -206,6 +212,7 @@ async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn admission_does_not_scan_all_arrivals() {
     let s = Session::with_queue(r#"{"unlogged": true}"#).await;
     s.run("ALTER TABLE vtq.q SET (autovacuum_enabled = false)").await;

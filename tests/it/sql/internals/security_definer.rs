@@ -45,6 +45,7 @@ async fn assert_rejected(worker: &Session, call: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn worker_role_maintains_its_queue() {
     let (owner, worker, role) = worker().await;
     owner
@@ -163,6 +164,7 @@ async fn index_function_cannot_use_the_privileges_of_a_superuser_session() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn set_role_determines_the_caller() {
     let (owner, worker, role) = worker().await;
     let other = Role::create(&owner, "other").await;
@@ -322,6 +324,7 @@ async fn temporary_types_and_tables_of_a_worker_do_not_run_as_the_owner() {
 
 /// A function that is called by one which runs as its owner has a path of its own, and must keep temporary types last too.
 #[tokio::test]
+#[ignore = "long"]
 async fn functions_reached_as_the_owner_search_pg_temp_last() {
     let s = Session::new().await;
     // Calls are found by their names in the text, without its comments and its strings.

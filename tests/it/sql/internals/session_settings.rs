@@ -137,6 +137,7 @@ async fn temporary_tables_named_like_catalogs_have_no_effect() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn calls_do_not_change_the_callers_settings() {
     let s = Session::new().await;
     let sql = "SELECT name || '=' || setting FROM pg_settings ORDER BY name";
@@ -153,6 +154,7 @@ async fn calls_do_not_change_the_callers_settings() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn unusual_session_settings_have_no_effect() {
     let s = Session::new().await;
     s.run(

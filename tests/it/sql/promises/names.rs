@@ -35,11 +35,21 @@ async fn relations(s: &Session) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn shortest_and_longest_name_work_end_to_end() {
+    check_lengths([1, 47, 48]).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn name_of_any_length_works_end_to_end_or_is_rejected() {
+    check_lengths(1..=64).await;
+}
+
+async fn check_lengths(lengths: impl IntoIterator<Item = usize>) {
     let s = Session::new().await;
     let before = relations(&s).await;
 
-    for length in 1..=64 {
+    for length in lengths {
         let name = "q".repeat(length);
         let create = format!("SELECT vtq.create_queue('{name}')");
         if length > 47 {

@@ -27,6 +27,7 @@ fn codes(source: &str, quote: char) -> impl Iterator<Item = &str> {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_finding_has_a_test_that_applies_its_fix() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let sql = read(&root.join("sql/inspect/doctor"));
