@@ -129,7 +129,7 @@ impl Worker {
         let Self { mut builder, health } = self;
         panic::record_locations();
         let hooks = dead_letters::Runner::start(&mut builder);
-        let stopped = shards::run(builder, &health, shutdown).await;
+        let stopped = shards::run(builder, &health, std::pin::pin!(shutdown)).await;
         if let Some(hooks) = hooks {
             hooks.finish().await;
         }

@@ -3,7 +3,7 @@
 //! The engines share the state of the process: the worker's id, the permits to run a handler, and the gate for suspects.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -24,10 +24,12 @@ use crate::worker::shared::state::{Engines, Shard, Shared};
 use crate::worker::shared::stopped::Stopped;
 
 /// Runs all engines until `shutdown` completes, or one of them fails with a permanent error.
+///
+/// `shutdown` is a trait object, so that this function is not compiled again for each caller.
 pub(super) async fn run(
     builder: WorkerBuilder,
     health: &WorkerHealth,
-    shutdown: impl Future<Output = ()> + Send,
+    shutdown: Pin<&mut (dyn Future<Output = ()> + Send)>,
 ) -> Result<Stopped> {
     let stuck_reason = Arc::<OnceLock<String>>::default();
     let (vtq, stop) = (&builder.vtq, &CancellationToken::new());
