@@ -25,7 +25,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("vtq", &["set-vt", "set_vt", "touch", "change-message-visibility"], "`vtq extend QUEUE/ID:READ_CT`"),
     ("vtq", &["snooze"], "`vtq defer QUEUE/ID:READ_CT`"),
     ("vtq", &["list", "ls", "stats", "metrics", "top", "list-queues"], "`vtq queues`"),
-    ("vtq", &["jobs", "tasks", "find", "search", "browse"], "`vtq messages QUEUE`"),
+    ("vtq", &["jobs", "tasks", "find", "browse"], "`vtq messages QUEUE`"),
     ("vtq", &["workers", "processes", "ps"], "`vtq status`"),
     (
         "vtq",

@@ -31,4 +31,5 @@ mod stats;
 mod subtransactions;
 mod suspects;
 mod version;
+mod wait_reasons;
 mod wake;

@@ -74,7 +74,6 @@ mod undo;
 mod unique;
 mod unique_races;
 mod unique_retry;
-mod wait_reasons;
 mod whole_queue;
 mod worker;
 
