@@ -59,8 +59,8 @@ groups:
         for: 3m
         labels: { severity: page }
         annotations:
-          summary: "Most attempts in queue {{ $labels.queue }} are failing"
-          description: "Messages are dead-lettered when they run out of attempts. To see the errors, run: vtq messages {{ $labels.queue }} --state retrying"
+          summary: "Most attempts in queue {{ $labels.queue }} are failing, or their outcomes cannot be recorded"
+          description: "Messages are dead-lettered when they run out of attempts. To see the cause, run: vtq doctor {{ $labels.queue }}"
       - alert: VtqKindFails
         expr: vtq_kind_failing == 1
         for: 3m

@@ -61,9 +61,10 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool, secrets: 
     let has_keys = found.iter().any(|message| keys(message).is_some());
     let has_kinds = found.iter().any(|message| message.kind.is_some());
     // The column is last, and omitted if the states say it all, so that the other columns keep their positions.
+    // Scripts read a payload to the end of its line, so nothing may follow it.
     let is_news = |reason: &str, state: &str| reason != state && !matches!(reason, "worker" | "sweep");
-    let has_reasons =
-        found.iter().any(|one| one.wait_reason.as_ref().is_some_and(|reason| is_news(reason, &one.state)));
+    let has_reasons = !has_payload
+        && found.iter().any(|one| one.wait_reason.as_ref().is_some_and(|reason| is_news(reason, &one.state)));
     let mut heads = vec!["message"];
     heads.extend(has_kinds.then_some("kind"));
     heads.extend(["state", "sent", "due", "attempts"]);

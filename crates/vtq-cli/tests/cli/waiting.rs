@@ -117,6 +117,7 @@ async fn list_names_the_step_of_a_suspended_job() {
         let table = cli.run(words).done();
         assert_eq!(table.matches(r#"suspended on signal "approved""#).count(), 1, "{table}");
     }
+    assert!(!cli.run(&["messages", "q", "--payload"]).done().contains("WAIT REASON"));
 }
 
 #[tokio::test]
