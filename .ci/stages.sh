@@ -74,9 +74,11 @@ stage_test() {
     [[ -z $is_full ]] || rejoin
     fetch_newest_server
     cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
-    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests
+    # The long tests leave cores idle, which the next step uses to compile.
+    aside 'cargo long-tests' 30m bash .ci/require-tests env "${newest_server[@]}" cargo long-tests
     # With all packages selected, this shares more of the build above than -p vtq-sqlx-tests would.
     cargo_test 'sqlx transactions' 12m cargo test --workspace --no-default-features --test transactions
+    rejoin
 }
 
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
@@ -105,7 +107,8 @@ stage_clients() {
     aside 'web UI in Chromium' 15m env VTQ_CLIENTS="$cache/clients" tests/browser/run
     cargo_test 'conformance of the Rust, Python and TypeScript workers' 12m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
-    rejoin
+    # In a full run, the browser continues until the stage package.
+    [[ -n $is_full ]] || rejoin
 }
 
 stage_pgmq() {
@@ -162,37 +165,44 @@ stage_chaos() {
 
 stage_package() {
     local target package
+    [[ -z $is_full ]] || rejoin
     packages base
     target=$(target_dir)
 
-    # Each workload runs for a second, only to show that it still works. --examples selects the features of the tests.
+    # --examples selects the features of the tests.
     step 'build the benchmarks without their peers' 20m cargo build "${workspace[@]}" --bins --examples
-    aside 'benchmarks without their peers' 8m "$target/debug/vtq-bench" --quick --out /dev/null
+    check_demo "$target"
 
     # With the workspace's target directory and profile, cargo package reuses some of what the tests built.
     package=(env CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-false}" cargo package -p vtq-connect -p vtq)
     # A developer's tree may contain work in progress.
     [[ -n ${CI:-} ]] || package+=(--allow-dirty)
-    step 'cargo package' 10m "${package[@]}"
-    step 'cargo package, dependent crates' 2m "${package[@]}" -p vtq-dev -p vtq-web -p vtq-cli --no-verify
+    # It compiles while the next steps wait.
+    aside 'cargo package' 15m "${package[@]}"
+    check_other_users
+    # Each workload runs for a second, only to show that it still works.
+    step 'benchmarks without their peers' 8m "$target/debug/vtq-bench" --quick --out /dev/null
     rejoin
-
-    check_demo "$target"
+    step 'cargo package, dependent crates' 2m "${package[@]}" -p vtq-dev -p vtq-web -p vtq-cli --no-verify
 }
 
-# check_demo TARGET_DIR  runs the README's first command, also as a plain user and without an installed PostgreSQL.
+# check_demo TARGET_DIR  runs the README's first command, and copies the programs for check_other_users.
 check_demo() {
-    local plain=$scratch/plain
     mkdir -m 1777 "$scratch/tmp"
     chmod 755 "$scratch"
     step 'demo' 10m env TMPDIR="$scratch/tmp" cargo run -- demo
     step 'demo left no temporary files' 10s rmdir "$scratch/tmp"
 
     # The clone may be readable only by root, so the plain user gets copies of the programs.
-    bash .ci/as-plain-user --make-home "$plain"
     cargo test --test it --no-run --message-format json 2>/dev/null >"$scratch/built"
     install -m 755 "$(sed -n 's/.*"executable":"\([^"]*\/it-[^"]*\)".*/\1/p' "$scratch/built")" "$scratch/it"
     install -m 755 "$1/debug/vtq" "$scratch/vtq"
+}
+
+# check_other_users  runs the demo as a plain user, and without an installed PostgreSQL.
+check_other_users() {
+    local plain=$scratch/plain
+    bash .ci/as-plain-user --make-home "$plain"
     step 'demo as a plain user' 90s bash .ci/as-plain-user "$plain" "$scratch/vtq" demo
     # One module is enough: only the start of the cluster differs for a plain user.
     step 'SQL tests as a plain user' 4m \

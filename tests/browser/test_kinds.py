@@ -65,6 +65,7 @@ def test_queue_page_ranks_the_kinds_and_charts_each_period(incident, browse):
     expect(names).to_have_count(12)
     expect(page.locator("#kinds tbody tr").first).to_contain_text("sync_crm failing")
     assert on_screen(page, 800).evaluate("document.documentElement.scrollWidth") <= 800
+    assert on_screen(page, 1440).evaluate("document.documentElement.scrollHeight") <= 2700
     review(page, "kinds-queue")
 
     page.click("#kinds th >> text=Completed")
