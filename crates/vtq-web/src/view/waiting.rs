@@ -31,7 +31,7 @@ pub(super) fn state(
     }
 }
 
-/// Renders what has become of a job. `location` is the key `where` of `vtq.explain`.
+/// Renders the status of a job. `location` is the key `where` of `vtq.explain`.
 pub(super) fn status(
     location: &str,
     reason: Option<&str>,

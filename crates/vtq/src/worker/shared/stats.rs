@@ -69,7 +69,7 @@ impl Counts {
         self.dead_ct += u64::from(ending == Ending::Dead);
         self.waited.add(waited);
         self.waited_for += waited.as_secs_f64();
-        // The attempt goes on in a later delivery, which includes this run time.
+        // The attempt continues in a later delivery, which includes this run time.
         if ending != Ending::GivenBack {
             self.ran.add(ran);
             self.ran_for += ran.as_secs_f64();
