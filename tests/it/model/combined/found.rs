@@ -4,7 +4,7 @@ use super::database::Database;
 use super::generator::Setup;
 use super::jobs::{CHECKPOINTS, CHILDREN, SIGNALS};
 use super::search::replay;
-use super::step::{Call, Filter, Isolation, Item, Reader, Request, Send, Step};
+use super::step::{Call, Filter, Isolation, Item, Outcome, Reader, Request, Send, Step};
 use super::world::{Options, Queue};
 
 /// Runs a history that begins with the delivery of job 1, which has a unique key.
@@ -78,6 +78,32 @@ async fn signal_is_forwarded_after_the_source_of_a_move_is_renamed() {
         call(Call::MoveAll { filter: Filter::All, qty: 1, operation: 3 }),
         call(Call::RenameQueue("q2")),
         call(Call::Signal { n: 1, is_former: true, name: SIGNALS[0], value: 4 }),
+    ])
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn second_purge_cancels_a_restored_grandchild_below_a_purged_child() {
+    let start = |n, queue| {
+        let request = Request::Start {
+            name: CHILDREN[0],
+            children: vec![(queue, Item { n: n + 1, key: None, lane: None })],
+        };
+        call(Call::Handle { ns: vec![n], request, is_engine: false, is_stale: false })
+    };
+    let dead_letter = |n| call(Call::Settle { ns: vec![n], outcome: Outcome::DeadLetter, is_stale: false });
+    let purge = |operation| call(Call::PurgeAll { filter: Filter::Payload(1), qty: 1, operation });
+    run(&[
+        start(1, Queue::Main),
+        call(Call::Read { reader: Reader::Client, qty: 1 }),
+        start(2, Queue::Other),
+        dead_letter(2),
+        dead_letter(1),
+        purge(4),
+        call(Call::Purge { n: 2 }),
+        call(Call::Undo { operation: 4, qty: 100 }),
+        purge(5),
     ])
     .await;
 }

@@ -21,6 +21,7 @@ pub(super) struct Writes {
     key_events: Vec<(Queue, u8, KeyEvent)>,
     batch_events: Vec<(i64, BatchEvent)>,
     superseded_jobs: Vec<i64>,
+    purged_jobs: Vec<i64>,
 }
 
 impl Writes {
@@ -36,6 +37,7 @@ impl Writes {
         self.key_events.extend(&after.key_events[before.key_events.len()..]);
         self.batch_events.extend(&after.batch_events[before.batch_events.len()..]);
         self.superseded_jobs.extend(&after.superseded_jobs[before.superseded_jobs.len()..]);
+        self.purged_jobs.extend(&after.purged_jobs[before.purged_jobs.len()..]);
     }
 
     pub(super) fn applied_to(&self, world: &World) -> World {
@@ -51,6 +53,7 @@ impl Writes {
         world.key_events.extend(&self.key_events);
         world.batch_events.extend(&self.batch_events);
         world.superseded_jobs.extend(&self.superseded_jobs);
+        world.purged_jobs.extend(&self.purged_jobs);
         world
     }
 }

@@ -262,6 +262,8 @@ pub(super) struct World {
     pub(super) former: BTreeMap<Id, Former>,
     /// The numbers of the jobs that a newer copy has superseded.
     pub(super) superseded_jobs: Vec<i64>,
+    /// The numbers of the dead letters that were purged without an undo.
+    pub(super) purged_jobs: Vec<i64>,
 }
 
 impl World {
@@ -284,6 +286,7 @@ impl World {
             steps: BTreeMap::new(),
             former: BTreeMap::new(),
             superseded_jobs: Vec::new(),
+            purged_jobs: Vec::new(),
         }
     }
 

@@ -126,6 +126,16 @@ impl Check<'_> {
             for child in purged.filter(|m| self.before.is_child(m)) {
                 self.cancel_descendants(self.before.unfinished_batches(child.job.n), operation)?;
             }
+            // The steps of a child that was purged without an undo lead to its children until maintenance.
+            let children = self.before.step_of_batch(batch).map(|key| &self.before.steps[&key].children);
+            for n in children.into_iter().flatten().filter(|n| self.before.purged_jobs.contains(n)) {
+                let own_batches = self.before.unfinished_batches(*n);
+                let is_member = |m: &&Message| m.batch.is_some_and(|batch| own_batches.contains(&batch));
+                if self.before.messages.values().filter(is_member).any(|m| self.changes.has_left_queue(m.id))
+                {
+                    self.cancel_descendants(own_batches, operation)?;
+                }
+            }
             self.record_cancelled(batch);
             self.after.batch_events.push((batch, BatchEvent::Orphaned(operation.unwrap_or(0))));
         }

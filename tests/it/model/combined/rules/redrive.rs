@@ -103,6 +103,7 @@ impl<'a> Check<'a> {
         if self.rows[0] == 1 {
             let purged = self.existing(id)?;
             self.after.messages.remove(&id);
+            self.after.purged_jobs.push(purged.job.n);
             self.cancel_descendants(self.before.unfinished_batches(purged.job.n), None)?;
         } else {
             ensure!(self.may_miss(|world| world.dead(id.0).any(|m| m.id == id)), "{id} was not purged");
