@@ -7,6 +7,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 
+import addresses from './addresses.cjs';
 import { type Duration, seconds } from './duration.js';
 import type { MigrateOptions } from './engine.js';
 import { type Part, TAKE_PART } from './handler-process.js';
@@ -70,7 +71,8 @@ async function start(path: string, options: WorkerOptions): Promise<void> {
   // A process manager's channel or a preloaded module would keep the launcher alive.
   if (socket === undefined && description === undefined) process.exit(await launch(fileURLToPath(import.meta.url)));
   writeSynchronously();
-  await (await load(path))[TAKE_PART]({ role: socket ? 'serve' : 'describe', fd: Number(socket ?? description), options });
+  if (socket) addresses.watch();
+  await (await load(path))[TAKE_PART]({ role: socket ? 'serve' : 'describe', fd: Number(socket ?? description), options, addresses });
 }
 
 function migrateOptionsOf(words: string[]): MigrateOptions {

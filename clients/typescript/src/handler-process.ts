@@ -3,10 +3,11 @@
 import { writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 
-import { Channel } from './channel.js';
+import { Channel, nextTurn } from './channel.js';
 import { Dispatcher, loadIntegrations } from './dispatcher.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
+import { reportFatalError } from './fatal.js';
 import { startUp } from './hooks.js';
 import { flushOutput } from './output.js';
 import { binary } from './program.js';
@@ -22,6 +23,11 @@ export interface Part {
   role: 'describe' | 'serve';
   fd: number;
   options: WorkerOptions;
+  /** What the command has observed since before the module was loaded. An older copy of the command omits it. */
+  addresses?: {
+    connect(sendNow: (line: string) => void): string[];
+    ofError(error: unknown): string | undefined;
+  };
 }
 
 /** How to start the engine for an app. */
@@ -35,7 +41,7 @@ export interface Description {
 /** How long open handles, such as an error tracker's last request, may delay the exit. */
 const EXIT_MS = 750;
 
-export async function takePart(app: Application, { role, fd, options }: Part): Promise<void> {
+export async function takePart(app: Application, { role, fd, options, addresses }: Part): Promise<void> {
   if (role === 'describe') {
     writeFileSync(fd, JSON.stringify(describe(app, options)));
     process.exit(0);
@@ -43,6 +49,8 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
   const integrations = await loadIntegrations();
   // The engine sends no job before it has the manifest.
   const hooks = await startUp(app.hooks);
+  // An error that is already due must end the process before the manifest, as a failed start.
+  await new Promise((resolve) => nextTurn(resolve));
   const socket = new Socket({ fd });
   const channel = new Channel(socket);
   const dispatcher = new Dispatcher(app.jobs, hooks, integrations, channel);
@@ -58,7 +66,10 @@ export async function takePart(app: Application, { role, fd, options }: Part): P
       .then(() => reporter.flush())
       .then(() => setTimeout(() => void flushOutput().then(() => process.exit(0)), EXIT_MS).unref());
   });
-  channel.send(workerManifest(app));
+  const sendNow = channel.sendNow.bind(channel);
+  // With one write, the engine knows the addresses before it sends a job.
+  sendNow([workerManifest(app), ...(addresses?.connect(sendNow) ?? [])].join('\n'));
+  reportFatalError(sendNow, (error) => addresses?.ofError(error));
 }
 
 function describe(app: Application, options: WorkerOptions): Description {

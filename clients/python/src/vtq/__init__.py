@@ -1,6 +1,6 @@
 """A job queue in PostgreSQL. Define jobs with `App.job`, enqueue them on your connection, and call `App.run`."""
 
-from . import _process_1  # noqa: F401
+from . import _process_1, _process_reports  # noqa: F401
 from ._app import App
 from ._batches import (
     BatchOptions,

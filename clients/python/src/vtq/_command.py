@@ -18,6 +18,7 @@ from . import _engine, _executor, _greenlets, _signals, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
+from ._process_reports import reports
 from ._worker import WorkerOptions
 
 _PROCESS_FLAGS = {
@@ -53,7 +54,9 @@ def start(app: App, options: WorkerOptions) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Buffered output would be lost when the process is killed.
         sys.stdout.reconfigure(line_buffering=True)
-    asyncio.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest)))
+    # The report comes first, because closing the runner also closes the channel.
+    with asyncio.Runner() as runner, reports.fatal_errors():
+        runner.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest)))
 
 
 async def _serve(app: App, channel: Channel, manifest: str) -> None:
@@ -64,9 +67,10 @@ async def _serve(app: App, channel: Channel, manifest: str) -> None:
         dispatcher = Dispatcher(app, channel, asyncio.current_task())
         # The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
         with _signals.watch(lambda _: channel.send('{"type":"stop"}')):
-            channel.send(manifest)
+            reports.connect(channel, manifest)
             try:
-                await dispatcher.read_in_thread()
+                with reports.fatal_errors():
+                    await dispatcher.read_in_thread()
             finally:
                 channel.close()
             await dispatcher.wait_for_cleanup()

@@ -47,6 +47,8 @@ class Context:
 
     _suspension: dict[str, Any] | None = None
     """The keys of the result frame, once a step has suspended the job."""
+    _thread_id: int | None = None
+    """The thread of a synchronous handler, while it runs."""
 
     def __init__(
         self,

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from . import _attempt, _executor, _forks, _hooks, _log
+from . import _attempt, _executor, _forks, _hooks, _log, _stacks
 from ._channel import Channel, Frame
 from ._context import Context
 from ._hooks import Failure
@@ -147,11 +147,24 @@ class Dispatcher:
         # A handler that has acknowledged its job in a transaction no longer needs the lease.
         if ctx is None or ctx.cancelled or (cause == "lease_lost" and ctx._is_acknowledged):
             return
+        if cause == "timeout":
+            # Reading the source can call a module's own loader, whose failure must not end this thread.
+            with suppress(Exception):
+                self._send_stack(attempt_id, ctx)
         ctx._cancel_cause = cause
         if (job := self._find(ctx.queue, ctx.kind)) and job._is_async:
             # The task can be cancelled after its first step, which a second callback follows.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._loop.call_soon, self._cancel_task, attempt_id, cause)
+
+    def _send_stack(self, attempt_id: int, ctx: Context) -> None:
+        detail = ""
+        if thread_id := ctx._thread_id:
+            detail = _stacks.of_thread(thread_id)
+        elif task := self.tasks.get(attempt_id):
+            detail = _stacks.of_task(task)
+        if detail:
+            self._channel.send(json.dumps({"type": "stack", "id": attempt_id, "detail": detail}))
 
     def _report(self, frame: Frame) -> None:
         """Runs the hooks for an `outcome` frame."""

@@ -3,6 +3,7 @@
 import contextvars
 import inspect
 import sys
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
@@ -73,6 +74,13 @@ class Middleware:
                 _leave_handler(ctx)
 
     def _call_sync(self, job: _Runnable, ctx: Context, payload: Any) -> Any:
+        ctx._thread_id = threading.get_ident()
+        try:
+            return self._call_in_middleware(job, ctx, payload)
+        finally:
+            ctx._thread_id = None
+
+    def _call_in_middleware(self, job: _Runnable, ctx: Context, payload: Any) -> Any:
         with ExitStack() as stack:
             for enter in self._sync:
                 stack.enter_context(enter(ctx))

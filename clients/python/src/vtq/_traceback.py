@@ -1,11 +1,12 @@
-"""Formats an exception as the detail of a failed attempt."""
+"""Formats an exception or a stack as the detail of a failed attempt."""
 
 import contextlib
 import os
 import sysconfig
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import dropwhile
 from traceback import FrameSummary, StackSummary, TracebackException, format_tb
+from types import FrameType
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 _LIBRARIES = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
@@ -28,12 +29,33 @@ def describe(error: BaseException) -> str:
     return "".join([*chain, "\n" if chain else "", *trace.format()])
 
 
+def describe_handler(frames: list[FrameType]) -> str:
+    """Like `describe`, for the frames of a running handler, outermost first. Returns "" if none is the handler's."""
+    # The frames before this package's belong to the thread or the event loop.
+    stack = _summarize(dropwhile(lambda frame: not frame.f_code.co_filename.startswith(_PACKAGE), frames))
+    if not stack:
+        return ""
+    return "".join([_origin("Timed out", stack), "\nTraceback (most recent call last):\n", *stack.format()])
+
+
+def format_frames(frames: list[FrameType]) -> str:
+    return "".join(_summarize(frames).format())
+
+
+def _summarize(frames: Iterable[FrameType]) -> StackSummary:
+    return _without_own_frames(StackSummary.extract((frame, frame.f_lineno) for frame in frames))
+
+
+def _without_own_frames(stack: StackSummary) -> StackSummary:
+    frames = (frame for frame in stack if not frame.filename.startswith(_PACKAGE))
+    # This package calls middleware through contextlib.
+    return StackSummary(dropwhile(lambda frame: frame.filename == contextlib.__file__, frames))
+
+
 def _remove_own_frames(trace: TracebackException) -> None:
     pending = [trace]
     for current in pending:
-        frames = (frame for frame in current.stack if not frame.filename.startswith(_PACKAGE))
-        # This package calls middleware through contextlib.
-        current.stack = StackSummary(dropwhile(lambda frame: frame.filename == contextlib.__file__, frames))
+        current.stack = _without_own_frames(current.stack)
         pending += filter(None, [current.__cause__, current.__context__, *(current.exceptions or ())])
 
 
@@ -41,7 +63,7 @@ def _chain(error: BaseException | None, trace: TracebackException | None) -> Ite
     """Yields the origin of each exception, outermost first. In a group, it follows the first member."""
     while error is not None and trace is not None:
         if trace.stack:
-            yield _origin(type(error).__name__, trace.stack)
+            yield _origin(f"{type(error).__name__} raised", trace.stack)
         if isinstance(error, BaseExceptionGroup) and trace.exceptions:
             error, trace = error.exceptions[0], trace.exceptions[0]
         elif trace.__cause__:
@@ -50,10 +72,10 @@ def _chain(error: BaseException | None, trace: TracebackException | None) -> Ite
             error, trace = error.__context__, trace.__context__
 
 
-def _origin(name: str, stack: StackSummary) -> str:
-    """Names the frame that raised. If a library raised, it also names the application's last frame."""
+def _origin(event: str, stack: StackSummary) -> str:
+    """Names the last frame. If that is in a library, it also names the application's last frame."""
     caller = next((frame for frame in reversed(stack) if not frame.filename.startswith(_LIBRARIES)), stack[0])
-    text = f"{name} raised at {_location(stack[-1])}\n"
+    text = f"{event} at {_location(stack[-1])}\n"
     return text if caller is stack[-1] else f"{text}  called from {_location(caller)}\n"
 
 
