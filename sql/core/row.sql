@@ -112,6 +112,12 @@ CREATE OR REPLACE FUNCTION vtq._is_leased(m anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT m.read_ct > 0 AND m.vt <> m.ready_at AND m.ready_at <> 'infinity' $$;
 
+-- vtq._may_have_crashed_worker: whether a visible message becomes a suspect, because its last delivery has no outcome.
+-- A worker that was asked to stop has probably been killed by its supervisor: see vtq._record_stop.
+CREATE OR REPLACE FUNCTION vtq._may_have_crashed_worker(m anyelement)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT vtq._is_leased(m) AND m.stopped_read_ct IS DISTINCT FROM m.read_ct $$;
+
 -- vtq._is_in_flight: whether the state is in_flight.
 CREATE OR REPLACE FUNCTION vtq._is_in_flight(m anyelement, at timestamptz)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE

@@ -85,7 +85,7 @@ BEGIN
                 UPDATE vtq.%1$I AS m
                 SET is_suspect = true
                 FROM locked AS l
-                WHERE l.has_expired_lease AND l.state = 'ready' AND m.msg_id = l.msg_id
+                WHERE l.has_expired_lease AND l.state = 'ready' AND m.msg_id = l.msg_id AND vtq._may_have_crashed_worker(m)
             )
             SELECT array_agg(l.msg_id ORDER BY l.msg_id) FILTER (WHERE l.state <> 'ready'),
                 array_agg(CASE

@@ -53,6 +53,9 @@ BEGIN
             batch_id bigint,
             is_awaited boolean,
             progress jsonb,
+            crash_ct integer,
+            has_crashed_alone boolean,
+            stopped_read_ct integer,
             CONSTRAINT %3$I PRIMARY KEY (msg_id)
         )
         WITH (
@@ -95,6 +98,9 @@ BEGIN
         COMMENT ON COLUMN vtq.%1$I.batch_id IS 'The batch of which the message is a member. Usually null.';
         COMMENT ON COLUMN vtq.%1$I.is_awaited IS 'True if a sender has asked for the result; otherwise null.';
         COMMENT ON COLUMN vtq.%1$I.progress IS 'The progress that a handler last reported. Usually null.';
+        COMMENT ON COLUMN vtq.%1$I.crash_ct IS 'How many handler processes have crashed while they ran this message. Usually null.';
+        COMMENT ON COLUMN vtq.%1$I.has_crashed_alone IS 'True if the message has crashed an extra process, or is known to have blocked one; otherwise null.';
+        COMMENT ON COLUMN vtq.%1$I.stopped_read_ct IS 'The last delivery whose worker command was asked to stop. Usually null.';
         COMMENT ON INDEX vtq.%4$I IS 'The order in which messages are read.'
     $sql$,
         queue,

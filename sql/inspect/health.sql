@@ -9,7 +9,8 @@
 --              no_worker       messages are due, and neither a worker nor an unnamed SQL consumer is active
 --              breaker_open    a worker's circuit breaker is open
 --              failing         in the last 5 minutes, at least 5 attempts failed and more failed than succeeded; or
---                              a job kind keeps failing: see vtq.failing_kinds; or a worker cannot record outcomes
+--                              a job kind keeps failing: see vtq.failing_kinds; or a worker cannot record outcomes; or
+--                              crashes have left more suspects than the workers can hold
 --              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes; or
 --                              due messages have waited behind their key for over 15 minutes
 --              healthy
@@ -152,6 +153,10 @@ BEGIN
         INTO state, since, detail, last_error_class, last_error;
         RETURN;
     END IF;
+    SELECT 'failing', s.since, s.says INTO state, since, detail FROM vtq._postponed_suspects(queue, at) AS s;
+    IF FOUND THEN
+        RETURN;
+    END IF;
     IF kinds.detail IS NOT NULL THEN
         SELECT 'failing', kinds.since, kinds.detail, kinds.last_error_class, kinds.last_error
         INTO state, since, detail, last_error_class, last_error;
@@ -174,6 +179,37 @@ BEGIN
             SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;
         END IF;
     END IF;
+END;
+$$;
+
+-- vtq._postponed_suspects: whether suspects wait in the queue, because their workers had no room for them.
+--   at       the current time
+--   returns  at most one row. since: when the first was last postponed · says: a sentence with their number
+--   index    _<queue>_attempts_age, primary key
+-- It examines the latest 1000 deliveries of the last 5 minutes. A suspect that waits longer makes its queue fall behind.
+CREATE OR REPLACE FUNCTION vtq._postponed_suspects(queue text, at timestamptz)
+RETURNS TABLE (since timestamptz, says text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+SET enable_bitmapscan = off
+AS $$
+BEGIN
+    RETURN QUERY EXECUTE format($sql$
+        SELECT min(a.ended_at),
+            'crashes of handler processes have left at least ' || vtq._number(count(*), 'job') || ' waiting to run alone'
+        FROM (
+            SELECT r.msg_id, r.read_ct, r.reason, r.ended_at FROM vtq.%2$I AS r
+            WHERE r.ended_at >= $1
+            ORDER BY r.ended_at DESC
+            LIMIT 1000
+        ) AS a
+        WHERE a.reason = vtq._postponement_reason()
+            AND a.read_ct = (SELECT m.read_ct FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id)
+        HAVING count(*) > 0
+    $sql$, queue, queue || '_attempts') USING at - interval '5 min';
 END;
 $$;
 

@@ -141,7 +141,7 @@ BEGIN
                 -- A lease that expired before its handler started is not an attempt, and is counted in unstarted_ct.
                 refunded_ct = m.refunded_ct + vtq._is_unstarted(m)::integer,
                 unstarted_ct = m.unstarted_ct + vtq._is_unstarted(m)::integer,
-                is_suspect = m.is_suspect OR vtq._is_leased(m),
+                is_suspect = m.is_suspect OR vtq._may_have_crashed_worker(m),
                 -- If this changes nothing, the update touches no index (HOT).
                 is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
             WHERE m.ctid = ANY (picked.tids)

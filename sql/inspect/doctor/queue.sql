@@ -42,6 +42,12 @@ BEGIN
             'Fix the cause, which the log of the worker describes. The worker then records the outcomes', NULL;
         RETURN;
     END IF;
+    IF health.state = 'failing' AND EXISTS (SELECT FROM vtq._postponed_suspects(queue, at)) THEN
+        RETURN QUERY SELECT 'queue.suspects_waiting', 'warning', object, health.detail,
+            'Fix the cause of the crashes, which the log of the worker shows. If the jobs only run out of memory together, '
+            || 'lower the concurrency. Each worker runs two of these jobs at a time', NULL;
+        RETURN;
+    END IF;
     -- Failures do not hide this finding, because the head of the key may be what fails.
     IF health.state NOT IN ('paused', 'no_worker') THEN
         RETURN QUERY
@@ -239,11 +245,12 @@ BEGIN
             ) AS parked
             CROSS JOIN LATERAL (
                 -- A delivery without vt dead-lettered the message. Earlier ones belong to the time before its redrive.
-                SELECT a.read_ct, a.outcome, a.ended_at,
+                SELECT a.read_ct, a.outcome, a.reason, a.ended_at,
                     bool_or(a.vt IS NULL AND a.outcome !~ '^late_') OVER (ORDER BY a.read_ct DESC) AS is_before_redrive
                 FROM (SELECT r.* FROM vtq.%2$I AS r WHERE r.msg_id = s.msg_id ORDER BY r.read_ct DESC LIMIT 1000) AS a
             ) AS d
             WHERE NOT d.is_before_redrive AND NOT s.is_suspended AND (d.read_ct = ANY (parked.read_cts)) IS NOT TRUE
+                AND d.reason IS DISTINCT FROM vtq._postponement_reason()
             GROUP BY s.msg_id, d.outcome
             HAVING count(*) >= CASE d.outcome WHEN 'released' THEN $3 WHEN 'deferred' THEN $4 END
         )

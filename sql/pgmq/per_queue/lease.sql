@@ -31,7 +31,7 @@ BEGIN
         started_read_ct = m.read_ct + 1,
         refunded_ct = m.refunded_ct + vtq._is_unstarted(m)::integer,
         unstarted_ct = m.unstarted_ct + vtq._is_unstarted(m)::integer,
-        is_suspect = m.is_suspect OR vtq._is_leased(m),
+        is_suspect = m.is_suspect OR vtq._may_have_crashed_worker(m),
         is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
     WHERE m.msg_id = ANY (msg_ids) AND NOT vtq._awaits_turn(m) AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
     RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers;

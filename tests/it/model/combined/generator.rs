@@ -576,6 +576,8 @@ impl Generator {
         let ns: Vec<i64> =
             world.messages.values().filter(leased).map(|m| m.payload.n).sample(&mut self.rng, qty);
         let outcome = match (outcome, &ns[..]) {
+            (Outcome::Release, [n, ..]) if n % 6 == 3 => Outcome::PostponeSuspects(1),
+            (Outcome::Extend, [n]) if n % 4 == 0 => Outcome::RecordStop,
             (Outcome::Release, [n, ..]) if n % 2 == 0 => Outcome::ReleaseSuspects,
             (Outcome::Fail(delay), [n]) if n % 4 == 0 => Outcome::FailCulprit(delay),
             _ => outcome,

@@ -301,6 +301,13 @@ impl Statement {
             Outcome::Fail(delay) => format!("vtq.fail('{q}', {id}, {read_ct}, 'error', {})", hours(delay)),
             Outcome::Defer(delay) => format!("vtq.defer('{q}', {id}, {read_ct}, {})", hours(delay)),
             Outcome::Release => format!("vtq.release({leases})"),
+            Outcome::PostponeSuspects(delay) => {
+                format!("vtq._postpone_suspects({leases}, {}, NULL)", hours(delay))
+            }
+            Outcome::RecordStop => format!("vtq._record_stop({leases}, NULL)"),
+            Outcome::ReleaseSuspects if id % 3 == 0 => {
+                format!("vtq._release_after_crash({leases}, 'crash', NULL, {})", read_ct > 1)
+            }
             Outcome::ReleaseSuspects if id % 2 == 0 => {
                 format!("vtq._release_to_isolate({leases}, 'crash', NULL)")
             }

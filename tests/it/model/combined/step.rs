@@ -238,6 +238,9 @@ pub(super) enum Outcome {
     /// A handler process has crashed while it ran several messages, or only this one.
     ReleaseSuspects,
     FailCulprit(i64),
+    PostponeSuspects(i64),
+    /// The worker was asked to stop.
+    RecordStop,
     DeadLetter,
     Extend,
     /// An operator interrupts the delivery. Its worker then keeps the lease while the handler stops, and releases it.

@@ -59,7 +59,58 @@ async fn stale_lease_changes_nothing() {
     let before = s.rows("SELECT * FROM vtq.q ORDER BY msg_id").await;
 
     s.run("SELECT vtq._release_suspects('q', '{1,2}', '{1,1}', 'crash', NULL)").await;
+    s.run("SELECT vtq._release_after_crash('q', '{1,2}', '{1,1}', 'crash', NULL, true)").await;
+    s.run("SELECT vtq._postpone_suspects('q', '{1,2}', '{1,1}', '1 h', NULL)").await;
+    s.run("SELECT vtq._record_stop('q', '{1,2}', '{1,1}', NULL)").await;
     fail_culprit(&s, 1).await;
 
     assert_eq!(s.rows("SELECT * FROM vtq.q ORDER BY msg_id").await, before);
+}
+
+#[tokio::test]
+async fn second_crash_makes_a_suspect_and_uses_no_attempt() {
+    let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
+
+    s.run(
+        "SELECT vtq._release_after_crash('q', '{1}', '{1}', 'crash', NULL, false); SELECT vtq.send('q', '2')",
+    )
+    .await;
+    assert_eq!(read(&s).await, json!([[1, 1, false], [2, 1, false]]));
+
+    s.run("SELECT vtq._release_after_crash('q', '{1,2}', '{2,1}', 'crash', NULL, false)").await;
+    assert_eq!(read(&s).await, json!([[1, 1, true], [2, 1, false]]));
+}
+
+#[tokio::test]
+async fn postponed_suspect_keeps_its_mark_and_its_key() {
+    for key in ["group_key", "exclusive_key"] {
+        let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
+        s.run(&format!("SELECT vtq.send('q', '1', {key} => 'k') FROM generate_series(1, 2)")).await;
+        s.run("SELECT vtq.read('q'); SELECT vtq._release_to_isolate('q', '{1}', '{1}', 'crash', NULL)").await;
+
+        s.run("SELECT vtq.read('q'); SELECT vtq._postpone_suspects('q', '{1}', '{2}', '1 h', NULL)").await;
+
+        assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.read('q')").await, 0, "{key}");
+        assert!(s.value::<String>("SELECT vtq.explain('q', 1)::text").await.contains("must run alone"));
+        s.run("SELECT vtq.run_now('q', 1)").await;
+        assert_eq!(read(&s).await, json!([[1, 1, true]]), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn kill_of_a_stopping_worker_uses_an_attempt_and_makes_no_suspect() {
+    for finder in ["", "SELECT vtq.sweep('q')"] {
+        let s = Session::with_queue("{}").await;
+        s.run("SELECT vtq.send_batch('q', '{1,2}'); SELECT vtq.read('q', '1 ms', 2)").await;
+
+        s.run(&format!(
+            "SELECT vtq._record_stop('q', '{{1}}', '{{1}}', NULL); SELECT pg_sleep(0.002); {finder}"
+        ))
+        .await;
+
+        assert_eq!(read(&s).await, json!([[1, 2, false], [2, 2, true]]), "{finder}");
+        s.run("UPDATE vtq.q SET vt = now()").await;
+        assert_eq!(read(&s).await, json!([[1, 3, true], [2, 3, true]]), "the record covers one delivery");
+    }
 }

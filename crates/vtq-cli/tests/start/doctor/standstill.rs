@@ -132,3 +132,22 @@ async fn queue_is_unhealthy_while_its_outcomes_cannot_be_recorded() {
     site.gone(&finding).await;
     site.until(IS_HEALTHY).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn queue_is_unhealthy_while_postponed_suspects_wait() {
+    let site = Site::new("{}").await;
+    site.sql("SELECT vtq.send('q', '1')").await;
+    for (read_ct, delay) in (1..).zip(["0", "0", "0", "0", "1 h"]) {
+        site.sql(&format!("SELECT vtq.read('q'); SELECT vtq._postpone_suspects('q', '{{1}}', '{{{read_ct}}}', '{delay}', NULL)")).await;
+    }
+
+    let finding = site.finding("queue.suspects_waiting").await;
+
+    assert!(finding.text.contains("at least 1 job waiting to run alone"), "{finding:?}");
+    site.wait(&site.url, "message.interrupted", false).await;
+    site.sql("SELECT vtq.run_now('q', 1)").await;
+    let _worker = site.shell("vtq start --queues q --exec true");
+    site.gone(&finding).await;
+    site.until(IS_HEALTHY).await;
+}

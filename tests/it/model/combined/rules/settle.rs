@@ -45,8 +45,10 @@ impl Check<'_> {
                 // Extending a lease skips a locked row.
                 let may_skip =
                     matches!(outcome, Outcome::Extend | Outcome::ExtendInterrupted) && !self.is_alone;
+                // A stop is recorded once for each delivery, and has no result.
                 ensure!(
                     may_skip
+                        || outcome == Outcome::RecordStop
                         || self.may_have_seen(|world| !is_held(world))
                         || outcome == Outcome::Interrupt && self.now.from < self.now.to,
                     "the lease of {id} was not accepted"
@@ -97,6 +99,18 @@ impl Check<'_> {
             }
             Outcome::DeadLetter => self.dead_letter(id),
             Outcome::Release => self.requeue(id)?,
+            Outcome::RecordStop => ensure!(
+                self.changes.row(id).is_some_and(|row| row.observed.attempts == attempts),
+                "the stop of its worker has changed the attempts of {id}"
+            ),
+            Outcome::PostponeSuspects(delay) => {
+                self.message_mut(id).due = self.now.plus(delay);
+                self.requeue(id)?;
+                ensure!(
+                    self.changes.row(id).is_none_or(|row| row.observed.attempts < attempts),
+                    "the postponed suspect {id} was charged"
+                );
+            }
             Outcome::ReleaseSuspects => {
                 self.requeue(id)?;
                 let max_attempts = self.before.options(id.0).max_attempts;
