@@ -130,9 +130,16 @@ class Run:
         """The extra process of a suspect must end too if the job is stuck there."""
         hung = self.send("hang", timeout=1.5)
         self.worker.wait_until("the hung job has started", lambda: self.starts()[hung])
+        self.crash_process_of(hung)
+        self.crash_process_of(hung)
+
+    def crash_process_of(self, msg_id: int) -> None:
+        pids = [event.pid for event in self.worker.events("start") if event.msg_id == msg_id]
         with suppress(ProcessLookupError):
-            os.kill(next(each.pid for each in self.worker.events("start") if each.msg_id == hung), signal.SIGKILL)
-        self.worker.wait_until("the hung job is rerun", lambda: self.starts()[hung] > 1 or hung not in self.queued())
+            os.kill(pids[-1], signal.SIGKILL)
+        self.worker.wait_until(
+            "the job is rerun", lambda: self.starts()[msg_id] > len(pids) or msg_id not in self.queued()
+        )
 
     def finish(self) -> None:
         self.worker.wait_until("the queue is empty", lambda: not self.queued())

@@ -11,7 +11,7 @@ import pytest
 from conftest import finish, rows, send, wait_until
 
 JOBS = """
-import asyncio, logging, os, socket, sys, time
+import asyncio, logging, os, socket, sys, threading, time
 from pathlib import Path
 import vtq
 
@@ -20,8 +20,27 @@ while Path("slow").exists():
     time.sleep(0.02)
 if Path("broken").exists():
     raise ImportError("half deployed")
-if Path("port").exists():
+
+def listen():
+    global listener
     listener = socket.create_server(("127.0.0.1", int(Path("port").read_text())))
+
+def listen_or_exit_later():
+    time.sleep(0.3)
+    try:
+        listen()
+    except OSError:
+        os._exit(1)
+
+match Path("server").read_text() if Path("server").exists() else None:
+    case "import":
+        listen()
+    case "optional" if not os.environ.get("VTQ_EXTRA_PROCESS"):
+        listen()
+    case "thread":
+        threading.Thread(target=listen).start()
+    case "late":
+        threading.Thread(target=listen_or_exit_later).start()
 app = vtq.App()
 
 def note(name):
@@ -45,6 +64,7 @@ def hang():
 
 @app.job
 def crash():
+    note("crash")
     os._exit(3)
 
 @app.job
@@ -113,19 +133,109 @@ def free_port():
         return listener.getsockname()[1]
 
 
-def test_suspects_run_in_two_fresh_processes_while_other_jobs_continue(start, db, runs, tmp_path):
-    for _ in range(3):
+def serve(tmp_path, how):
+    """Makes the application listen on a port. Returns a function that tells whether the port is open."""
+    port = free_port()
+    (tmp_path / "port").write_text(str(port))
+    (tmp_path / "server").write_text(how)
+
+    def is_open():
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    return is_open
+
+
+def kill(runs, kind, *counts):
+    """Kills the process of each of these runs."""
+    for count in counts:
+        os.kill(runs(kind, count)[count - 1], signal.SIGKILL)
+
+
+def test_after_one_crash_all_jobs_run_again_in_one_process(start, db, runs, tmp_path):
+    for _ in range(5):
         send(db, "long", max_attempts=1)
-    worker = start("--concurrency", "3")
+    worker = start()
 
-    os.kill(runs("long", 3)[0], signal.SIGKILL)
+    kill(runs, "long", 5)
 
-    runs("long", 5)
+    assert len(set(runs("long", 10))) == 2
+    stop(worker, db, tmp_path)
+    assert dead(db) == []
+
+
+def test_suspects_take_turns_in_two_extra_processes_while_other_jobs_continue(start, db, runs, tmp_path):
+    for _ in range(6):
+        send(db, "long", max_attempts=1)
+    worker = start()
+
+    kill(runs, "long", 6, 12)
+
+    runs("long", 14)
     send(db, "short")
     shared = runs("short", 1)
-    assert len(runs("long", 5)) == 5
+    assert len(runs("long", 14)) == 14
     stop(worker, db, tmp_path)
-    assert (len(set(runs("long", 6)[3:] + shared)), dead(db)) == (4, [])
+    assert (len(set(runs("long", 18)[12:] + shared)), dead(db)) == (3, [])
+
+
+def test_a_crash_is_charged_only_to_the_first_job_of_an_extra_process(start, db, runs, tmp_path):
+    send(db, "short")
+    bad = send(db, "crash", max_attempts=2)
+    db.execute('UPDATE vtq."default" SET is_suspect = true, crash_ct = 2')
+
+    worker = start("--concurrency", "1")
+
+    wait_until(lambda: dead(db) == [(bad, "crashed")])
+    stop(worker, db, tmp_path)
+    assert runs("crash", 3)[:1] == runs("short", 1)
+    history = rows(db, "SELECT outcome FROM vtq.attempts('default', %s)", bad)
+    assert history == [("released",), ("failed",), ("failed",)]
+
+
+def test_only_one_suspect_for_each_slot_waits_in_the_worker(start, db, runs, tmp_path):
+    for _ in range(9):
+        send(db, "long", max_attempts=1)
+    db.execute('UPDATE vtq."default" SET is_suspect = true, crash_ct = 2')
+    send(db, "short")
+
+    worker = start("--concurrency", "3")
+
+    runs("short", 1)
+    wait_until(lambda: rows(db, "SELECT in_flight, delayed FROM vtq.metrics('default')") == [(5, 4)])
+    wait_until(lambda: rows(db, "SELECT state FROM vtq.health('default')") == [("failing",)])
+    (tmp_path / "finish").touch()
+    runs("long", 5)
+    db.execute("SELECT vtq.run_now('default', msg_id) FROM vtq.find('default') WHERE state = 'delayed'")
+    stop(worker, db, tmp_path)
+    assert (len(runs("long", 9)), dead(db)) == (9, [])
+
+
+def test_a_worker_that_runs_once_leaves_no_suspect_behind(start, db):
+    for _ in range(9):
+        send(db, "short")
+    db.execute('UPDATE vtq."default" SET is_suspect = true, crash_ct = 2')
+
+    assert "9 done" in finish(start("--once", "--concurrency", "3"))
+
+
+def test_deployments_that_end_in_a_kill_make_no_suspect(start, db, runs, tmp_path):
+    send(db, "long")
+    for count in (1, 2):
+        worker = start()
+        runs("long", count)
+        worker.terminate()
+        wait_until(lambda: rows(db, 'SELECT 1 FROM vtq."default" WHERE stopped_read_ct = read_ct'))
+        worker.kill()
+        finish(worker, code=-signal.SIGKILL)
+        db.execute('UPDATE vtq."default" SET vt = now()')
+
+    worker = start()
+
+    pid = runs("long", 3)[-1]
+    send(db, "short")
+    assert runs("short", 1) == [pid]
+    stop(worker, db, tmp_path)
 
 
 def test_a_job_that_ends_the_event_loop_fails_alone(start, db, runs, tmp_path):
@@ -174,7 +284,7 @@ def test_the_process_of_a_suspect_that_hangs_ends(start, db, runs, tmp_path):
     job = send(db, "hang", timeout=2, max_attempts=1, exclusive_key="k")
     worker = start()
 
-    os.kill(runs("hang", 1)[0], signal.SIGKILL)
+    kill(runs, "hang", 1, 2)
 
     wait_until(lambda: dead(db) == [(job, "timed_out")])
     assert not any(map(is_alive, runs("hang", 1)))
@@ -182,7 +292,7 @@ def test_the_process_of_a_suspect_that_hangs_ends(start, db, runs, tmp_path):
 
 
 def test_a_suspect_runs_after_the_other_processes_if_the_module_binds_a_port(start, db, runs, tmp_path):
-    (tmp_path / "port").write_text(str(free_port()))
+    serve(tmp_path, "import")
     bad = send(db, "crash", max_attempts=1)
     worker = start()
 
@@ -191,6 +301,90 @@ def test_a_suspect_runs_after_the_other_processes_if_the_module_binds_a_port(sta
     send(db, "short")
     runs("short", 1)
     assert "the others must end first" in stop(worker, db, tmp_path)
+
+
+def test_a_conflict_after_the_import_is_charged_to_no_job(start, db, runs, tmp_path):
+    is_open = serve(tmp_path, "late")
+    send(db, "long", max_attempts=1)
+    worker = start()
+
+    kill(runs, "long", 1, 2)
+
+    # The normal and the extra process race for the port, and either can lose.
+    read_until(worker, "another handler process has bound tcp:")
+    (tmp_path / "finish").touch()
+    send(db, "short")
+    runs("short", 1)
+    wait_until(is_open)
+    stop(worker, db, tmp_path)
+    assert dead(db) == []
+
+
+@pytest.mark.parametrize("how", ["optional", "thread"])
+def test_an_extra_process_that_needs_no_port_runs_beside_the_others(start, db, tmp_path, how):
+    serve(tmp_path, how)
+    bad = send(db, "crash", max_attempts=1)
+    worker = start()
+
+    wait_until(lambda: dead(db) == [(bad, "crashed")])
+
+    assert "must end first" not in stop(worker, db, tmp_path)
+
+
+def test_a_port_that_a_replacement_could_not_bind_opens_again(start, db, runs, tmp_path):
+    is_open = serve(tmp_path, "thread")
+    worker = start("--max-jobs", "2")
+    send(db, "short")
+    send(db, "short")
+
+    read_until(worker, "which is now free")
+
+    wait_until(is_open)
+    assert not is_alive(runs("short", 2)[0])
+    assert "replacing" not in stop(worker, db, tmp_path)
+
+
+def test_a_stuck_job_is_retried_only_after_its_process_has_ended(start, db, runs, tmp_path):
+    send(db, "long")
+    job = send(db, "hang", timeout=0.1, max_attempts=2)
+    worker = start("--concurrency", "2")
+    (first,) = runs("hang", 1)
+    read_until(worker, "replacing handler process")
+
+    send(db, "short")
+
+    runs("short", 1)
+    assert rows(db, "SELECT outcome FROM vtq.attempts('default', %s)", job) == []
+    (tmp_path / "finish").touch()
+    runs("hang", 2)
+    assert not is_alive(first)
+    stop(worker, db, tmp_path)
+    assert rows(db, "SELECT outcome FROM vtq.attempts('default', %s)", job) == [("timed_out",)] * 2
+
+
+def test_with_max_jobs_1_each_slot_gets_a_new_process_and_no_job_waits_for_one(start, db, runs, tmp_path):
+    for _ in range(5):
+        send(db, "long")
+
+    worker = start("--max-jobs", "1", "--concurrency", "4")
+
+    runs("long", 4)
+    log = stop(worker, db, tmp_path)
+    assert len(set(runs("long", 5))) == 5
+    assert "5 done, 0 retried, 0 released" in log
+    assert "reading is paused" not in log
+
+
+def test_with_a_process_for_each_slot_none_gets_a_second_job(start, db, runs, tmp_path):
+    send(db, "long")
+    send(db, "long")
+    worker = start("--processes", "2", "--concurrency", "2")
+    runs("long", 2)
+
+    kill(runs, "long", 1)
+
+    assert len(set(runs("long", 3))) == 3
+    assert "2 done, 0 retried, 1 released" in stop(worker, db, tmp_path)
 
 
 def test_a_cancelled_job_that_hangs_is_stopped_before_its_key_is_used(start, db, runs, tmp_path):

@@ -140,6 +140,38 @@ def test_a_process_is_replaced_after_max_jobs(start, db):
     assert a == b != c == d != e != a
 
 
+def test_queues_take_turns_if_each_job_needs_a_new_process(url, db, python, tmp_path):
+    (tmp_path / "jobs.py").write_text(f"""{JOBS}
+app.job(queue="other", kind="other")(lambda: say(0))
+""")
+    db.execute("""SELECT vtq.create_queue('other'), vtq.send('other', '{}', '{"vtq_kind": "other"}')""")
+    for _ in range(3):
+        send(db, "pid")
+
+    assert 0 in pids(python(url, *COMMAND, "--once", "--max-jobs", "1", cwd=tmp_path))[:2]
+
+
+def test_a_process_that_runs_a_hook_gets_a_job_before_one_that_has_a_job(url, db, python, tmp_path):
+    (tmp_path / "jobs.py").write_text(f"""{JOBS}
+app.job(kind="fail")(lambda: 1 / 0)
+
+@app.on_error
+def report(failure):
+    say("hook", os.getpid())
+    while not Path("finish").exists():
+        time.sleep(0.02)
+""")
+    send(db, "wait")
+    worker = python(url, *COMMAND, "--processes", "2", "--concurrency", "2", cwd=tmp_path)
+    worker.stdout.readline()
+    send(db, "fail", max_attempts=1)
+    reporter = worker.stdout.readline().split()[1]
+
+    send(db, "pid")
+
+    assert worker.stdout.readline().strip() == reporter
+
+
 def test_a_process_is_replaced_above_the_memory_limit(start, db):
     for megabytes in (0, 300, 0):
         send(db, "pid", {"megabytes": megabytes})

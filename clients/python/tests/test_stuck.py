@@ -73,6 +73,15 @@ def test_a_key_is_kept_while_its_stuck_handler_runs(app, db, release):
     assert events == ["start 1", "other", "end 1", "start 2", "end 2"]
 
 
+def test_a_worker_that_runs_once_waits_for_a_stuck_job_with_a_key(app, db):
+    # This outlasts the 5 s after which other workers give up on their only slot.
+    slow = app.job(kind="slow", timeout=0.1, max_attempts=1, exclusive_key="k")(lambda: time.sleep(7.5))
+    after = app.job(kind="after", exclusive_key="k")(lambda: None)
+    vtq.enqueue_batch(db, [slow.prepare(), after.prepare()])
+
+    assert app.run(once=True, concurrency=1, **FAST) == vtq.Summary(done=1, dead=1)
+
+
 def test_a_job_does_not_time_out_while_another_blocks_the_event_loop(app, db):
     @app.job
     async def block():

@@ -33,6 +33,14 @@ app.job('compute', async () => {
   await sleep(10);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 700);
 });
+app.job('compute_in_slices', async (_, ctx) => {
+  let count = 0;
+  for (; !ctx.signal.aborted; count++) {
+    await sleep(2);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);
+  }
+  console.log(String(count));
+});
 app.job('exit_at_signal', () => {
   process.on('SIGTERM', () => process.exit(0));
   console.log(String(process.pid));
@@ -171,6 +179,16 @@ test('CPU-bound jobs do not use up the timeouts of each other', async (t) => {
   await node(t, COMMAND, 'start', 'jobs.mjs', '--once').finish();
 
   assert.deepEqual(await dead(), []);
+});
+
+test('the only job of a process uses up its timeout while it computes in slices', async (t) => {
+  await send('compute_in_slices', {}, { timeout: 2 });
+
+  const [slices] = await node(t, COMMAND, 'start', 'jobs.mjs', '--once').finish();
+
+  // Four slices fill the timeout. It would take over a dozen if only the time between them counted.
+  assert.ok(Number(slices) < 10, slices);
+  assert.deepEqual(await dead(), ['compute_in_slices']);
 });
 
 test('a job is released if the application exits at a signal for all processes', async (t) => {

@@ -69,6 +69,10 @@ pub struct Message {
     pub(crate) unstarted_ct: i32,
     /// How many of the last two deliveries in a row ended with their worker. Workers look it up for suspects only.
     pub(crate) lapsed_ct: i32,
+    /// How many handler processes have crashed while they ran it. Workers look it up for suspects only.
+    pub(crate) crash_ct: i32,
+    /// Whether one of them ran no other job at that time. Workers look it up for suspects only.
+    pub(crate) has_crashed_alone: bool,
     /// When the message expires, by this machine's clock. Workers look it up for suspects only.
     pub(crate) expires_at: Option<Instant>,
     /// The kind, if the worker has parsed it from the headers as they are now.
@@ -145,6 +149,12 @@ impl Message {
             && serde_json::from_str(headers).is_ok_and(|Headers { vtq_result }| vtq_result)
     }
 
+    /// Returns whether this suspect must be the first job of its extra process. For `vtq start`.
+    #[doc(hidden)]
+    pub fn needs_fresh_process(&self) -> bool {
+        self.has_crashed_alone
+    }
+
     /// Returns how many deliveries count toward `max_attempts` if the worker crashes during this one.
     pub(crate) fn charged_deliveries(&self) -> i32 {
         self.attempt.saturating_add(self.unstarted_ct)
@@ -205,6 +215,8 @@ impl Message {
             max_attempts: 5,
             unstarted_ct: 0,
             lapsed_ct: 0,
+            crash_ct: 0,
+            has_crashed_alone: false,
             expires_at: None,
             parsed_kind: None,
             headers: None,
@@ -238,6 +250,8 @@ impl Message {
             max_attempts: 0,
             unstarted_ct: 0,
             lapsed_ct: 0,
+            crash_ct: 0,
+            has_crashed_alone: false,
             expires_at: None,
             parsed_kind: None,
         })

@@ -462,8 +462,10 @@ pub(crate) mod per_queue {
             "SELECT m.msg_id, m.unstarted_ct::integer, \
                  ARRAY(SELECT m.read_ct - a.read_ct FROM vtq.\"{queue}_attempts\" AS a \
                      WHERE a.msg_id = m.msg_id AND a.read_ct >= m.read_ct - 2 \
+                     AND a.read_ct > coalesce(m.stopped_read_ct, 0) \
                      AND a.outcome IN ('abandoned', 'never_started')), \
-                 CASE WHEN isfinite(m.expires_at) THEN extract(epoch FROM m.expires_at - clock_timestamp())::float8 END \
+                 CASE WHEN isfinite(m.expires_at) THEN extract(epoch FROM m.expires_at - clock_timestamp())::float8 END, \
+                 coalesce(m.crash_ct, 0), m.has_crashed_alone IS TRUE \
              FROM vtq.\"{queue}\" AS m WHERE m.msg_id = ANY ($1)"
         )
     }
@@ -512,6 +514,9 @@ pub(crate) const FAIL_CULPRIT: &str =
     "SELECT outcome, vt, refusal_code, refusal FROM vtq._fail_culprit($1, $2, $3)";
 pub(crate) const RELEASE_INTERRUPTED: &str = "SELECT * FROM vtq._release_interrupted($1, $2, $3, $4)";
 pub(crate) const RELEASE_TO_ISOLATE: &str = "SELECT * FROM vtq._release_to_isolate($1, $2, $3, $4, $5)";
+pub(crate) const RELEASE_AFTER_CRASH: &str = "SELECT * FROM vtq._release_after_crash($1, $2, $3, $4, $5, $6)";
+pub(crate) const POSTPONE_SUSPECTS: &str = "SELECT * FROM vtq._postpone_suspects($1, $2, $3, $4, $5)";
+pub(crate) const RECORD_STOP: &str = "SELECT vtq._record_stop($1, $2, $3, $4)";
 pub(crate) const RELEASE_SUSPECTS: &str = "SELECT * FROM vtq._release_suspects($1, $2, $3, $4, $5)";
 pub(crate) const RECORD_OUTCOME_ERRORS: &str = "SELECT vtq._record_outcome_errors($1, $2)";
 pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handlers($1, $2)";

@@ -10,13 +10,18 @@
 //! | `blocking.rs` | decides which calls could run, and whether the event loop is frozen |
 //! | `parent.rs`, `launcher.rs` | read from the processes, and handle their end |
 //! | `children.rs` | decides when a child is replaced |
-//! | `isolation.rs` | starts an extra child for a suspect |
+//! | `seat.rs` | starts the replacements |
+//! | `readiness.rs` | tells the worker whether it may read |
+//! | `crashes.rs` | decides whether a crash makes suspects |
+//! | `isolation.rs` | runs suspects in extra children |
+//! | `ports.rs`, `overlap.rs` | learn whether children can run side by side |
 //! | `steps.rs` | answers the requests for steps |
 //! | `outbox.rs` | passes the log to the application |
 
 mod blocking;
 pub(crate) mod children;
 pub(super) mod command;
+mod crashes;
 mod frame;
 mod isolation;
 mod launcher;
@@ -24,10 +29,14 @@ mod marker;
 mod memory;
 mod outbox;
 mod outcome;
+mod overlap;
 pub(crate) mod parent;
 mod pool;
+mod ports;
 mod process;
+mod readiness;
 mod reports;
+mod seat;
 mod socket;
 mod steps;
 
@@ -41,10 +50,14 @@ use tokio::time::{sleep, timeout};
 use vtq::worker::{Location, Readiness, Stopped, WorkerHealth};
 use vtq::{MessageId, QueueName};
 
-use self::frame::{Inbound, Limit, Outbound};
+use self::crashes::Crashes;
+use self::frame::{Address, Inbound, Limit, Outbound, Stack};
 use self::outbox::Outbox;
+use self::overlap::Overlaps;
 pub(super) use self::pool::Pool;
-use self::process::{Call, Kinds, Link, Process, Reply};
+use self::ports::Ports;
+use self::process::{Call, Kinds, Process, Reply, Role};
+use self::readiness::Sharing;
 use self::reports::Reports;
 use self::socket::Writer;
 use super::log::{Level, Line, Log};
@@ -56,11 +69,6 @@ use crate::manifest::Manifest;
 const TICK: Duration = Duration::from_millis(100);
 /// How long the last log lines may take to reach the application.
 const LOG_LIMIT: Duration = Duration::from_secs(1);
-/// How long the log waits for a process before it is printed too.
-const PRINT_AFTER: Duration = Duration::from_secs(3);
-
-/// Receives the ID of a fresh process, which is kept while the link exists.
-type IsolationRequest = oneshot::Sender<(u64, Arc<Link>)>;
 
 /// The processes that run handlers. Clones share the state.
 #[derive(Debug, Clone)]
@@ -69,6 +77,7 @@ pub(crate) struct Remote(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     location: Location,
+    sharing: Sharing,
     protocol: u32,
     grace: Duration,
     log: Log,
@@ -77,11 +86,11 @@ struct Inner {
     reports: Reports,
     outbox: Arc<Outbox>,
     state: Mutex<State>,
-    /// Notified when a process is added or removed, or when no process will be added any more.
+    /// Notified when a process is added or removed or reports an address, or when no process will be added any more.
     changed: Notify,
     readiness: watch::Sender<Readiness>,
     /// Set if the worker can start extra processes.
-    isolation: OnceLock<mpsc::UnboundedSender<IsolationRequest>>,
+    isolation: OnceLock<mpsc::UnboundedSender<isolation::Request>>,
 }
 
 #[derive(Debug, Default)]
@@ -92,10 +101,11 @@ struct State {
     is_closed: bool,
     /// Whether the checks have paused, because nothing is in flight.
     is_idle: bool,
-    /// Whether the process that ended last had not been sent a job.
-    has_unused_exit: bool,
-    /// Whether two processes have run side by side. Until then, one may have something that another needs, such as a port.
-    can_coexist: bool,
+    /// Whether a process has had its only job, and the next one is starting as planned.
+    is_recycling: bool,
+    crashes: Crashes,
+    ports: Ports,
+    overlaps: Overlaps,
     /// Since when no process has accepted jobs.
     missing_since: Option<Instant>,
     /// The messages whose process has crashed before it started them.
@@ -107,6 +117,8 @@ struct State {
 enum Target {
     /// The least busy one that accepts jobs.
     Any,
+    /// The same, among those that have no job.
+    Vacant,
     /// This one if it still responds.
     Preferably(u64),
     Only(u64),
@@ -127,7 +139,14 @@ impl Sent {
 }
 
 impl Remote {
-    fn new(location: Location, manifest: &Manifest, grace: Duration, log: &Log, shutdown: &Shutdown) -> Self {
+    fn new(
+        location: Location,
+        sharing: Sharing,
+        manifest: &Manifest,
+        grace: Duration,
+        log: &Log,
+        shutdown: &Shutdown,
+    ) -> Self {
         let outbox = Arc::new(Outbox::default());
         if manifest.protocol >= 2 {
             let outbox = outbox.clone();
@@ -135,6 +154,7 @@ impl Remote {
         }
         Self(Arc::new(Inner {
             location,
+            sharing,
             protocol: manifest.protocol,
             grace,
             log: log.clone(),
@@ -182,11 +202,14 @@ impl Remote {
 
     /// Adds a process, which `prepare` sees before it can get a call.
     fn add<T>(&self, writer: Writer, pid: u32, kinds: Kinds, prepare: impl FnOnce(&mut Process) -> T) -> T {
-        let mut state = self.state();
+        let state = &mut *self.state();
         state.last_id += 1;
         let mut process = Process::new(state.last_id, pid, writer, self.0.protocol, kinds);
         let prepared = prepare(&mut process);
-        state.can_coexist |= state.processes.iter().any(|other| other.end.is_none() && other.is_connected);
+        for other in state.processes.iter().filter(|other| other.end.is_none() && other.is_connected) {
+            state.overlaps.record_start(process.role, other.role);
+        }
+        state.is_recycling &= process.role == Role::Extra;
         state.processes.push(process);
         self.0.changed.notify_waiters();
         self.0.outbox.changed.notify_one();
@@ -194,8 +217,11 @@ impl Remote {
     }
 
     /// Starts the replacement of a process, which keeps getting jobs until it is retired.
-    fn replace(&self, process: &Process, cause: &'static str, why: &str) {
-        if !process.outgoing.is_cancelled() {
+    fn replace(&self, process: &mut Process, cause: &'static str, why: &str) {
+        if process.role == Role::Extra {
+            // The next suspect starts another one.
+            self.retire(process);
+        } else if !process.outgoing.is_cancelled() {
             process.outgoing.cancel();
             let level = if matches!(cause, "stuck" | "blocked") { Level::Warn } else { Level::Info };
             let line = Line::new(
@@ -215,48 +241,28 @@ impl Remote {
 
     /// Retires all processes, and waits until they have ended.
     async fn retire_all(&self) {
+        self.until(|state| {
+            state.processes.iter_mut().for_each(|process| self.retire(process));
+            state.processes.is_empty()
+        })
+        .await;
+    }
+
+    /// Waits for a condition that changes when a process is added or removed.
+    async fn until(&self, holds: impl Fn(&mut State) -> bool) {
         loop {
             let changed = self.0.changed.notified();
-            if self.state().processes.iter_mut().map(|process| self.retire(process)).count() == 0 {
+            if holds(&mut self.state()) {
                 return;
             }
             changed.await;
         }
     }
 
-    fn isolation_requests(&self) -> mpsc::UnboundedReceiver<IsolationRequest> {
+    fn isolation_requests(&self) -> mpsc::UnboundedReceiver<isolation::Request> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let _ = self.0.isolation.set(sender);
         receiver
-    }
-
-    /// Tells the worker whether it may read, and logs why it has stopped.
-    fn publish_readiness(&self, state: &mut State) {
-        let now = Instant::now();
-        let accepting = state.processes.iter().filter(|process| process.accepts_calls());
-        let readiness = match accepting.map(|process| process.pulse.is_silent(now)).min() {
-            Some(false) => Readiness::Ready,
-            Some(true) => Readiness::Blocked,
-            None => Readiness::Missing,
-        };
-        self.0.readiness.send_if_modified(|last| std::mem::replace(last, readiness) != readiness);
-        let is_missing = readiness == Readiness::Missing && !state.is_closed && !self.0.shutdown.has_begun();
-        match (is_missing, state.missing_since) {
-            (true, None) => {
-                self.0
-                    .log
-                    .emit(Line::warn("process_missing", "reading is paused: no handler process is ready"));
-                state.missing_since = Some(now);
-            }
-            (true, Some(since)) if now >= since + PRINT_AFTER => {
-                self.0.log.print_undelivered(self.0.outbox.unprinted())
-            }
-            (false, Some(_)) if readiness != Readiness::Missing => {
-                self.0.log.emit(Line::info("process_ready", "reading again: a handler process is ready"));
-                state.missing_since = None;
-            }
-            _ => {}
-        }
     }
 
     /// Makes the pools release messages instead of sending them.
@@ -285,6 +291,7 @@ impl Remote {
         let is_named = |process: &Process| matches!(target, Target::Only(id) | Target::Preferably(id) if id == process.id);
         let usable = |(_, process): &(usize, &Process)| match is_named(process) {
             true => process.is_responsive(),
+            false if matches!(target, Target::Vacant) && process.has_job() => false,
             false => process.accepts_calls() && !*is_closed && !matches!(target, Target::Only(_)),
         };
         let candidates = processes.iter().enumerate().filter(usable);
@@ -300,7 +307,15 @@ impl Remote {
             self.0.outbox.changed.notify_one();
         }
         *last_id += 1;
-        Some(act(&mut processes[chosen], *last_id, limit))
+        let process = &mut processes[chosen];
+        let acted = act(process, *last_id, limit);
+        if matches!((self.0.sharing, target), (Sharing::OnlyOne { .. }, Target::Vacant))
+            && !process.accepts_calls()
+        {
+            state.is_recycling = true;
+        }
+        self.publish_free_processes(&mut state);
+        Some(acted)
     }
 
     /// Like [`dispatch`](Self::dispatch), but waits for a process. Returns `None` if there will be none.
@@ -322,7 +337,7 @@ impl Remote {
     /// Handles the complete lines of one read. Returns whether one of them was a `stop` frame.
     fn receive(&self, process: u64, lines: &[u8]) -> anyhow::Result<bool> {
         let now = Instant::now();
-        let mut state = self.state();
+        let state = &mut *self.state();
         let is_closed = state.is_closed;
         let Some(process) = state.processes.iter_mut().find(|one| one.id == process) else {
             return Ok(false);
@@ -360,23 +375,44 @@ impl Remote {
                         frame.request.context("protocol error: a request for steps has no number")?;
                     steps::answer(line, request, process.job(id).cloned(), process.writer.clone());
                 }
+                ("stack", Some(id)) => {
+                    if let (Ok(Stack { detail }), Some(context)) =
+                        (serde_json::from_slice(line), process.job(id))
+                    {
+                        context.set_stack(&detail);
+                    }
+                }
+                ("fatal", _) => process.fatal = serde_json::from_slice(line).ok(),
+                ("bound" | "in_use", _) => {
+                    match serde_json::from_slice(line) {
+                        Ok(Address::Bound { address }) => state.ports.bind(process.id, address),
+                        Ok(Address::InUse { address }) => state.ports.refuse(process.id, address, now),
+                        Err(_) => {}
+                    }
+                    self.0.changed.notify_waiters();
+                }
                 ("stop", _) => has_stop = true,
                 // A newer package may send optional frames.
                 _ => {}
             }
         }
+        self.publish_free_processes(state);
         Ok(has_stop)
     }
 
     /// Passes on the log, and calls `check` for each process at every tick while anything is in flight. It never returns.
     async fn watch(self, check: impl Fn(&Self, &mut Process, Instant)) {
         loop {
+            let is_stopping = self.0.shutdown.has_begun();
             let is_idle = {
                 let mut state = self.state();
                 self.0.outbox.send(&state.processes);
                 for process in &mut state.processes {
                     check(&self, process, Instant::now());
-                    process.recall_spares(Instant::now(), self.0.shutdown.has_begun());
+                    process.recall_spares(Instant::now(), is_stopping);
+                    if is_stopping {
+                        process.announce_stop();
+                    }
                 }
                 self.publish_readiness(&mut state);
                 state.is_idle = state.missing_since.is_none() && state.processes.iter().all(Process::is_idle);
@@ -384,6 +420,7 @@ impl Remote {
             };
             tokio::select! {
                 () = self.0.outbox.changed.notified() => {}
+                () = self.0.shutdown.begun(), if !is_stopping => {}
                 () = sleep(TICK), if !is_idle => {}
             }
         }

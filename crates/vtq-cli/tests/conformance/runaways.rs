@@ -48,11 +48,13 @@ pub(crate) async fn interrupted_handler_that_hangs_is_stopped_and_runs_again(lan
         wait_until(LIMIT, "the second run", async || starts().len() == 2).await;
         assert!(!is_running(pid(&starts()[0])) && starts()[1]["attempt"] == 1, "{:?}", starts());
         assert!(worker.events("overlap", id).is_empty());
-        // A crash, and another one in isolation, end the message.
-        kill(pid(&starts()[1]), Signal::SIGKILL).unwrap();
-        wait_until(LIMIT, "the run in isolation", async || starts().len() == 3).await;
-        kill(pid(&starts()[2]), Signal::SIGKILL).unwrap();
-        stage.dead(id).await;
+        // Crashes end the message once it runs in isolation.
+        let is_dead = format!("SELECT count(*) FROM vtq.conformance_dlq WHERE msg_id = {id}");
+        wait_until(LIMIT, "the dead letter", async || {
+            let _ = kill(pid(starts().last().unwrap()), Signal::SIGKILL);
+            stage.value(&is_dead).await == 1
+        })
+        .await;
     }
     stop(&mut worker).await;
 }
@@ -88,8 +90,13 @@ async fn run_among_good_jobs(language: Language, kind: &str) {
     assert_eq!(charged.collect::<Vec<_>>(), [] as [&Value; 0]);
     for id in bad {
         let starts: usize = workers.iter().map(|worker| worker.events("started", id).len()).sum();
-        // A failure in a shared handler process uses no attempt if it could be another job's fault.
-        let uncharged = usize::from(language != Language::Rust && kind != "sleep_forever");
+        // A failure uses no attempt if it could be another job's fault: in a shared process, and in a used extra one.
+        let uncharged = match kind {
+            _ if language == Language::Rust => 0,
+            "crash" => 3,
+            "spin_forever" => 2,
+            _ => 0,
+        };
         assert!(
             (MAX_ATTEMPTS..=MAX_ATTEMPTS + uncharged).contains(&starts),
             "message {id}: {}",

@@ -66,6 +66,19 @@ impl Package {
         frame
     }
 
+    /// Skips pings and log lines.
+    async fn expect_later(&mut self, expected: &str) -> Value {
+        loop {
+            let mut line = String::new();
+            timeout(LIMIT, self.socket.read_line(&mut line)).await.expect(expected).unwrap();
+            let frame: Value = serde_json::from_str(line.split('\t').next().unwrap()).expect(expected);
+            if !matches!(frame["type"].as_str(), Some("ping" | "log" | "marker" | "ready")) {
+                assert_eq!(frame["type"], expected, "{frame}");
+                return frame;
+            }
+        }
+    }
+
     async fn exit_code(&mut self) -> Option<i32> {
         timeout(LIMIT, self.engine.wait()).await.unwrap().unwrap().code()
     }
@@ -344,4 +357,20 @@ async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
     assert_eq!((&job["queue"], &job["kind"]), (&json!("tenant_7"), &json!("sync")));
     assert_eq!(package.expect("stopped").await["done"], 1);
     assert_eq!(world.count("vtq.q WHERE read_ct = 0").await, 1);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn process_learns_that_the_drain_has_begun_and_finishes_its_job() {
+    let world = World::new().await;
+    world.send_with("1", KIND_A).await;
+    let manifest = json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]});
+    let mut package = Package::spawn(world.command(&["--socket-fd", "0", "--queues", "q"]), &manifest).await;
+    let job = package.expect_later("job").await;
+
+    kill(package.pid(), Signal::SIGTERM).unwrap();
+
+    package.expect_later("stopping").await;
+    package.reply(&job, json!({"outcome": "done"})).await;
+    assert_eq!(package.expect_later("stopped").await["done"], 1);
 }

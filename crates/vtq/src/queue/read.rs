@@ -198,6 +198,8 @@ pub(crate) async fn look_up_suspects<C: Caller>(
             call::column::<Option<f64>>(&row, 3, &what)?.and_then(|s| Duration::try_from_secs_f64(s).ok());
         message.unstarted_ct = call::column(&row, 1, &what)?;
         message.lapsed_ct = [1, 2].iter().take_while(|ago| lapses_ago.contains(ago)).count() as i32;
+        message.crash_ct = call::column(&row, 4, &what)?;
+        message.has_crashed_alone = call::column(&row, 5, &what)?;
         message.expires_at = expires_in.and_then(|time| Instant::now().checked_add(time));
     }
     Ok(())

@@ -405,19 +405,61 @@ pub(crate) async fn release_interrupted<C: Caller>(
     call::values(client, &what, sql::RELEASE_INTERRUPTED, &leases.and(&[&holder])).await
 }
 
-/// Releases messages whose handler process has crashed; see `sql/core/suspects.sql`.
-pub(crate) async fn release_suspects<C: Caller>(
+/// What the release of a message records about the crash of its handler process; see `sql/core/suspects.sql`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum CrashRecord {
+    /// The crash is counted, and a second one makes a suspect.
+    Counted { was_alone: bool },
+    /// The message becomes a suspect that runs in an extra process.
+    SuspectOfProcess,
+    /// The message becomes a suspect that needs a whole worker.
+    SuspectOfWorker,
+}
+
+/// Releases messages whose handler process has crashed.
+pub(crate) async fn release_after_crash<C: Caller>(
     client: &C,
     queue: &QueueName,
     leases: &[Lease],
     reason: Option<&str>,
     holder: Holder,
-    has_extra_processes: bool,
+    record: CrashRecord,
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
-    let params = leases.and(&[&reason, &holder]);
-    let statement = if has_extra_processes { sql::RELEASE_TO_ISOLATE } else { sql::RELEASE_SUSPECTS };
+    let (statement, params) = match &record {
+        CrashRecord::Counted { was_alone } => {
+            (sql::RELEASE_AFTER_CRASH, leases.and(&[&reason, &holder, was_alone]))
+        }
+        CrashRecord::SuspectOfProcess => (sql::RELEASE_TO_ISOLATE, leases.and(&[&reason, &holder])),
+        CrashRecord::SuspectOfWorker => (sql::RELEASE_SUSPECTS, leases.and(&[&reason, &holder])),
+    };
     call::values(client, &format!("release messages in queue `{queue}`"), statement, &params).await
+}
+
+/// Returns suspects to their queue for a while.
+pub(crate) async fn postpone_suspects<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    leases: &[Lease],
+    holder: Holder,
+) -> Result<Vec<MessageId>> {
+    let leases = LeaseParams::new(queue, leases);
+    let delay = Interval(Duration::from_secs(10));
+    let params = leases.and(&[&delay, &holder]);
+    call::values(client, &format!("postpone suspects in queue `{queue}`"), sql::POSTPONE_SUSPECTS, &params)
+        .await
+}
+
+/// Records that the worker of these leases was asked to stop.
+pub(crate) async fn record_stop<C: Caller>(
+    client: &C,
+    queue: &QueueName,
+    leases: &[Lease],
+    holder: i32,
+) -> Result<()> {
+    let leases = LeaseParams::new(queue, leases);
+    let what = format!("record the shutdown in queue `{queue}`");
+    call::rows(client, &what, sql::RECORD_STOP, &leases.and(&[&holder])).await.map(drop)
 }
 
 fn fate(row: &Row, what: &str) -> Result<Fate> {

@@ -14,6 +14,8 @@ use crate::queue::settle::LeaseState;
 
 /// A future is dropped at the end of its grace period. This margin keeps such a handler from counting as stuck.
 const DROP_MARGIN: Duration = Duration::from_secs(1);
+/// How long a worker waits for a stuck handler before it allows the retry, or before it ends a single run.
+pub(crate) const STUCK_WAIT: Duration = Duration::from_secs(300);
 
 /// The reason why a handler is asked to stop early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +51,8 @@ pub(crate) struct Rules {
     pub(crate) grace: Duration,
     /// Whether an outcome would pass a key on to another message.
     pub(crate) has_key: bool,
+    /// Whether another attempt follows a failure.
+    pub(crate) has_retry: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,12 +77,16 @@ pub(crate) enum Event {
     Parked { deadline: Option<Instant> },
     /// The message returns to its queue, unless a handler has it.
     Release(&'static str),
+    /// Like `Release`, for a suspect that must not be read again immediately.
+    Postpone,
     /// A slot passes the message to its handler.
     Begin { may_have_expired: bool },
     /// Another process has started the handler.
     Started,
     /// The handler could not run for this long, which counts toward no deadline.
     Excused(Duration),
+    /// The handler has itself used this much of the excused time.
+    Charged(Duration),
     /// The handler has acknowledged the message through its context.
     Acknowledged,
     /// A renewal has returned. `with_start`: it has told the database that the attempt has started.
@@ -107,6 +115,8 @@ pub(crate) enum Record {
     TimedOut,
     /// A release, with its reason.
     Released(&'static str),
+    /// A release with a delay.
+    Postponed,
     /// A release of a handler that the shutdown has cut off.
     CutOff,
 }
@@ -141,6 +151,7 @@ pub(crate) struct Attempt {
     pub(crate) rules: Rules,
     state: State,
     fate: Fate,
+    was_parked: bool,
     /// Only the first cause is kept.
     pub(crate) cause: Option<CancelCause>,
     pub(crate) begun_at: Option<Instant>,
@@ -153,7 +164,17 @@ impl Attempt {
     pub(crate) fn new(rules: Rules, deadline: Option<Instant>) -> Self {
         let (cause, begun_at, started_at, is_start_recorded, is_acknowledged) = Default::default();
         let (state, fate) = (State::Prefetched { deadline }, Fate::Leased);
-        Self { rules, state, fate, cause, begun_at, started_at, is_start_recorded, is_acknowledged }
+        Self {
+            rules,
+            state,
+            fate,
+            was_parked: false,
+            cause,
+            begun_at,
+            started_at,
+            is_start_recorded,
+            is_acknowledged,
+        }
     }
 
     /// The transition function.
@@ -170,7 +191,12 @@ impl Attempt {
             (State::Ended, _) => {}
 
             (State::Prefetched { .. }, Event::Parked { deadline }) => {
-                self.state = State::Prefetched { deadline }
+                self.state = State::Prefetched { deadline };
+                self.was_parked = true;
+            }
+            (State::Prefetched { .. }, Event::Postpone) => {
+                self.state = State::Ended;
+                self.decide(Record::Postponed, &mut actions);
             }
             (State::Prefetched { .. }, Event::Release(why)) => self.release(why, &mut actions),
             (State::Prefetched { .. }, Event::Clock) if is_due => {
@@ -187,7 +213,7 @@ impl Attempt {
             }
             (State::Prefetched { .. }, Event::Orphaned) => self.state = State::Ended,
             (State::Prefetched { .. }, _)
-            | (_, Event::Parked { .. } | Event::Release(_) | Event::Begin { .. }) => {}
+            | (_, Event::Parked { .. } | Event::Release(_) | Event::Postpone | Event::Begin { .. }) => {}
 
             (_, Event::Started) => self.start(now),
             (State::Running { deadline }, Event::Excused(time)) => {
@@ -199,6 +225,15 @@ impl Attempt {
             {
                 self.state = State::Stopping { deadline: deadline + time }
             }
+            (State::Running { deadline }, Event::Charged(time)) => {
+                self.state =
+                    State::Running { deadline: deadline.map(|at| at.checked_sub(time).unwrap_or(now)) }
+            }
+            (State::Stopping { deadline }, Event::Charged(time))
+                if self.cause != Some(CancelCause::Shutdown) =>
+            {
+                self.state = State::Stopping { deadline: deadline.checked_sub(time).unwrap_or(now) }
+            }
             (State::Running { .. }, Event::Clock) if is_due => {
                 self.cancel(CancelCause::TimedOut, now, &mut actions)
             }
@@ -206,11 +241,12 @@ impl Attempt {
                 actions.drop = true
             }
             (State::Stopping { .. }, Event::Clock) if is_due => self.set_stuck(now, &mut actions),
+            (State::Stuck { .. }, Event::Clock) if is_due => self.decide_stuck(&mut actions),
             (_, Event::Blocking) if self.stuck_at().is_some_and(|at| now >= at + DROP_MARGIN) => {
                 self.cancel(CancelCause::TimedOut, now, &mut actions);
                 self.set_stuck(now, &mut actions);
             }
-            (_, Event::Excused(_) | Event::Clock | Event::Blocking) => {}
+            (_, Event::Excused(_) | Event::Charged(_) | Event::Clock | Event::Blocking) => {}
 
             (_, Event::Cancel(cause)) => self.cancel(cause, now, &mut actions),
             (_, Event::Abandon) if self.is_awaited() => self.decide(Record::CutOff, &mut actions),
@@ -269,13 +305,26 @@ impl Attempt {
 
     fn set_stuck(&mut self, now: Instant, actions: &mut Actions) {
         (self.state, actions.report_stuck) = (State::Stuck { since: now }, true);
-        // An outcome would pass the key on while the handler runs.
-        let keeps_lease = self.rules.has_key && self.has_key();
+        let runs_again = self.rules.has_retry || self.cause == Some(CancelCause::Interrupted);
         match self.cause {
             // The process is about to be killed.
             Some(CancelCause::Shutdown) if self.can_be_killed() => {}
+            Some(CancelCause::Shutdown) => self.decide_stuck(actions),
+            _ if self.would_pass_key_on() => {}
+            // The next attempt would run beside this one, whose process ends after its other jobs.
+            _ if runs_again && self.can_be_killed() && self.fate == Fate::Leased => {}
+            _ => self.decide_stuck(actions),
+        }
+    }
+
+    fn would_pass_key_on(&self) -> bool {
+        self.rules.has_key && self.has_key()
+    }
+
+    /// Records the outcome of a handler that still runs.
+    fn decide_stuck(&mut self, actions: &mut Actions) {
+        match self.cause {
             Some(CancelCause::Shutdown) => self.decide(Record::CutOff, actions),
-            _ if keeps_lease => {}
             Some(CancelCause::Interrupted) => self.decide(Record::Released("interrupted"), actions),
             _ => self.decide(Record::TimedOut, actions),
         }
@@ -298,8 +347,11 @@ impl Attempt {
         match self.state {
             State::Prefetched { deadline } | State::Running { deadline } => deadline,
             State::Stopping { deadline } => Some(deadline),
-            State::Stuck { since } => (self.rules.location == Location::Local).then_some(since),
-            State::Sent | State::Ended => None,
+            State::Stuck { since } if self.rules.location == Location::Local => Some(since),
+            State::Stuck { since } if self.is_awaited() && !self.would_pass_key_on() => {
+                Some(since + STUCK_WAIT)
+            }
+            State::Stuck { .. } | State::Sent | State::Ended => None,
         }
     }
 
@@ -326,6 +378,11 @@ impl Attempt {
 
     pub(crate) fn is_prefetched(&self) -> bool {
         matches!(self.state, State::Prefetched { .. })
+    }
+
+    /// Returns whether the message is on its way from a read to an ordinary handler process.
+    pub(crate) fn awaits_process(&self) -> bool {
+        !self.was_parked && matches!(self.state, State::Prefetched { .. } | State::Sent)
     }
 
     /// Returns whether a handler has the message.

@@ -52,6 +52,9 @@ pub(super) async fn run(
         }
         if let Some(first) = engines.first() {
             (shared.worker_id, shared.gate) = (first.worker_id.clone(), first.gate.clone());
+            for (slots, of_first) in shared.capsules.iter_mut().zip(&first.capsules) {
+                slots.waiting_suspects = of_first.waiting_suspects.clone();
+            }
         }
         let shared = Arc::new(shared);
         engines.push(shared.clone());

@@ -9,7 +9,6 @@ use tokio::task::JoinHandle;
 
 use crate::worker::attempt::{Attempt, Event, Location};
 use crate::worker::handler::record::AttemptRecord;
-use crate::worker::handler::remote::Readiness;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
@@ -57,7 +56,7 @@ fn release_delayed(shared: &Shared, now: Instant) {
 async fn watch_readiness(shared: &Shared) {
     let Some(mut readiness) = shared.settings.readiness.clone() else { return };
     while readiness.changed().await.is_ok() {
-        if shared.readiness() == Readiness::Ready {
+        if shared.readiness().accepts_job() {
             shared.wake.up(WakeReason::Missed);
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! The worker pings the event loop. While a ping is unanswered, only a call that is known to block the loop uses up its
 //! timeout. If that call is unknown, no call does, and all become suspects when one of them is or would be stuck.
+//! The exception is a brief block beside a single call, which probably computes in slices.
 
 use std::time::{Duration, Instant};
 
@@ -140,6 +141,12 @@ impl Sample {
         }
     }
 
+    /// Returns whether the block that holds up such a call is long enough to be the application's background work.
+    pub(super) fn is_long(&self, runs_on: RunsOn) -> bool {
+        let waited = if runs_on == RunsOn::Thread { self.silent_for } else { self.blocked_for };
+        waited >= BLOCKED_AFTER
+    }
+
     pub(super) fn is_blocked_by(&self, id: u64) -> bool {
         self.blocker == Some(id) && self.blocked_for >= BLOCKED_AFTER
     }
@@ -149,8 +156,7 @@ impl Sample {
         let has_stuck = calls.iter().any(|call| call.is_stuck);
         let mut running = calls.iter().filter(|call| call.has_started && !call.is_stuck).peekable();
         let is_overdue = |call: &CallFacts| {
-            let waited = if call.runs_on == RunsOn::Thread { self.silent_for } else { self.blocked_for };
-            waited >= BLOCKED_AFTER && call.time_left.is_some_and(|left| call.doubt >= left)
+            self.is_long(call.runs_on) && call.time_left.is_some_and(|left| call.doubt >= left)
         };
         let idle_limit = if has_stuck { BLOCKED_AFTER } else { idle_limit };
         if calls.iter().any(|call| call.is_stuck && self.is_blocked_by(call.id))

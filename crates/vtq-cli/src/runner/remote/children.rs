@@ -12,18 +12,18 @@ use anyhow::Context as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::signal::unix;
-use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use vtq::worker::Location;
 
 use super::blocking::Verdict;
 use super::command::HandlerCommand;
 use super::launcher::{Launcher, Started};
-use super::process::{End, Process};
-use super::{Remote, isolation};
+use super::process::{End, Process, Role};
+use super::readiness::Sharing;
+use super::seat::Seat;
+use super::{Remote, State, isolation};
 use crate::args::start::StartArgs;
 use crate::manifest::Manifest;
 use crate::runner::child::Groups;
@@ -32,11 +32,6 @@ use crate::runner::shutdown::Shutdown;
 
 /// How many processes may exist for each of `--processes`, including those that start or are retired.
 const PLACES_PER_SEAT: usize = 3;
-/// The worker stops when this many replacements in a row fail to start. The pause between them doubles.
-const MAX_FAILED_STARTS: u32 = 6;
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// A process that exits this soon without having had a job has failed to start.
-const STARTUP: Duration = Duration::from_secs(1);
 /// How long code outside any handler may block the event loop while jobs wait.
 const IDLE_BLOCKED_LIMIT: Duration = Duration::from_secs(10);
 /// How long after a signal for a handler process the worker may get its own. If it gets none, it replaces the process.
@@ -46,6 +41,7 @@ const SIGNAL_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Starting {
     launcher: Launcher,
+    sharing: Sharing,
     processes: Vec<Started>,
 }
 
@@ -54,7 +50,7 @@ pub(crate) struct Starting {
 pub(crate) struct Children {
     pub(crate) remote: Remote,
     launcher: Launcher,
-    /// One task per process that should be running, one per forwarded signal, and one for the suspects.
+    /// One task per process that should be running, one per forwarded signal, one for the suspects, and one for ports.
     seats: JoinSet<()>,
 }
 
@@ -67,16 +63,18 @@ impl Starting {
             groups: Groups::default(),
             max_memory_mb: args.max_memory_mb,
             is_once: args.once,
+            seat_ct: args.processes.unwrap_or(1).into(),
             tasks: TaskTracker::new(),
         };
-        let starts = (0..args.processes.unwrap_or(1)).map(|_| launcher.clone());
-        let mut starts: JoinSet<_> = starts.map(|launcher| async move { launcher.start().await }).collect();
+        let starts = (0..launcher.seat_ct).map(|_| launcher.clone());
+        let mut starts: JoinSet<_> =
+            starts.map(|launcher| async move { launcher.start(Role::Normal).await }).collect();
         let (first, manifest) = starts.join_next().await.context("--processes must be at least 1")???;
         let mut processes = vec![first];
         while let Some(started) = starts.join_next().await {
             processes.push(started??.0);
         }
-        Ok((Self { launcher, processes }, manifest))
+        Ok((Self { launcher, sharing: Sharing::of(args), processes }, manifest))
     }
 
     /// Lets the processes receive jobs, and replaces them from now on.
@@ -87,9 +85,13 @@ impl Starting {
         log: &Log,
         shutdown: &Shutdown,
     ) -> Children {
-        let remote = Remote::new(Location::Supervised, manifest, grace, log, shutdown);
-        let Self { launcher, processes } = self;
-        let places = Arc::new(Semaphore::new(PLACES_PER_SEAT * processes.len()));
+        let Self { launcher, sharing, processes } = self;
+        let remote = Remote::new(Location::Supervised, sharing, manifest, grace, log, shutdown);
+        let mut place_ct = PLACES_PER_SEAT * launcher.seat_ct;
+        if let Sharing::OnlyOne { slots } = sharing {
+            place_ct = place_ct.max(slots + 1);
+        }
+        let places = Arc::new(Semaphore::new(place_ct));
         let seat = Seat {
             remote: remote.clone(),
             launcher: launcher.clone(),
@@ -98,10 +100,11 @@ impl Starting {
         };
         let mut seats = JoinSet::new();
         for started in processes {
-            let first = seat.serve(started, places.clone().try_acquire_owned().ok());
+            let first = launcher.serve(&remote, started, places.clone().try_acquire_owned().ok());
             seats.spawn(seat.clone().keep_filled(first));
         }
         seats.spawn(isolation::serve(remote.clone(), launcher.clone(), seat.turn));
+        seats.spawn(restore_ports(remote.clone(), launcher.seat_ct));
         tokio::spawn(remote.clone().watch(move |remote, process, now| check(remote, process, &places, now)));
         Children { remote, launcher, seats }
     }
@@ -136,76 +139,24 @@ impl Drop for Children {
     }
 }
 
-/// Keeps one of `--processes` running.
-#[derive(Debug, Clone)]
-struct Seat {
-    remote: Remote,
-    launcher: Launcher,
-    places: Arc<Semaphore>,
-    /// Held for writing while a suspect's process cannot exist beside any other.
-    turn: Arc<RwLock<()>>,
+/// Replaces a process that has survived a conflict, when the address is free and no other process will bind it.
+async fn restore_ports(remote: Remote, seat_ct: usize) {
+    while !remote.0.shutdown.has_begun() {
+        let changed = remote.0.changed.notified();
+        restore_port(&remote, &mut remote.state(), seat_ct);
+        changed.await;
+    }
 }
 
-impl Seat {
-    /// Returns the ID of the process, and the token that is cancelled when it needs a replacement.
-    fn serve(&self, started: Started, place: Option<OwnedSemaphorePermit>) -> (u64, CancellationToken) {
-        self.launcher.serve(&self.remote, started, place, |process| (process.id, process.outgoing.clone())).0
-    }
-
-    /// Starts another process whenever the last one is outgoing. Stops the worker if none will start.
-    async fn keep_filled(self, (mut id, mut outgoing): (u64, CancellationToken)) {
-        let remote = &self.remote;
-        let (mut failed_ct, mut started_at) = (0, Instant::now());
-        loop {
-            outgoing.cancelled().await;
-            let has_failed = started_at.elapsed() < STARTUP && remote.state().has_unused_exit;
-            failed_ct = if has_failed { failed_ct + 1 } else { 0 };
-            let place = self.take_place().await;
-            remote.with(id, |process| process.has_successor = true);
-            let mut why = "it exits immediately".to_owned();
-            let (started, _turn) = loop {
-                if failed_ct >= MAX_FAILED_STARTS {
-                    return remote.give_up(format!(
-                        "{failed_ct} handler processes in a row have failed to start: {why}"
-                    ));
-                } else if failed_ct > 0 {
-                    sleep(FIRST_PAUSE * 2_u32.pow(failed_ct - 1)).await;
-                }
-                let turn = self.turn.read().await;
-                why = match self.launcher.start_another().await {
-                    Ok(started) => break (started, turn),
-                    Err(why) => why,
-                };
-                // The old process may still have something that the new one needs, such as a port.
-                let can_coexist = remote.state().can_coexist;
-                let has_predecessor = remote
-                    .with(id, |process| {
-                        if !can_coexist {
-                            remote.retire(process)
-                        }
-                    })
-                    .is_some()
-                    || !can_coexist
-                        && remote.state().processes.iter().any(|process| !process.accepts_calls());
-                failed_ct = (failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
-                remote.0.log.emit(Line::warn(
-                    "process_not_started",
-                    format!("cannot replace a handler process: {why}"),
-                ));
-            };
-            remote.state().has_unused_exit = false;
-            let old_id = id;
-            (started_at, (id, outgoing)) = (Instant::now(), self.serve(started, place));
-            remote.with(old_id, |process| remote.retire(process));
-        }
-    }
-
-    async fn take_place(&self) -> Option<OwnedSemaphorePermit> {
-        if self.places.available_permits() == 0 {
-            let text = "cannot replace a handler process until a retired one has finished its jobs";
-            self.remote.0.log.emit(Line::warn("process_limit", text));
-        }
-        self.places.clone().acquire_owned().await.ok()
+fn restore_port(remote: &Remote, state: &mut State, seat_ct: usize) {
+    let stays = |process: &Process| process.accepts_calls() && !process.outgoing.is_cancelled();
+    let ids: Vec<u64> =
+        state.processes.iter().filter(|process| stays(process)).map(|process| process.id).collect();
+    if ids.len() == seat_ct
+        && let Some(address) = state.ports.take_lost(&ids)
+        && let Some(process) = state.processes.iter_mut().find(|process| stays(process))
+    {
+        remote.replace(process, "port", &format!("it could not bind {address}, which is now free"));
     }
 }
 
@@ -224,6 +175,9 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
         Verdict::HasStuck => Some(("stuck", "a handler ignores its cancellation")),
         _ => Some(("blocked", "its event loop has been blocked for too long")),
     };
+    if unfit.is_some() && process.role == Role::Extra {
+        process.retire();
+    }
     let mut must_make_room = false;
     if let Some((cause, why)) = unfit.filter(|_| process.accepts_calls()) {
         let has_place = process.has_successor || places.available_permits() > 0;
@@ -245,7 +199,7 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
         );
         remote.0.log.emit(Line::warn("process_killed", text).with("process_id", process.pid));
     }
-    if must_make_room || !process.accepts_calls() && !process.has_work(now) {
+    if must_make_room || !process.is_active() && !process.has_work(now) {
         process.dismiss(verdict.end().unwrap_or(End::Replaced));
     }
 }

@@ -17,6 +17,7 @@ pub(super) enum Outbound<'a> {
     Log { id: u64, level: &'static str, event: &'static str, text: &'a str, fields: &'a Map<String, Value> },
     Marker { path: &'a str },
     Ping,
+    Stopping,
     Stopped { done: u64, retried: u64, dead: u64, released: u64, interrupted: u64 },
     Error { message: &'a str },
 }
@@ -78,6 +79,36 @@ pub(super) struct Inbound<'a> {
     pub(super) request: Option<u64>,
     #[serde(default, rename = "on")]
     pub(super) runs_on: RunsOn,
+}
+
+/// The result of binding a fixed address.
+#[derive(Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub(super) enum Address {
+    Bound { address: String },
+    InUse { address: String },
+}
+
+/// Where a handler was at its timeout.
+#[derive(Deserialize)]
+pub(super) struct Stack {
+    pub(super) detail: String,
+}
+
+/// The error that is about to end a process.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct Fatal {
+    pub(super) error: FatalError,
+    /// Set for an `EADDRINUSE`.
+    pub(super) address: Option<String>,
+}
+
+/// The message and the detail may quote a payload, so they are never logged.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct FatalError {
+    pub(super) class: Option<String>,
+    pub(super) message: Option<String>,
+    pub(super) detail: Option<String>,
 }
 
 /// What a handler needs to make progress.

@@ -4,6 +4,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -13,11 +14,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Remote;
 use super::command::HandlerCommand;
+use super::frame::Address;
 use super::memory::Meter;
-use super::process::{End, Kinds, Process};
+use super::ports::{Cause, EXIT_WITHIN};
+use super::process::{Crash, End, Kinds, Process, Role};
 use super::socket::{self, Descriptor, Reader, Writer};
+use super::{Remote, State};
 use crate::manifest::Manifest;
 use crate::runner::child::{Child, Groups};
 use crate::runner::log::Line;
@@ -28,6 +31,8 @@ use crate::runner::shutdown::is_stop_signal;
 const START_LIMIT: Duration = Duration::from_secs(300);
 /// How long a process may take to exit if it has stuck handlers or has closed its socket.
 const EXIT_LIMIT: Duration = Duration::from_secs(1);
+/// Lets an application omit its servers in an extra process.
+const EXTRA_PROCESS: &str = "VTQ_EXTRA_PROCESS";
 
 /// A process that has sent its manifest.
 #[derive(Debug)]
@@ -36,6 +41,50 @@ pub(super) struct Started {
     reader: Reader,
     writer: Writer,
     kinds: Kinds,
+    role: Role,
+}
+
+impl Started {
+    /// Waits briefly if the process has had a conflict, so that it gets no job if it is about to exit.
+    async fn outlive_conflict(&mut self, remote: &Remote) -> Result<(), String> {
+        let mut frames = self.reader.unread().split(|byte| *byte == b'\n');
+        let conflict = frames.find_map(|line| match serde_json::from_slice(line) {
+            Ok(Address::InUse { address }) if remote.state().ports.is_held(&address) => Some(address),
+            _ => None,
+        });
+        let Some(address) = conflict.filter(|_| !remote.state().ports.survives_conflicts(Instant::now()))
+        else {
+            return Ok(());
+        };
+        if timeout(EXIT_WITHIN, self.child.wait()).await.is_err() {
+            remote.state().ports.set_survived();
+            return Ok(());
+        }
+        self.writer.close();
+        let why = describe_conflict(&address);
+        remote.state().overlaps.record_conflict(self.role, address);
+        Err(why)
+    }
+}
+
+/// A process that belongs to the worker.
+#[derive(Debug)]
+pub(super) struct Serving {
+    pub(super) id: u64,
+    /// Cancelled when the process needs a replacement.
+    pub(super) outgoing: CancellationToken,
+    /// Ends with the process.
+    pub(super) task: JoinHandle<Exit>,
+}
+
+/// What the end of a process means for its replacement.
+#[derive(Debug)]
+pub(super) enum Exit {
+    Used,
+    /// It had not been sent a job.
+    Unused,
+    /// Another process holds this address.
+    Conflict(String),
 }
 
 #[derive(Debug, Clone)]
@@ -45,15 +94,21 @@ pub(super) struct Launcher {
     pub(super) groups: Groups,
     pub(super) max_memory_mb: Option<u64>,
     pub(super) is_once: bool,
+    /// The value of `--processes`.
+    pub(super) seat_ct: usize,
     /// One task per process, including retired ones.
     pub(super) tasks: TaskTracker,
 }
 
 impl Launcher {
-    pub(super) async fn start(&self) -> anyhow::Result<(Started, Manifest)> {
+    pub(super) async fn start(&self, role: Role) -> anyhow::Result<(Started, Manifest)> {
         let (ours, theirs) = UnixStream::pair().context("cannot create a socket")?;
         let (program, mut command) = (&self.command.program, self.command.build());
         command.env("VTQ_SOCKET_FD", theirs.as_raw_fd().to_string());
+        match role {
+            Role::Normal => command.env_remove(EXTRA_PROCESS),
+            Role::Extra => command.env(EXTRA_PROCESS, "1"),
+        };
         let mut child =
             Child::start(command.stdin(Stdio::null()), Some(theirs.into()), &self.groups, self.grace)
                 .with_context(|| format!("cannot start the handler process {}", program.display()))?;
@@ -71,37 +126,39 @@ impl Launcher {
             Ok(manifest)
         });
         let manifest = manifest.inspect_err(|_| writer.close())?;
-        Ok((Started { child, reader, writer, kinds: manifest.kinds()?.into() }, manifest))
+        Ok((Started { child, reader, writer, kinds: manifest.kinds()?.into(), role }, manifest))
     }
 
     /// Starts a process while the worker runs. The error is a reason for the log.
-    pub(super) async fn start_another(&self) -> Result<Started, String> {
-        match timeout(START_LIMIT, self.start()).await {
-            Ok(started) => started.map(|(started, _)| started).map_err(|error| format!("{error:#}")),
-            Err(_) => Err("it has sent no manifest for 5 min".to_owned()),
-        }
+    pub(super) async fn start_another(&self, remote: &Remote, role: Role) -> Result<Started, String> {
+        let (mut started, _) = timeout(START_LIMIT, self.start(role))
+            .await
+            .map_err(|_| "it has sent no manifest for 5 min")?
+            .map_err(|error| format!("{error:#}"))?;
+        started.outlive_conflict(remote).await?;
+        Ok(started)
     }
 
-    /// Adds a process to the worker, after `prepare` has seen it. The process has `place` until it has ended, which also
-    /// ends the returned task.
-    pub(super) fn serve<T>(
+    /// Adds a process to the worker. The process has `place` until it has ended.
+    pub(super) fn serve(
         &self,
         remote: &Remote,
-        Started { mut child, mut reader, writer, kinds }: Started,
+        Started { mut child, mut reader, writer, kinds, role }: Started,
         place: Option<OwnedSemaphorePermit>,
-        prepare: impl FnOnce(&mut Process) -> T,
-    ) -> (T, JoinHandle<()>) {
+    ) -> Serving {
         let pid = child.pid();
-        let (id, dismissed, prepared) = remote
-            .add(writer, pid, kinds, |process| (process.id, process.dismissed.clone(), prepare(process)));
+        let (id, dismissed, outgoing) = remote.add(writer, pid, kinds, |process| {
+            process.role = role;
+            (process.id, process.dismissed.clone(), process.outgoing.clone())
+        });
         let (remote, max_memory_mb, is_once) = (remote.clone(), self.max_memory_mb, self.is_once);
         let task = self.tasks.spawn(async move {
             let mut connection = Connection { remote, id, meter: Meter::new(pid), max_memory_mb, is_once };
-            let end = connection.run(&mut child, &mut reader, &dismissed).await;
+            let crash = connection.run(&mut child, &mut reader, &dismissed).await;
             drop(place);
-            connection.remove(end);
+            connection.remove(crash)
         });
-        (prepared, task)
+        Serving { id, outgoing, task }
     }
 }
 
@@ -116,7 +173,7 @@ struct Connection {
 
 impl Connection {
     /// Handles frames until the process has exited. Returns what has ended it, unless it was dismissed.
-    async fn run(&mut self, child: &mut Child, reader: &mut Reader, dismissed: &CancellationToken) -> End {
+    async fn run(&mut self, child: &mut Child, reader: &mut Reader, dismissed: &CancellationToken) -> Crash {
         let (remote, id) = (self.remote.clone(), self.id);
         let must_exit = async {
             dismissed.cancelled().await;
@@ -143,10 +200,10 @@ impl Connection {
         }
         let status = child.kill().await;
         if let Some(error) = violation {
-            return End::Crashed {
+            return Crash {
                 description: format!("was killed after a {error}"),
                 code: "bad-frame".to_owned(),
-                may_be_stopped: false,
+                ..Crash::default()
             };
         }
         // Results that were written before the exit still count.
@@ -154,11 +211,12 @@ impl Connection {
         // An application's own listener for the signal may exit with any code.
         let may_be_stopped = status.as_ref().is_ok_and(|status| status.success() || is_stop_signal(*status))
             || remote.with(id, |process| process.was_signalled()).unwrap_or_default();
+        let has_exited = status.as_ref().is_ok_and(|status| status.code().is_some());
         let (description, code) = status.map_or_else(
             |_| ("was lost".to_owned(), "lost".to_owned()),
             |status| (describe(status), run_result::name(status).1),
         );
-        End::Crashed { description, code, may_be_stopped }
+        Crash { description, code, has_exited, may_be_stopped, ..Crash::default() }
     }
 
     /// Handles frames until the socket is closed.
@@ -192,28 +250,72 @@ impl Connection {
         });
     }
 
-    fn remove(self, end: End) {
+    fn remove(self, crash: Crash) -> Exit {
         let mut state = self.remote.state();
-        let Some(position) = state.processes.iter().position(|process| process.id == self.id) else { return };
+        let Some(position) = state.processes.iter().position(|process| process.id == self.id) else {
+            return Exit::Used;
+        };
         let mut process = state.processes.remove(position);
-        state.has_unused_exit = process.job_ct == 0;
+        let end = record_end(&mut state, &mut process, crash);
         self.remote.publish_readiness(&mut state);
         drop(state);
         self.remote.0.changed.notify_waiters();
-        let end = process.end.take().unwrap_or(end);
-        if let End::Crashed { description, code, may_be_stopped } = &end {
-            let text = format!("handler process {} {description}", process.pid);
-            let line = match *may_be_stopped && self.remote.0.shutdown.has_begun() {
-                true => Line::info("process_stopped", text),
-                false => Line::warn("process_crashed", text),
-            };
-            self.remote.0.log.emit(line.with("process_id", process.pid).with("code", code.as_str()));
-        }
+        self.log_end(process.pid, &end);
         process.writer.close();
         process.outgoing.cancel();
         process.end_calls(&end);
         self.remote.0.outbox.changed.notify_one();
+        match end {
+            End::Conflict(address) => Exit::Conflict(address),
+            _ if process.job_ct == 0 => Exit::Unused,
+            _ => Exit::Used,
+        }
     }
+
+    fn log_end(&self, pid: u32, end: &End) {
+        let line = match end {
+            End::Crashed(crash) => {
+                let text = format!("handler process {pid} {}", crash.description);
+                let line = match crash.may_be_stopped && self.remote.0.shutdown.has_begun() {
+                    true => Line::info("process_stopped", text),
+                    false => Line::warn("process_crashed", text),
+                };
+                line.with("code", crash.code.as_str())
+            }
+            End::Conflict(address) => {
+                let text =
+                    format!("handler process {pid} has failed to start: {}", describe_conflict(address));
+                Line::warn("process_not_started", text)
+            }
+            End::Replaced | End::Blocked => return,
+        };
+        self.remote.0.log.emit(line.with("process_id", pid));
+    }
+}
+
+/// Decides whether a process has ended by its dismissal, a conflict or a crash, and records that for later decisions.
+fn record_end(state: &mut State, process: &mut Process, crash: Crash) -> End {
+    let now = Instant::now();
+    let cause = match &process.fatal {
+        Some(fatal) => fatal.address.as_deref().map_or(Cause::Other, Cause::InUse),
+        None if crash.has_exited && !process.was_signalled() => Cause::Unknown,
+        None => Cause::Other,
+    };
+    let conflict = state.ports.remove(process.id, cause, now);
+    if let Some(end) = process.end.take() {
+        return end;
+    }
+    if let Some(address) = conflict {
+        state.overlaps.record_conflict(process.role, address.clone());
+        return End::Conflict(address);
+    }
+    let is_repeat = state.crashes.record(process.ready_at, now);
+    let error = process.fatal.take().map(|fatal| fatal.error);
+    End::Crashed(Arc::new(Crash { is_repeat, error, ..crash }))
+}
+
+fn describe_conflict(address: &str) -> String {
+    format!("another handler process has bound {address}")
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -14,7 +14,7 @@ use vtq::worker::{Ending, Outcome};
 use vtq::{Context, Lease, Message, MessageId, QueueName};
 
 use super::frame::{Error, Job, Outbound, Recorded};
-use super::process::{Call, Link, Reply, Work};
+use super::process::{Call, Company, Link, Reply, Work};
 use super::{Remote, Sent, Target};
 use crate::runner::log::Line;
 
@@ -159,7 +159,7 @@ impl Remote {
         for _ in 0..3 {
             let sending = self.dispatch_later(target, |process, id| {
                 let work = Work::Hooks { limit: HOOK_TIMEOUT + self.0.grace, started_at: None };
-                let sent = Sent::new(process, id, Call { work, is_isolated: false, limit: None });
+                let sent = Sent::new(process, id, Call { work, company: Company::Shared, limit: None });
                 let job_id =
                     origin.as_ref().filter(|origin| origin.process == process.id).map(|origin| origin.job_id);
                 let frame = Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });

@@ -14,6 +14,7 @@ use vtq::worker::{Location, Stopped};
 
 use super::frame::Outbound;
 use super::process::Process;
+use super::readiness::Sharing;
 use super::socket::{self, Descriptor, Reader, Writer};
 use super::{Remote, stopped_frame};
 use crate::manifest::Manifest;
@@ -77,7 +78,7 @@ impl Parent {
         log: &Log,
         shutdown: &Shutdown,
     ) -> anyhow::Result<Remote> {
-        let remote = Remote::new(Location::Parent, manifest, grace, log, shutdown);
+        let remote = Remote::new(Location::Parent, Sharing::Many, manifest, grace, log, shutdown);
         self.remote = Some((
             remote.clone(),
             remote.add(self.writer.clone(), self.pid, manifest.kinds()?.into(), |process| process.id),

@@ -11,13 +11,15 @@ use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_ki
 use vtq::{Context, Failure, Message};
 
 use super::frame::{Limit, Outbound};
+use super::isolation::Request;
 use super::outcome::{Attempt, Origin};
-use super::process::{Call, End, Link, Process, Reply, Work};
+use super::process::{Call, Company, Crash, End, Link, Process, Reply, Role, Work};
+use super::readiness::Sharing;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
 use crate::runner::reply;
-use crate::runner::run_result::RunResult;
+use crate::runner::run_result::{ErrorInfo, RunResult};
 
 /// A signal for a process group can end a handler's subprocess this much earlier than the worker learns of it.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
@@ -33,8 +35,8 @@ pub(in crate::runner) struct Pool {
     defer: Duration,
     /// The number of jobs after which a process is replaced.
     max_jobs: Option<u64>,
-    /// With `--once`, that number is exact, because a pause delays no later work.
-    is_once: bool,
+    /// Whether that number is exact, although no job starts until the next process is ready.
+    is_exact: bool,
     /// Set if the process enforces the concurrency.
     limit: Option<Limit>,
 }
@@ -54,7 +56,7 @@ impl Pool {
             );
         }
         // Several processes share the slots, so none of them knows when one is free.
-        let has_one_process = args.processes.unwrap_or(1) == 1;
+        let has_one_process = args.processes.unwrap_or(1) == 1 && remote.0.sharing == Sharing::Many;
         // Two spares can overtake each other, and a single slot must run its messages in order.
         let limit = (manifest.worker.holds_spares && has_one_process && spec.slots > 1).then(|| {
             let mut state = remote.state();
@@ -68,7 +70,7 @@ impl Pool {
             finds_kinds,
             defer: args.defer,
             max_jobs: args.max_jobs,
-            is_once: args.once,
+            is_exact: args.once || args.max_jobs == Some(1),
             limit,
         })
     }
@@ -118,7 +120,8 @@ impl Pool {
     /// Returns where a message runs, with the link that keeps a suspect's process. Returns `None` if it is not to run.
     async fn prepare(&self, message: &Message, context: &Context) -> Option<(Target, Option<Arc<Link>>)> {
         if !message.is_suspect {
-            return Some((Target::Any, None));
+            let target = if self.remote.0.sharing == Sharing::Many { Target::Any } else { Target::Vacant };
+            return Some((target, None));
         }
         let isolated = async {
             let Some(requests) = self.remote.0.isolation.get() else {
@@ -126,8 +129,8 @@ impl Pool {
                 self.remote.0.reports.none_in_progress().await;
                 return Some((Target::Any, None));
             };
-            let (request, process) = oneshot::channel();
-            requests.send(request).ok()?;
+            let (answer, process) = oneshot::channel();
+            requests.send(Request { needs_fresh: message.needs_fresh_process(), answer }).ok()?;
             process.await.ok().map(|(id, link)| (Target::Only(id), Some(link)))
         };
         tokio::select! {
@@ -155,7 +158,12 @@ impl Pool {
             Err(outcome) => (message.kind(), Some(unknown_kind(&message, outcome))),
         };
         let may_know_kind = unknown.is_none() || self.finds_kinds && kind.is_some();
-        let call = Call { work: Work::Job(context.clone()), is_isolated: message.is_suspect, limit };
+        let company = match process.role {
+            _ if !message.is_suspect => Company::Shared,
+            Role::Extra if process.job_ct > 0 => Company::Earlier,
+            _ => Company::None,
+        };
+        let call = Call { work: Work::Job(context.clone()), company, limit };
         let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
         let sent = may_know_kind.then(|| {
             let (sent, is_inline) = (Sent::new(process, id, call), self.remote.0.protocol == 1);
@@ -164,12 +172,9 @@ impl Pool {
             process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {
-                self.remote.replace(
-                    process,
-                    "max_jobs",
-                    &format!("it has been sent {} jobs", process.job_ct),
-                );
-                if self.is_once {
+                let why = format!("it has been sent {} jobs", process.job_ct);
+                self.remote.replace(process, "max_jobs", &why);
+                if self.is_exact {
                     self.remote.retire(process);
                 }
             }
@@ -184,15 +189,19 @@ impl Pool {
         let ended = match self.reply(&mut run, &attempt, context).await {
             Reply::Result(line, link) => return self.conclude(&line, link, run, &attempt, context).await,
             // Some supervisors signal every process of a service.
-            Reply::Lost(End::Crashed { may_be_stopped: true, .. }, _)
-                if context.cancelled().is_none() && shutdown.begins_soon(context).await =>
+            Reply::Lost(End::Crashed(crash), _)
+                if crash.may_be_stopped
+                    && context.cancelled().is_none()
+                    && shutdown.begins_soon(context).await =>
             {
                 shutdown.release()
             }
-            Reply::Lost(end, Some(_)) if shutdown.has_begun() => lost(end, Some(Blame::Suspect), context),
+            Reply::Lost(end, Some(Blame::Culprit)) if shutdown.has_begun() => {
+                lost(end, Some(Blame::Alone), context)
+            }
             Reply::Lost(end, blame) => lost(end, blame, context),
             // A payload that crashes a process while it is read must not be sent indefinitely.
-            Reply::NotStarted(end @ End::Crashed { .. }) if self.has_seen_crash(&attempt, context) => {
+            Reply::NotStarted(end @ End::Crashed(_)) if self.has_seen_crash(&attempt, context) => {
                 lost(end, Some(Blame::Suspect), context)
             }
             Reply::NotStarted(_) => {
@@ -334,15 +343,27 @@ fn lost(end: End, blame: Option<Blame>, context: &Context) -> RunResult {
     }
     context.set_blame(blame);
     match (end, blame) {
-        (End::Crashed { description, code, .. }, Some(Blame::Culprit)) => {
-            let failure =
-                Failure::new(format!("the handler process {description}")).class("crashed").code(code);
-            RunResult::failed("crashed", failure)
-        }
-        (End::Crashed { description, .. }, _) => released(&format!("the handler process {description}")),
+        (End::Crashed(crash), Some(Blame::Culprit)) => RunResult::failed("crashed", failure_of(&crash)),
+        (End::Crashed(crash), _) => released(&format!("the handler process {}", crash.description)),
+        (End::Conflict(address), _) => released(&format!("the handler process could not bind {address}")),
         (End::Blocked, _) => released("an unknown job blocked the handler process"),
         (End::Replaced, _) => released("another job blocked the handler process"),
     }
+}
+
+fn failure_of(crash: &Crash) -> Failure {
+    let mut message = format!("the handler process {}", crash.description);
+    for part in crash.error.iter().flat_map(|error| [&error.class, &error.message]).flatten() {
+        message.push_str(": ");
+        message.push_str(part);
+    }
+    let error = ErrorInfo {
+        class: Some("crashed".to_owned()),
+        code: Some(crash.code.clone()),
+        message: Some(message),
+        detail: crash.error.as_ref().and_then(|error| error.detail.clone()),
+    };
+    error.into_failure()
 }
 
 fn cancelled(cause: CancelCause) -> RunResult {

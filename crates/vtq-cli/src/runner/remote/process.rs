@@ -10,13 +10,13 @@ use tokio_util::sync::CancellationToken;
 use vtq::Context;
 use vtq::worker::{Blame, CancelCause, QueuePattern};
 
-use super::blocking::{CallFacts, Progress, Pulse, Verdict};
-use super::frame::{Limit, Outbound, RunsOn};
+use super::blocking::{CallFacts, Progress, Pulse, Sample, Verdict};
+use super::frame::{Fatal, FatalError, Limit, Outbound, RunsOn};
 use super::marker::Marker;
 use super::socket::Writer;
 
-/// How long a process is kept for the outcome of a stuck job, whose hooks need the job's context. The worker records that
-/// outcome immediately, unless the message has a key.
+/// How long a process is kept for the outcome of a stuck job, whose hooks need the job's context. This applies only if
+/// the worker records that outcome while the job runs.
 const OUTCOME_WAIT: Duration = Duration::from_secs(2);
 /// How long a spare may wait for a slot before it returns to its queue.
 const SPARE_LIMIT: Duration = Duration::from_secs(1);
@@ -35,11 +35,26 @@ pub(super) enum Work {
     },
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Normal,
+    /// It runs only suspects, one at a time.
+    Extra,
+}
+
+/// Which other jobs could be at fault if the process ends during a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Company {
+    Shared,
+    /// Only jobs that have finished.
+    Earlier,
+    None,
+}
+
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) work: Work,
-    /// Whether the process runs no other job.
-    pub(super) is_isolated: bool,
+    pub(super) company: Company,
     /// Set for a job that the process may hold as a spare.
     pub(super) limit: Option<Limit>,
 }
@@ -53,6 +68,8 @@ struct InFlight {
     runs_on: RunsOn,
     /// The excused time in which this call may itself have blocked the process.
     doubt: Duration,
+    /// The part of that time which is charged if the current block ends soon.
+    slice: Duration,
     /// Whether the process has been sent the job's outcome.
     is_reported: bool,
 }
@@ -75,12 +92,27 @@ pub(super) enum Reply {
 /// Why a process has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    /// It has exited or was killed by another process. `may_be_stopped`: a stop signal can explain that.
-    Crashed { description: String, code: String, may_be_stopped: bool },
+    /// It has exited or was killed by another process.
+    Crashed(Arc<Crash>),
+    /// It has exited, because another process of the worker holds this address.
+    Conflict(String),
     /// The worker has ended it for a known reason, such as a stuck handler.
     Replaced,
     /// The worker has ended it, because an unknown handler blocked its event loop.
     Blocked,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Crash {
+    pub(super) description: String,
+    pub(super) code: String,
+    /// Whether the process has exited with a code, and not by a signal.
+    pub(super) has_exited: bool,
+    /// Whether a stop signal can explain it.
+    pub(super) may_be_stopped: bool,
+    /// Whether it follows another crash closely: see `crashes.rs`.
+    pub(super) is_repeat: bool,
+    pub(super) error: Option<FatalError>,
 }
 
 /// What a job's task shares with its process.
@@ -114,6 +146,13 @@ pub(super) struct Process {
     pub(super) pid: u32,
     pub(super) writer: Writer,
     pub(super) kinds: Kinds,
+    pub(super) role: Role,
+    pub(super) ready_at: Instant,
+    /// Since when an extra process has waited for a suspect.
+    pub(super) free_since: Option<Instant>,
+    pub(super) fatal: Option<Fatal>,
+    /// Whether it has been sent `stopping`.
+    knows_of_stop: bool,
     /// Cancelled when the process needs a replacement.
     pub(super) outgoing: CancellationToken,
     /// Whether that replacement is starting.
@@ -155,6 +194,11 @@ impl Process {
             pid,
             writer,
             kinds,
+            role: Role::Normal,
+            ready_at: now,
+            free_since: None,
+            fatal: None,
+            knows_of_stop: false,
             outgoing: CancellationToken::new(),
             has_successor: false,
             is_connected: true,
@@ -176,7 +220,12 @@ impl Process {
         }
     }
 
+    /// Returns whether it takes ordinary jobs, the hooks of other processes' jobs, and the log.
     pub(super) fn accepts_calls(&self) -> bool {
+        self.role == Role::Normal && self.is_active()
+    }
+
+    pub(super) fn is_active(&self) -> bool {
         !self.is_retired && self.is_connected
     }
 
@@ -185,10 +234,22 @@ impl Process {
         self.outgoing.cancel();
     }
 
-    /// Keeps the process for one job. It is dismissed when it has no call and the link is dropped.
+    /// Returns whether it could run a job alone.
+    pub(super) fn is_free(&self) -> bool {
+        self.is_active() && self.calls.is_empty() && Arc::strong_count(&self.link) == 1
+    }
+
+    /// Keeps the process for one job, until the link is dropped.
     pub(super) fn reserve(&mut self) -> (u64, Arc<Link>) {
-        self.retire();
+        self.free_since = None;
         (self.id, self.link.clone())
+    }
+
+    /// Tells the process once that the worker has begun to drain.
+    pub(super) fn announce_stop(&mut self) {
+        if !self.is_legacy && !std::mem::replace(&mut self.knows_of_stop, true) {
+            self.writer.send(&Outbound::Stopping);
+        }
     }
 
     /// Tells the process to exit.
@@ -204,8 +265,8 @@ impl Process {
     }
 
     /// Orders the processes by how soon they would start another call.
-    pub(super) fn load(&self) -> (bool, usize) {
-        (self.pulse.is_blocked(Instant::now()), self.calls.len())
+    pub(super) fn load(&self) -> (bool, bool, usize) {
+        (self.pulse.is_blocked(Instant::now()), self.has_job(), self.calls.len())
     }
 
     /// Returns whether the process needs no checks.
@@ -217,12 +278,23 @@ impl Process {
         !self.calls.is_empty()
     }
 
+    pub(super) fn has_job(&self) -> bool {
+        self.calls.values().any(|call| call.job().is_some())
+    }
+
+    pub(super) fn has_stuck_job(&self) -> bool {
+        self.calls.values().filter_map(InFlight::job).any(|job| job.stuck_since().is_some())
+    }
+
     /// Registers a call that is about to be sent.
     pub(super) fn expect(&mut self, id: u64, call: Call) -> oneshot::Receiver<Reply> {
         let ((reply, receiver), now) = (oneshot::channel(), Instant::now());
         let (pool, (runs_on, doubt, is_reported)) = (call.limit.map(|limit| limit.pool), Default::default());
         let recall_at = pool.map(|_| now + SPARE_LIMIT);
-        self.calls.insert(id, InFlight { call, recall_at, reply, runs_on, doubt, is_reported });
+        self.calls.insert(
+            id,
+            InFlight { call, recall_at, reply, runs_on, doubt, slice: Duration::ZERO, is_reported },
+        );
         self.last_call = id;
         if self.is_legacy {
             self.start(id, RunsOn::Thread, now);
@@ -282,6 +354,7 @@ impl Process {
         // Earlier pauses were taken from the timeout, and must not shorten the grace period of another cause.
         if let Some(call) = self.calls.get_mut(&id).filter(|_| cause != CancelCause::TimedOut) {
             call.doubt = Duration::ZERO;
+            call.slice = Duration::ZERO;
         }
     }
 
@@ -337,6 +410,7 @@ impl Process {
             self.writer.send(&Outbound::Ping);
             self.pulse.pinged(now);
         }
+        let started_ct = self.calls.values().filter(|call| call.has_started()).count();
         let facts = self.calls.iter_mut().map(|(id, call)| {
             let progress = sample.progress(*id, call.runs_on);
             if let Work::Job(job) = &call.call.work {
@@ -347,6 +421,11 @@ impl Process {
             }
             if let (Progress::Unknown(time), true) = (progress, call.has_started()) {
                 call.doubt += time;
+            }
+            if started_ct == 1 && call.has_started() {
+                call.charge_slices(&sample, progress);
+            } else {
+                call.slice = Duration::ZERO;
             }
             let time_left = call.stuck_at().map(|at| at.saturating_duration_since(now));
             let (has_started, is_stuck) = (call.has_started(), call.is_stuck(now));
@@ -360,7 +439,7 @@ impl Process {
     /// Returns the only call, if it is a job that runs in isolation.
     fn isolated_call(&self) -> Option<u64> {
         let (id, only) = self.calls.iter().next().filter(|_| self.calls.len() == 1)?;
-        (only.call.is_isolated && only.has_started()).then_some(*id)
+        (only.call.company == Company::None && only.has_started()).then_some(*id)
     }
 
     /// Returns whether waiting would let a call finish, or would let hooks see an exception of this process.
@@ -409,6 +488,19 @@ impl InFlight {
         if let Work::Job(job) = &self.call.work { Some(job) } else { None }
     }
 
+    /// Charges the only running call for a block that has ended soon. Its length is known only then.
+    fn charge_slices(&mut self, sample: &Sample, progress: Progress) {
+        let slice = std::mem::take(&mut self.slice);
+        match progress {
+            Progress::Unknown(time) if !sample.is_long(self.runs_on) => self.slice = slice + time,
+            Progress::Ran if !slice.is_zero() => {
+                self.doubt = self.doubt.saturating_sub(slice);
+                self.job().into_iter().for_each(|job| job.charge(slice));
+            }
+            _ => {}
+        }
+    }
+
     fn has_started(&self) -> bool {
         match &self.call.work {
             Work::Job(job) => job.has_started(),
@@ -431,17 +523,21 @@ impl InFlight {
     fn awaits_outcome(&self, now: Instant) -> bool {
         let job =
             self.job().filter(|job| !self.is_reported && job.cancelled() == Some(CancelCause::TimedOut));
-        job.and_then(Context::stuck_since).is_some_and(|since| now < since + OUTCOME_WAIT)
+        job.filter(|job| !job.needs_outcome())
+            .and_then(Context::stuck_since)
+            .is_some_and(|since| now < since + OUTCOME_WAIT)
     }
 
     fn end(self, end: &End, now: Instant) {
+        let lost = |blame| Reply::Lost(end.clone(), Some(blame));
         let reply = match end {
             _ if self.is_stuck(now) => Reply::Stuck,
-            // In any other process, a finished job may have left a timer or a thread behind.
-            End::Crashed { .. } if self.call.is_isolated => Reply::Lost(end.clone(), Some(Blame::Culprit)),
+            End::Crashed(_) if self.call.company == Company::None => lost(Blame::Culprit),
+            End::Crashed(_) | End::Blocked if self.call.company == Company::Earlier => lost(Blame::Alone),
             _ if !self.has_started() => Reply::NotStarted(end.clone()),
-            End::Replaced => Reply::Lost(End::Replaced, None),
-            _ => Reply::Lost(end.clone(), Some(Blame::Suspect)),
+            End::Replaced | End::Conflict(_) => Reply::Lost(end.clone(), None),
+            End::Crashed(crash) if !crash.is_repeat => lost(Blame::Present),
+            End::Crashed(_) | End::Blocked => lost(Blame::Suspect),
         };
         let _ = self.reply.send(reply);
     }

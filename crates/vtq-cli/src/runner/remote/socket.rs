@@ -77,6 +77,11 @@ impl Reader {
         self.next(|bytes| bytes.iter().position(|byte| *byte == b'\n')).await
     }
 
+    /// Returns the bytes that have arrived together with the last lines.
+    pub(super) fn unread(&self) -> &[u8] {
+        &self.buffer[self.returned..self.filled]
+    }
+
     async fn next(&mut self, find_end: fn(&[u8]) -> Option<usize>) -> io::Result<Option<&[u8]>> {
         self.buffer.copy_within(self.returned..self.filled, 0);
         self.filled -= std::mem::take(&mut self.returned);

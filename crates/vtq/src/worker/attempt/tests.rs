@@ -16,6 +16,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
     let immediate = [
         Event::Parked { deadline: None },
         Event::Release("test"),
+        Event::Postpone,
         Event::Begin { may_have_expired: false },
         Event::Begin { may_have_expired: true },
         Event::Excused(GRACE),
@@ -33,6 +34,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
     let mut events: Vec<_> = immediate.map(|event| (Duration::ZERO, event)).into();
     events.extend([(GRACE, Event::Clock), (TIMEOUT, Event::Clock)]);
     events.extend(is_local.then_some((TIMEOUT + 2 * GRACE, Event::Blocking)));
+    events.extend((location == Location::Supervised).then_some((STUCK_WAIT, Event::Clock)));
     events
 }
 
@@ -78,7 +80,7 @@ impl Observed {
     /// Applies an event, and returns the first rule that it has broken.
     fn step(&mut self, wait: Duration, event: Event) -> Result<(), &'static str> {
         let check = |holds: bool, rule: &'static str| if holds { Ok(()) } else { Err(rule) };
-        let (before, Rules { location, has_key, .. }) = (*self, self.attempt.rules);
+        let (before, Rules { location, has_key, has_retry, .. }) = (*self, self.attempt.rules);
         let is_open = before.outcome.is_none() && !before.is_lost;
         let is_active = before.has_begun && !before.has_returned;
         self.now += wait;
@@ -132,9 +134,26 @@ impl Observed {
             self.outcome != Some(Record::TimedOut) || self.has_started,
             "only a started handler times out",
         )?;
-        let passes_key_on =
-            has_key && actions.report_stuck && actions.record.is_some_and(|record| record != Record::CutOff);
-        check(!passes_key_on || self.is_settled || self.is_acknowledged, "a stuck handler keeps its key")?;
+        let is_decided_while_stuck = self.is_stuck
+            && !self.has_returned
+            && actions.record.is_some_and(|record| record != Record::CutOff)
+            && !(self.is_settled || self.is_acknowledged);
+        check(!(is_decided_while_stuck && has_key), "a stuck handler keeps its key")?;
+        if let (Location::Supervised, Some(since)) = (location, self.attempt.stuck_since()) {
+            let runs_again = has_retry || self.outcome != Some(Record::TimedOut);
+            check(
+                !(is_decided_while_stuck && runs_again) || self.now >= since + STUCK_WAIT,
+                "a stuck handler does not run beside its retry",
+            )?;
+            let mut later = self.attempt;
+            later.step(Event::Clock, self.now.max(since + STUCK_WAIT));
+            check(has_key || !later.needs_outcome(), "only a key keeps a lease without limit")?;
+            let is_last_timeout = !has_retry && self.attempt.cause == Some(CancelCause::TimedOut);
+            check(
+                has_key || !is_last_timeout || !self.attempt.needs_outcome(),
+                "a last attempt fails immediately",
+            )?;
+        }
 
         if let Event::Renewed { lease, may_have_expired, .. } = event
             && is_open
@@ -198,8 +217,9 @@ fn explore(rules: Rules) -> u64 {
 #[test]
 fn every_order_of_six_events_keeps_the_rules() {
     for location in [Location::Local, Location::Parent, Location::Supervised] {
-        for has_key in [false, true] {
-            let orders = explore(Rules { location, timeout: Some(TIMEOUT), grace: GRACE, has_key });
+        for (has_key, has_retry) in [(false, false), (false, true), (true, true)] {
+            let orders =
+                explore(Rules { location, timeout: Some(TIMEOUT), grace: GRACE, has_key, has_retry });
 
             assert_eq!(orders, (events(location).len() as u64).pow(DEPTH as u32));
         }
@@ -209,14 +229,15 @@ fn every_order_of_six_events_keeps_the_rules() {
 #[test]
 fn timeout_counts_only_the_time_in_which_the_handler_could_run() {
     let rules =
-        Rules { location: Location::Supervised, timeout: Some(TIMEOUT), grace: GRACE, has_key: false };
+        Rules { location: Location::Supervised, timeout: Some(TIMEOUT), grace: GRACE, ..Rules::default() };
     let (mut attempt, sent_at) = (Attempt::new(rules, None), Instant::now());
     attempt.step(Event::Begin { may_have_expired: false }, sent_at);
     let started_at = sent_at + 2 * TIMEOUT;
     assert_eq!(attempt.step(Event::Clock, started_at).cancel, None);
 
     attempt.step(Event::Started, started_at);
-    attempt.step(Event::Excused(GRACE), started_at + GRACE);
+    attempt.step(Event::Excused(3 * GRACE), started_at + 3 * GRACE);
+    attempt.step(Event::Charged(2 * GRACE), started_at + 3 * GRACE);
 
     assert_eq!(attempt.step(Event::Clock, started_at + TIMEOUT).cancel, None);
     assert_eq!(attempt.step(Event::Clock, started_at + TIMEOUT + GRACE).cancel, Some(CancelCause::TimedOut));

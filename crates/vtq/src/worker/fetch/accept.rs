@@ -25,7 +25,8 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
         message.parse_kind();
         let (lease, is_last_attempt) = (message.lease, message.is_last_attempt());
         let (location, grace) = (pool.location, shared.settings.grace);
-        let rules = Rules { location, timeout: message.timeout, grace, has_key: key.is_some() };
+        let has_retry = message.attempt < message.max_attempts;
+        let rules = Rules { location, timeout: message.timeout, grace, has_key: key.is_some(), has_retry };
         let state = Attempt::new(
             rules,
             Some(read_at + if is_last_attempt { LAST_ATTEMPT_WAIT } else { PREFETCH_WAIT }),

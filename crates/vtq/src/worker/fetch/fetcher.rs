@@ -25,6 +25,8 @@ const MAX_READ_SIZE: usize = 1000;
 const LINGER: Duration = Duration::from_secs(1);
 /// How often the fetcher reports that it is alive while it may not read.
 const ISOLATION_CHECK: Duration = Duration::from_secs(10);
+/// How often the fetcher checks for a free handler process while its messages are about to take the last ones.
+const PROCESS_CHECK: Duration = Duration::from_millis(50);
 
 /// The fetcher's state between rounds.
 pub(super) struct Fetcher<'a> {
@@ -34,6 +36,8 @@ pub(super) struct Fetcher<'a> {
     pub(super) readers: Vec<Reader<'a>>,
     /// One for each worker pool.
     orders: Vec<ReadOrder>,
+    /// The worker pool that reads first. The pools take turns while handler processes are scarce.
+    first_capsule: usize,
     discovery: Discovery<'a>,
     pub(super) announcement: Announcement<'a>,
     /// When the current series of empty rounds with free capacity began.
@@ -65,6 +69,7 @@ impl<'a> Fetcher<'a> {
             session: Session::new(shared.clone(), Part::Fetch),
             readers: Vec::new(),
             orders: shared.capsules.iter().map(|_| ReadOrder::default()).collect(),
+            first_capsule: 0,
             discovery: Discovery::new(shared),
             announcement: Announcement::new(shared),
             idle_since: None,
@@ -141,7 +146,7 @@ impl<'a> Fetcher<'a> {
             self.has_activated |= reader.take_news();
         }
         let mut round = Round { is_drained: is_complete, all_have_room: true, ..Round::default() };
-        for capsule in 0..self.shared.capsules.len() {
+        for capsule in (self.first_capsule..self.shared.capsules.len()).chain(0..self.first_capsule) {
             self.fill(capsule, &mut round).await;
         }
         self.announcement.count_messages(round.found);
@@ -162,6 +167,8 @@ impl<'a> Fetcher<'a> {
         let held = shared.deliveries().of(queues);
         let (factor, share) = (shared.prefetch_factor(queues), shared.in_flight_share(queues));
         let mut room = slots.room(held, factor, share).min(MAX_READ_SIZE);
+        let free_process_ct = shared.free_process_ct().filter(|free_ct| room > 0 && *free_ct <= room);
+        room = free_process_ct.unwrap_or(room);
         let mut filled_by = None;
         for (position, &queue) in queues.iter().enumerate() {
             let may_read = room > 0 && !shared.stop.is_cancelled();
@@ -198,6 +205,11 @@ impl<'a> Fetcher<'a> {
             let latest = (shared.has_many_queues() || queues.is_empty()).then(|| Instant::now() + LINGER);
             let reads = queues.iter().map(|&queue| self.readers[queue].due());
             round.due = reads.chain(round.due).chain(latest).min();
+        } else if free_process_ct.is_some() {
+            round.due = round.due.into_iter().chain([Instant::now() + PROCESS_CHECK]).min();
+            if filled_by.is_some() {
+                self.first_capsule = capsule + 1;
+            }
         }
         if let Some(position) = filled_by {
             order.pass_turn(shared, position);

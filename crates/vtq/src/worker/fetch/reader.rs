@@ -148,7 +148,9 @@ impl<'a> Reader<'a> {
     async fn look_up_suspects(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
         let suspects = claimed.iter_mut().map(|one| &mut one.message).filter(|message| message.is_suspect);
         let suspects = suspects.map(|message| {
-            // The messages are leased and must be registered, so after an error each counts as a last attempt.
+            // The messages are leased and must be registered, so after an error each counts as a last attempt
+            // that has crashed a process.
+            message.crash_ct = 1;
             message.unstarted_ct = message.max_attempts;
             (message.id(), message)
         });

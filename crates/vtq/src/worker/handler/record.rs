@@ -24,8 +24,12 @@ use crate::worker::mutex::lock;
 /// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Blame {
-    /// It may have ended the process. This applies to a released message.
+    /// It was running during a crash, which makes it a suspect only the second time. This applies to a released message.
+    Present,
+    /// It may have ended the process, and must run alone. This applies to a released message.
     Suspect,
+    /// It ran alone, but something else may have ended the process. This applies to a released message.
+    Alone,
     /// It is known to have ended or blocked the process. This applies to a failed attempt.
     Culprit,
 }
@@ -54,6 +58,8 @@ pub(crate) struct Output {
     pub(crate) result: Option<Box<HandlerResult>>,
     pub(crate) progress: Option<Box<ProgressReport>>,
     pub(crate) blame: Option<Blame>,
+    /// Where a handler in another process was at its timeout.
+    pub(crate) stack: Option<String>,
     /// `None` until the handler uses a step.
     pub(crate) steps: Option<Box<StepState>>,
     /// Receives the outcome once the database has recorded it.
@@ -129,7 +135,7 @@ impl AttemptRecord {
         act(&state, actions);
         drop(state);
         let is_news = match event {
-            Event::Orphaned | Event::Acknowledged | Event::Returned => true,
+            Event::Orphaned | Event::Acknowledged | Event::Returned | Event::Charged(_) => true,
             Event::Renewed { lease, .. } => lease != LeaseState::Held,
             _ => !actions.run && actions != Actions::default(),
         };

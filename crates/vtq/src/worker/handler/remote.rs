@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
+use crate::failure::clean;
 use crate::worker::attempt::Event;
 use crate::worker::ending::Ending;
 use crate::worker::handler::context::Context;
@@ -18,10 +19,18 @@ use crate::worker::handler::record::Blame;
 pub enum Readiness {
     /// A process accepts jobs.
     Ready,
+    /// Each job needs a process for itself, and only this many are free.
+    Limited(usize),
     /// Every process is busy with a handler that lets nothing else run.
     Blocked,
     /// No process accepts jobs.
     Missing,
+}
+
+impl Readiness {
+    pub(crate) fn accepts_job(self) -> bool {
+        matches!(self, Self::Ready | Self::Limited(1..))
+    }
 }
 
 /// How many suspects a worker with handler processes runs at once, each in an extra process.
@@ -42,6 +51,21 @@ impl Context {
     /// Postpones the timeout, because something else has kept the handler from running.
     pub fn excuse(&self, time: Duration) {
         self.record.report(Event::Excused(time));
+    }
+
+    /// Takes back time that was excused, because the handler has turned out to use it.
+    pub fn charge(&self, time: Duration) {
+        self.record.report(Event::Charged(time));
+    }
+
+    /// Reports where the handler was at its timeout.
+    pub fn set_stack(&self, stack: &str) {
+        self.record.output().stack = Some(clean(stack));
+    }
+
+    /// Returns whether the worker has yet to decide the outcome.
+    pub fn needs_outcome(&self) -> bool {
+        self.record.state().needs_outcome()
     }
 
     /// Returns when the handler becomes stuck, unless it ends or is excused.

@@ -13,7 +13,7 @@ use crate::failure::clean;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::trace::RunSpan;
-use crate::worker::attempt::{CancelCause, Event, Location};
+use crate::worker::attempt::{Attempt, CancelCause, Event, Location};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::Outcome;
@@ -38,7 +38,7 @@ pub(crate) async fn execute(
     on_stuck: impl FnMut(),
 ) {
     let Delivery { attempt: record, message, seat: _seat, .. } = delivery;
-    let (queue, lease, attempt, timeout) = (record.queue, message.lease, message.attempt, message.timeout);
+    let (queue, lease, attempt) = (record.queue, message.lease, message.attempt);
     if !shared.begin(&record) {
         return;
     }
@@ -89,7 +89,7 @@ pub(crate) async fn execute(
     let outcome = match returned {
         // Another job has kept it from finishing, so its timeout does not count.
         Returned::Outcome(released @ Outcome::Released { .. }) if may_be_innocent => released,
-        returned => outcome_of(shared, returned, state.cause, timeout),
+        returned => outcome_of(shared, returned, &record, &state),
     };
     // The return value is ignored if the handler has acknowledged the message itself.
     let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
@@ -174,23 +174,20 @@ fn enter<T>(attempt: &AttemptRecord, call: impl FnOnce() -> T) -> Result<T, Pani
 }
 
 /// Returns the outcome to record for an attempt.
-fn outcome_of(
-    shared: &Shared,
-    returned: Returned,
-    cause: Option<CancelCause>,
-    timeout: Option<Duration>,
-) -> Outcome {
+fn outcome_of(shared: &Shared, returned: Returned, record: &AttemptRecord, state: &Attempt) -> Outcome {
+    let cause = state.cause;
     if cause == Some(CancelCause::Interrupted) {
         return Outcome::released("interrupted");
     }
     if cause == Some(CancelCause::TimedOut) {
-        let mut failure = shared.timed_out(timeout);
+        let mut failure = shared.timed_out(record, state.rules.timeout);
         // The handler's error may show where it hung, so keep it as the detail.
-        failure.0.error.detail = match returned {
+        let detail = match returned {
             Returned::Outcome(Outcome::Failed(last)) => last.0.error.message.filter(|text| !text.is_empty()),
             Returned::Panic(panic) => Some(clean(&panic.describe())),
             _ => None,
         };
+        failure.0.error.detail = detail.or(failure.0.error.detail.take());
         return Outcome::Failed(failure);
     }
     let returned = match returned {

@@ -139,10 +139,19 @@ fn wait_for_key(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, holder
     });
 }
 
-/// Keeps a suspect, without a slot, until it may have an extra process.
+/// Keeps a suspect, without a slot, until it may have an extra process. If too many wait, it returns to its queue.
 fn wait_for_seat(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
+    let place = shared.capsules[capsule].waiting_suspects.clone().try_acquire_owned();
+    // A worker that runs once would exit before a postponed message is due.
+    if place.is_err() && !shared.settings.is_once {
+        shared.apply(&delivery.attempt, Event::Postpone);
+        return;
+    }
     let seats = shared.gate.seats.clone();
-    park(shared, capsule, delivery, async move { seats.acquire_owned().await.ok() });
+    park(shared, capsule, delivery, async move {
+        let _place = place;
+        seats.acquire_owned().await.ok()
+    });
 }
 
 /// Returns a message to the front of its pool when `ready` completes, with the seat that it yields.

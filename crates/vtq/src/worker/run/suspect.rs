@@ -47,7 +47,9 @@ pub(crate) fn isolation(message: &Message, location: Location) -> Isolation {
     match message.lapsed_ct {
         _ if !message.is_suspect => Isolation::None,
         _ if location != Location::Supervised => Isolation::Worker,
-        0 => Isolation::Process,
+        0 if message.crash_ct > 0 => Isolation::Process,
+        // It has lost a worker earlier, and its last delivery was released or cut off by a deployment.
+        0 => Isolation::None,
         // The whole worker has ended, as when a machine is lost. A crash of a shared handler process uses no attempt.
         1 if !message.is_last_attempt() => Isolation::None,
         // An extra process would not protect the others, as when a container is killed for lack of memory.
@@ -201,7 +203,12 @@ mod tests {
             (Location::Parent, 0, 5, Isolation::Worker),
             (Location::Local, 1, 5, Isolation::Worker),
         ] {
-            let ordinary = Message { lapsed_ct, max_attempts, ..Message::example(1, chrono::Utc::now(), 0) };
+            let ordinary = Message {
+                lapsed_ct,
+                max_attempts,
+                crash_ct: 2,
+                ..Message::example(1, chrono::Utc::now(), 0)
+            };
 
             assert_eq!(isolation(&ordinary, location), Isolation::None);
             assert_eq!(isolation(&Message { is_suspect: true, ..ordinary }, location), expected);

@@ -7,7 +7,7 @@ use crate::error::{Error, Result, chain};
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ack_results};
-use crate::queue::settle::{self, Answer, Settlement};
+use crate::queue::settle::{self, Answer, CrashRecord, Settlement};
 use crate::queue::step;
 use crate::worker::attempt::Location;
 use crate::worker::ending::Ending;
@@ -48,7 +48,7 @@ impl<'a> Recorder<'a> {
 
     /// Records the outcomes. After an error, some of them may already be recorded.
     pub(super) async fn record(&self, outcomes: &[Ended]) -> Result<()> {
-        let Sorted { settled, done, with_result, released, late, failed, culprits } =
+        let Sorted { settled, done, with_result, released, postponed, late, failed, culprits } =
             Sorted::new(outcomes, &self.shared.deliveries());
         let (client, name, holder) = (self.client, self.name, Some(self.shared.holder()));
         self.conclude(settled).await?;
@@ -66,15 +66,24 @@ impl<'a> Recorder<'a> {
             == Location::Supervised;
         for ((reason, blame), batch) in released {
             let held = match blame {
-                Some(_) => {
-                    settle::release_suspects(client, name, &leases(&batch), reason, holder, is_supervised)
-                        .await?
+                Some(blame) => {
+                    let record = match blame {
+                        _ if !is_supervised => CrashRecord::SuspectOfWorker,
+                        Blame::Present => CrashRecord::Counted { was_alone: false },
+                        Blame::Alone => CrashRecord::Counted { was_alone: true },
+                        Blame::Suspect | Blame::Culprit => CrashRecord::SuspectOfProcess,
+                    };
+                    settle::release_after_crash(client, name, &leases(&batch), reason, holder, record).await?
                 }
                 None => settle::release(client, name, &leases(&batch), reason, holder).await?,
             };
             // Released messages are before the fetcher's read position.
             self.shared.wake_for(self.queue, News::BeforePosition);
             self.conclude(self.endings(&batch, &held, Ending::GivenBack)).await?;
+        }
+        if !postponed.is_empty() {
+            let held = settle::postpone_suspects(client, name, &leases(&postponed), holder).await?;
+            self.conclude(self.endings(&postponed, &held, Ending::GivenBack)).await?;
         }
         if !late.is_empty() {
             settle::late(client, name, &late).await?;
@@ -175,6 +184,7 @@ struct Sorted<'a> {
     with_result: Vec<(&'a Ended, &'a HandlerResult)>,
     /// By their reason.
     released: BTreeMap<(Option<&'a str>, Option<Blame>), Vec<&'a Ended>>,
+    postponed: Vec<&'a Ended>,
     /// Each with whether it was a success.
     late: Vec<(Lease, bool)>,
     failed: Vec<(&'a Ended, Settlement<'a>)>,
@@ -194,6 +204,7 @@ impl<'a> Sorted<'a> {
                     Some(result) => sorted.with_result.push((ended, result)),
                     None => sorted.done.push(ended),
                 },
+                Outcome::Released { .. } if ended.is_postponed => sorted.postponed.push(ended),
                 Outcome::Released { reason } => {
                     let reason = reason.as_deref().filter(|reason| !reason.is_empty());
                     sorted.released.entry((reason, ended.blame)).or_default().push(ended);

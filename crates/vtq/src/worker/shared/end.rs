@@ -27,11 +27,13 @@ impl Shared {
         let actions = attempt.step(event, now, |state, actions| {
             let outcome = match actions.record {
                 Some(Record::Released(why)) => Outcome::released(why),
-                Some(Record::TimedOut) => Outcome::Failed(self.timed_out(state.rules.timeout)),
+                Some(Record::Postponed) => Outcome::Released { reason: None },
+                Some(Record::TimedOut) => Outcome::Failed(self.timed_out(attempt, state.rules.timeout)),
                 Some(Record::CutOff) => self.cut_off(),
                 Some(Record::Returned | Record::Late) | None => return,
             };
-            self.send(Ended::of(attempt, state, outcome, now));
+            let is_postponed = actions.record == Some(Record::Postponed);
+            self.send(Ended { is_postponed, ..Ended::of(attempt, state, outcome, now) });
         });
         let (queue, lease) = (attempt.queue, attempt.lease);
         let name = || self.queues[queue].name.clone();
@@ -156,10 +158,11 @@ impl Shared {
     }
 
     /// Returns the failure for an attempt that exceeded its timeout.
-    pub(crate) fn timed_out(&self, timeout: Option<Duration>) -> Failure {
+    pub(crate) fn timed_out(&self, attempt: &AttemptRecord, timeout: Option<Duration>) -> Failure {
         let limit =
             timeout.map_or_else(String::new, |limit| format!(" of {}", crate::duration::brief(limit)));
-        let failure = Failure::new(format!("the attempt exceeded its timeout{limit}")).class("timed_out");
+        let mut failure = Failure::new(format!("the attempt exceeded its timeout{limit}")).class("timed_out");
+        failure.0.error.detail = attempt.output().stack.take();
         failure.outcome("timed_out").with_worker(&self.worker_id)
     }
 

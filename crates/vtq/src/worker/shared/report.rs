@@ -40,6 +40,8 @@ pub(crate) struct Ended {
     pub(crate) is_late: bool,
     /// Its part in the end of its handler process, if that has ended.
     pub(crate) blame: Option<Blame>,
+    /// Whether it is a released suspect that must not be read again immediately.
+    pub(crate) is_postponed: bool,
     pub(crate) has_steps: bool,
     /// Replaces the delay of a deferral.
     pub(crate) suspension: Option<Box<Suspension>>,
@@ -61,6 +63,7 @@ impl Ended {
             result,
             is_late,
             blame,
+            is_postponed: false,
             has_steps,
             suspension,
             reopen,

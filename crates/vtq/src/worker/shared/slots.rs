@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use crate::message::Message;
 use crate::queue::read::Key;
@@ -36,6 +36,8 @@ pub(crate) struct Slots {
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// The permits that the pool shares with the engines of other shards, if there are any.
     pub(crate) permits: Option<Arc<Permits>>,
+    /// One permit for each suspect that may wait for an extra process. The shards share them.
+    pub(crate) waiting_suspects: Arc<Semaphore>,
     state: Mutex<SlotState>,
 }
 
@@ -98,6 +100,7 @@ impl Slots {
             holds_spares: false,
             handler,
             permits: None,
+            waiting_suspects: Arc::new(Semaphore::new(concurrency)),
             state: Mutex::new(state),
         }
     }

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
+use crate::worker::attempt::Attempt;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
 use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::step_requests::StepRequests;
@@ -211,7 +212,19 @@ impl Shared {
 
     /// Returns whether a message that is read now could start.
     pub(crate) fn may_read(&self) -> bool {
-        !self.gate.has_suspect() && self.readiness() == Readiness::Ready
+        !self.gate.has_suspect() && self.readiness().accepts_job()
+    }
+
+    /// Returns how many more messages could get a process, if each needs one for itself.
+    pub(crate) fn free_process_ct(&self) -> Option<usize> {
+        if !matches!(self.readiness(), Readiness::Limited(_)) {
+            return None;
+        }
+        let count = |engine: &Self| engine.deliveries().attempts(Attempt::awaits_process).len();
+        let waiting_ct = count(self) + self.of_other_shards().iter().map(|other| count(other)).sum::<usize>();
+        // This is read again, because a message may have taken a process and started in the meantime.
+        let Readiness::Limited(free_ct) = self.readiness() else { return None };
+        Some(free_ct.saturating_sub(waiting_ct))
     }
 
     /// Stops the worker with an error, because stuck handlers keep it from processing messages.

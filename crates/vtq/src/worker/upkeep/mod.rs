@@ -1,12 +1,14 @@
 //! The worker's periodic writes, on the settler's connection: `renew.rs` extends its leases, `heartbeat.rs`
 //! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck,
-//! `outcome_errors.rs` reports that outcomes cannot be recorded, and `stats.rs` sends its statistics.
+//! `outcome_errors.rs` reports that outcomes cannot be recorded, `stop.rs` records its shutdown, and `stats.rs`
+//! sends its statistics.
 
 pub(super) mod heartbeat;
 mod outcome_errors;
 mod progress;
 pub(super) mod renew;
 mod stats;
+mod stop;
 mod stuck;
 
 use tokio::time::{Interval, MissedTickBehavior};
@@ -44,6 +46,7 @@ impl Upkeep {
     /// Runs the writes that are due.
     pub(super) async fn run(&mut self, shared: &Shared, session: &mut Session) {
         self.renewal.tick(shared, session).await;
+        stop::record(shared, session).await;
         self.heartbeat.tick(shared, session).await;
         self.stuck.tick(shared, session).await;
         self.outcome_errors.tick(shared, session).await;

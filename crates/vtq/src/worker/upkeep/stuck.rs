@@ -8,6 +8,7 @@ use crate::message::Lease;
 use crate::sql;
 use crate::sql::call;
 use crate::sql::wire::Json;
+use crate::worker::attempt::STUCK_WAIT;
 use crate::worker::connection::Session;
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::shared::report::ran;
@@ -48,10 +49,10 @@ impl StuckHandlers {
         let Some(first) = stuck.iter().find(|attempt| !attempt.state().can_be_killed()) else {
             return self.obstacle = None;
         };
-        let obstacle = if (0..shared.capsules.len()).any(|capsule| is_pool_stuck(shared, capsule)) {
-            Obstacle::AllSlots
-        } else if shared.settings.is_once && has_only_stuck_deliveries(shared) {
+        let obstacle = if shared.settings.is_once && has_only_stuck_deliveries(shared) {
             Obstacle::NothingElse
+        } else if (0..shared.capsules.len()).any(|capsule| is_pool_stuck(shared, capsule)) {
+            Obstacle::AllSlots
         } else if shared.gate.has_suspect() {
             Obstacle::Isolation
         } else {
@@ -62,7 +63,7 @@ impl StuckHandlers {
         self.obstacle = Some((obstacle, since));
         let (limit, why) = match obstacle {
             Obstacle::AllSlots => (FULL_LIMIT, "every slot of a worker pool has a stuck handler"),
-            Obstacle::NothingElse => (FULL_LIMIT, "only stuck handlers are left"),
+            Obstacle::NothingElse => (STUCK_WAIT, "only stuck handlers are left"),
             Obstacle::Isolation => (BLOCKED_LIMIT, "a message must run in isolation, but a handler is stuck"),
         };
         if since.elapsed() >= limit {

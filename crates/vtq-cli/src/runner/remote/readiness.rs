@@ -1,0 +1,91 @@
+//! Tells the worker how many jobs its processes could start, so that it reads no job that would have to wait for one.
+
+use std::time::{Duration, Instant};
+
+use vtq::worker::Readiness;
+
+use super::{Remote, State};
+use crate::args::start::StartArgs;
+use crate::runner::log::Line;
+
+/// How long the log waits for a process before it is printed too.
+const PRINT_AFTER: Duration = Duration::from_secs(3);
+
+/// How many jobs a normal process gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Many,
+    /// The worker has a process for each of its slots.
+    OneAtATime {
+        slots: usize,
+    },
+    /// `--max-jobs 1`.
+    OnlyOne {
+        slots: usize,
+    },
+}
+
+impl Sharing {
+    pub(super) fn of(args: &StartArgs) -> Self {
+        let slots = args.queues.iter().flat_map(|queues| &queues.0).map(|pool| pool.slots).sum();
+        if args.max_jobs == Some(1) {
+            Self::OnlyOne { slots }
+        } else if usize::from(args.processes.unwrap_or(1)) >= slots {
+            Self::OneAtATime { slots }
+        } else {
+            Self::Many
+        }
+    }
+}
+
+impl State {
+    fn readiness(&self, sharing: Sharing, now: Instant) -> Readiness {
+        let accepting = || self.processes.iter().filter(|process| process.accepts_calls());
+        match sharing {
+            _ if accepting().count() == 0 && self.is_recycling => Readiness::Limited(0),
+            _ if accepting().count() == 0 => Readiness::Missing,
+            _ if accepting().all(|process| process.pulse.is_silent(now)) => Readiness::Blocked,
+            Sharing::Many => Readiness::Ready,
+            // A free slot then has a free process, so the worker can prefetch.
+            Sharing::OneAtATime { slots }
+                if accepting().filter(|process| !process.has_stuck_job()).count() >= slots =>
+            {
+                Readiness::Ready
+            }
+            _ => Readiness::Limited(accepting().filter(|process| !process.has_job()).count()),
+        }
+    }
+}
+
+impl Remote {
+    /// Call this when a process has got or finished a job.
+    pub(super) fn publish_free_processes(&self, state: &mut State) {
+        if self.0.sharing != Sharing::Many {
+            self.publish_readiness(state);
+        }
+    }
+
+    /// Tells the worker whether it may read, and logs why it has stopped.
+    pub(super) fn publish_readiness(&self, state: &mut State) {
+        let now = Instant::now();
+        let readiness = state.readiness(self.0.sharing, now);
+        self.0.readiness.send_if_modified(|last| std::mem::replace(last, readiness) != readiness);
+        let is_missing = readiness == Readiness::Missing && !state.is_closed && !self.0.shutdown.has_begun();
+        match (is_missing, state.missing_since) {
+            (true, None) => {
+                self.0
+                    .log
+                    .emit(Line::warn("process_missing", "reading is paused: no handler process is ready"));
+                state.missing_since = Some(now);
+            }
+            (true, Some(since)) if now >= since + PRINT_AFTER => {
+                self.0.log.print_undelivered(self.0.outbox.unprinted())
+            }
+            (false, Some(_)) if readiness != Readiness::Missing => {
+                self.0.log.emit(Line::info("process_ready", "reading again: a handler process is ready"));
+                state.missing_since = None;
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Keeps one of `--processes` running.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{OwnedSemaphorePermit, RwLock, RwLockReadGuard, Semaphore};
+use tokio::time::{sleep, timeout};
+
+use super::launcher::{Exit, Launcher, Serving, Started};
+use super::overlap::Overlap;
+use super::process::Role;
+use super::readiness::Sharing;
+use super::{Remote, State};
+use crate::runner::log::Line;
+
+/// The worker stops when this many replacements in a row fail to start. The pause between them doubles.
+const MAX_FAILED_STARTS: u32 = 6;
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// A process that exits this soon without having had a job has failed to start.
+const STARTUP: Duration = Duration::from_secs(1);
+/// How long a seat stays empty after a conflict with the process of another seat, which may never end.
+const CONFLICT_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone)]
+pub(super) struct Seat {
+    pub(super) remote: Remote,
+    pub(super) launcher: Launcher,
+    pub(super) places: Arc<Semaphore>,
+    /// Held for writing while an extra process cannot exist beside any other.
+    pub(super) turn: Arc<RwLock<()>>,
+}
+
+impl Seat {
+    /// Starts another process whenever the last one is outgoing. Stops the worker if none will start.
+    pub(super) async fn keep_filled(self, mut serving: Serving) {
+        let remote = &self.remote;
+        let mut failed_ct = 0;
+        loop {
+            let started_at = Instant::now();
+            serving.outgoing.cancelled().await;
+            let old_id = serving.id;
+            let has_ended = remote.with(old_id, |_| ()).is_none();
+            let exit = if has_ended { serving.task.await.ok() } else { None };
+            match exit {
+                Some(Exit::Unused) if started_at.elapsed() < STARTUP => failed_ct += 1,
+                Some(Exit::Conflict(address)) => {
+                    let _ =
+                        timeout(CONFLICT_PAUSE, remote.until(|state| !state.ports.is_held(&address))).await;
+                }
+                _ => failed_ct = 0,
+            }
+            let place = self.take_place().await;
+            remote.with(old_id, |process| process.has_successor = true);
+            let (started, _turn) = match self.start(old_id, &mut failed_ct).await {
+                Ok(started) => started,
+                Err(why) => {
+                    return remote.give_up(format!(
+                        "{failed_ct} handler processes in a row have failed to start: {why}"
+                    ));
+                }
+            };
+            serving = self.launcher.serve(remote, started, place);
+            remote.with(old_id, |process| remote.retire(process));
+        }
+    }
+
+    /// Tries to start a replacement until too many starts have failed. The error is the last reason.
+    async fn start(
+        &self,
+        old_id: u64,
+        failed_ct: &mut u32,
+    ) -> Result<(Started, RwLockReadGuard<'_, ()>), String> {
+        let remote = &self.remote;
+        let mut why = "it exits immediately".to_owned();
+        while *failed_ct < MAX_FAILED_STARTS {
+            if *failed_ct > 0 {
+                sleep(FIRST_PAUSE * 2_u32.pow(*failed_ct - 1)).await;
+            }
+            self.avoid_conflict(old_id).await;
+            let turn = self.turn.read().await;
+            why = match self.launcher.start_another(remote, Role::Normal).await {
+                Ok(started) => return Ok((started, turn)),
+                Err(why) => why,
+            };
+            remote.state().is_recycling = false;
+            remote.0.outbox.changed.notify_one();
+            // An old process may still have something that the new one needs, such as a port.
+            let may_conflict = remote.state().overlaps.normal != Overlap::Works;
+            if may_conflict {
+                remote.with(old_id, |process| remote.retire(process));
+            }
+            let has_predecessor = remote
+                .state()
+                .processes
+                .iter()
+                .any(|process| process.id == old_id || may_conflict && !process.accepts_calls());
+            *failed_ct = (*failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
+            remote
+                .0
+                .log
+                .emit(Line::warn("process_not_started", format!("cannot replace a handler process: {why}")));
+        }
+        Err(why)
+    }
+
+    /// Lets the old processes end first if a conflict would end the new one, and interrupt its jobs.
+    async fn avoid_conflict(&self, old_id: u64) {
+        let remote = &self.remote;
+        let overlap = remote.state().overlaps.normal.clone();
+        let (Overlap::Fails(address), 1) = (overlap, self.launcher.seat_ct) else { return };
+        remote.with(old_id, |process| remote.retire(process));
+        let has_only_extras =
+            |state: &State| state.processes.iter().all(|process| process.role == Role::Extra);
+        remote.until(|state| has_only_extras(state) && !state.ports.is_held(&address)).await;
+    }
+
+    async fn take_place(&self) -> Option<OwnedSemaphorePermit> {
+        let is_routine = matches!(self.remote.0.sharing, Sharing::OnlyOne { .. });
+        if self.places.available_permits() == 0 && !is_routine {
+            let text = "cannot replace a handler process until a retired one has finished its jobs";
+            self.remote.0.log.emit(Line::warn("process_limit", text));
+        }
+        self.places.clone().acquire_owned().await.ok()
+    }
+}
