@@ -9,6 +9,11 @@ workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
 # The SQL tests that depend on plans, locks and errors, which can differ between PostgreSQL releases.
 core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
 
+# The suites that have test = false, and that a full run needs.
+client_suites=(--test languages --test conformance --test conversions --test incidents --test http_clients)
+
+mutation_tests=model::combined::mutations::
+
 # packages GROUP...  installs the missing system packages of these groups: see .ci/install-packages.
 packages() {
     step "system packages: $*" 10m bash .ci/install-packages "$@"
@@ -52,33 +57,41 @@ stage_quick() {
 
 stage_lint() {
     packages base python node
-    step 'ruff and mypy' 5m bash .ci/check-python "$cache"
-    step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
+    # The linters, the downloads and rustdoc each use at most one core, so they overlap.
+    aside 'ruff and mypy' 15m bash .ci/check-python "$cache"
     step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
     step 'the manual' 4m bash .ci/check-book "$cache"
     step 'Cargo.lock is current' 5m cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
     # Downloads leave cores idle, so a full run does them while it compiles. They finish before the first test starts.
     [[ -z $is_full ]] || aside 'downloads for the later stages' 20m bash .ci/prefetch "$cache" "${versions[@]}"
     check_sources
+    rejoin 'ruff and mypy'
+    step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
+    aside 'tsc and eslint' 10m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
-    step 'cargo clippy, optional test suites' 5m \
-        cargo clippy "${workspace[@]}" --test chaos --test languages --test conformance --test conversions --test incidents --test http_clients -- -D warnings
+    step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --exclude vtq-bench --no-deps
     step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
-    step 'tsc and eslint' 10m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
+    rejoin 'tsc and eslint'
 }
 
 stage_test() {
     packages base
     step 'build the tests' 20m cargo test --no-run
-    [[ -z $is_full ]] || rejoin
+    [[ -z $is_full ]] || rejoin 'downloads for the later stages'
     fetch_newest_server
     cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
-    # The long tests leave cores idle, which the next step uses to compile.
-    aside 'cargo long-tests' 30m bash .ci/require-tests env "${newest_server[@]}" cargo long-tests
-    # With all packages selected, this shares more of the build above than -p vtq-sqlx-tests would.
-    cargo_test 'sqlx transactions' 12m cargo test --workspace --no-default-features --test transactions
-    rejoin
+    # The long tests leave cores idle. The build starts later than they do, because its lock would block their start.
+    [[ -z $is_full ]] || aside 'build the suites of the later stages' 30m \
+        sh -c 'sleep 10 && exec nice "$@"' sh cargo test --no-run "${client_suites[@]}"
+    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests --skip "$mutation_tests"
+    rejoin_all
+}
+
+stage_mutations() {
+    packages base
+    fetch_newest_server
+    cargo_test "the model's mutations" 30m "${newest_server[@]}" cargo test --test it -- --ignored "$mutation_tests"
 }
 
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
@@ -107,8 +120,8 @@ stage_clients() {
     aside 'web UI in Chromium' 15m env VTQ_CLIENTS="$cache/clients" tests/browser/run
     cargo_test 'conformance of the Rust, Python and TypeScript workers' 12m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
-    # In a full run, the browser continues until the stage package.
-    [[ -n $is_full ]] || rejoin
+    # In a full run, the browser continues beside the remaining stages.
+    [[ -n $is_full ]] || rejoin 'web UI in Chromium'
 }
 
 stage_pgmq() {
@@ -138,6 +151,7 @@ stage_python() {
 stage_rust() {
     packages base rust
     step 'Rust applications outside the workspace' 45m bash tests/applications/check "$scratch/applications"
+    cargo_test 'sqlx transactions' 20m cargo test --workspace --no-default-features --test transactions
     cargo_test "the examples in the sqlx methods' documentation" 20m cargo test --workspace --no-default-features --doc sqlx
 }
 
@@ -163,15 +177,24 @@ stage_chaos() {
     cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
 }
 
+# Runs the README's first command.
+stage_demo() {
+    packages base
+    mkdir -m 1777 "$scratch/tmp"
+    chmod 755 "$scratch"
+    step 'demo' 20m env TMPDIR="$scratch/tmp" cargo run -- demo
+    step 'demo left no temporary files' 10s rmdir "$scratch/tmp"
+}
+
 stage_package() {
     local target package
-    [[ -z $is_full ]] || rejoin
     packages base
     target=$(target_dir)
 
     # --examples selects the features of the tests.
     step 'build the benchmarks without their peers' 20m cargo build "${workspace[@]}" --bins --examples
-    check_demo "$target"
+    step 'build the SQL tests' 20m cargo test --test it --no-run
+    copy_programs "$target"
 
     # With the workspace's target directory and profile, cargo package reuses some of what the tests built.
     package=(env CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-false}" cargo package -p vtq-connect -p vtq)
@@ -182,18 +205,13 @@ stage_package() {
     check_other_users
     # Each workload runs for a second, only to show that it still works.
     step 'benchmarks without their peers' 8m "$target/debug/vtq-bench" --quick --out /dev/null
-    rejoin
+    rejoin 'cargo package'
     step 'cargo package, dependent crates' 2m "${package[@]}" -p vtq-dev -p vtq-web -p vtq-cli --no-verify
 }
 
-# check_demo TARGET_DIR  runs the README's first command, and copies the programs for check_other_users.
-check_demo() {
-    mkdir -m 1777 "$scratch/tmp"
+# copy_programs TARGET_DIR  copies the programs for check_other_users, because the clone may be readable only by root.
+copy_programs() {
     chmod 755 "$scratch"
-    step 'demo' 10m env TMPDIR="$scratch/tmp" cargo run -- demo
-    step 'demo left no temporary files' 10s rmdir "$scratch/tmp"
-
-    # The clone may be readable only by root, so the plain user gets copies of the programs.
     cargo test --test it --no-run --message-format json 2>/dev/null >"$scratch/built"
     install -m 755 "$(sed -n 's/.*"executable":"\([^"]*\/it-[^"]*\)".*/\1/p' "$scratch/built")" "$scratch/it"
     install -m 755 "$1/debug/vtq" "$scratch/vtq"
@@ -225,14 +243,14 @@ stage_upgrade() {
     build_program
     fetch_newest_server
     local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
-    for release in 0.2.0 0.1.0; do
+    for release in 0.3.0 0.2.0 0.1.0; do
         step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
         step "upgrade from $release under load" 30m \
             env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
     done
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-0.2.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
+        env VTQ_PREVIOUS="$cache/vtq-0.3.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 # Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
@@ -250,7 +268,7 @@ stage_compatibility() {
     packages base python node
     build_program
     step 'build cargo-semver-checks' 20m bash .ci/fetch-semver-checks "$cache"
-    step 'earlier releases: package tests, examples and Rust API' 40m env PATH="$cache/semver-checks/bin:$PATH" \
+    step 'earlier releases: package tests, examples and Rust API' 70m env PATH="$cache/semver-checks/bin:$PATH" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 

@@ -3,7 +3,10 @@
 
 current='before the first step'
 step_pid=
-aside_pid=
+# The process of each check that `aside` has started, by its name.
+declare -A aside_pids=()
+# A line of the summary for each check that has passed.
+times=()
 # A folder for what the run itself needs, gone when it ends.
 scratch=$(mktemp -d /tmp/vtq-run.XXXXXX)
 
@@ -21,27 +24,54 @@ step() {
     step_pid=
     ((status != 124)) || printf '%s: stopped at its limit of %s\n' "$name" "$limit"
     ((status == 0)) || exit "$status"
-    printf -- '-- %s: %d s\n' "$name" $((SECONDS - started))
+    record_time "$name" $((SECONDS - started))
     current="after $name"
 }
 
-# aside NAME LIMIT COMMAND...  starts one check that goes on beside the next steps, until `rejoin`.
+# aside NAME LIMIT COMMAND...  starts one check that goes on beside the next steps, until `rejoin NAME`.
 aside() {
-    aside_name=$1
-    env --default-signal=INT,QUIT timeout --kill-after=20s "${@:2}" >"$scratch/aside" 2>&1 &
-    aside_pid=$!
+    local log=$scratch/aside-$1
+    (
+        started=$SECONDS
+        env --default-signal=INT,QUIT timeout --kill-after=20s "${@:2}" &
+        trap 'kill -TERM $! && wait $!' HUP TERM
+        wait $! || exit
+        echo $((SECONDS - started)) >"$log.seconds"
+    ) >"$log" 2>&1 &
+    aside_pids[$1]=$!
 }
 
-# rejoin  waits for that check, and shows what it has printed.
+# rejoin NAME  waits for that check, and shows what it has printed.
 rejoin() {
-    local status=0
-    current=$aside_name
-    wait "$aside_pid" || status=$?
-    aside_pid=
-    printf '\n== %s\n' "$aside_name"
-    cat "$scratch/aside"
+    local name=$1 log=$scratch/aside-$1 started=$SECONDS status=0
+    current=$name
+    printf '\n== %s\n' "$name"
+    wait "${aside_pids[$name]}" || status=$?
+    unset 'aside_pids[$name]'
+    cat "$log"
+    ((status != 124)) || printf '%s: stopped at its time limit\n' "$name"
     ((status == 0)) || exit "$status"
-    current="after $aside_name"
+    record_time "$name (in the background, awaited for $((SECONDS - started)) s)" "$(<"$log.seconds")"
+    current="after $name"
+}
+
+# rejoin_all  waits for the checks that are still in the background.
+rejoin_all() {
+    local name
+    for name in "${!aside_pids[@]}"; do
+        rejoin "$name"
+    done
+}
+
+# record_time NAME SECONDS  prints the time of a check, and keeps it for the summary.
+record_time() {
+    printf -- '-- %s: %d s\n' "$1" "$2"
+    times+=("$(printf '%6d s  %s' "$2" "$1")")
+}
+
+print_times() {
+    printf '\n== time of each step\n'
+    printf '%s\n' "${times[@]}"
 }
 
 # note TEXT  says what was left out, where it can be seen.
@@ -58,6 +88,7 @@ give_up() {
 # finish  ends a run in which every step passed.
 finish() {
     current=
+    print_times
     printf '\n== all steps passed in %d s\n' "$SECONDS"
 }
 
@@ -69,8 +100,10 @@ on_signal() {
 }
 
 on_exit() {
-    local status=$?
-    [[ -z $aside_pid ]] || { kill -TERM "$aside_pid" && wait "$aside_pid"; } 2>/dev/null || true
+    local status=$? pid
+    for pid in "${aside_pids[@]}"; do
+        { kill -TERM "$pid" && wait "$pid"; } 2>/dev/null || true
+    done
     rm -rf "$scratch"
     [[ -z $current ]] || printf '\n== FAILED: %s (exit %d, after %d s)\n' "$current" "$status" "$SECONDS"
     exit "$status"
