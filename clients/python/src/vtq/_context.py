@@ -3,8 +3,9 @@
 import contextvars
 import json
 import math
-from asyncio import CancelledError
+from asyncio import CancelledError, Task
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, fields
 from datetime import datetime
 from functools import cached_property
@@ -49,6 +50,8 @@ class Context:
     """The keys of the result frame, once a step has suspended the job."""
     _thread_id: int | None = None
     """The thread of a synchronous handler, while it runs."""
+    _nested_task: Task[Any] | None = None
+    """The coroutine that a synchronous handler is running for a Django task."""
 
     def __init__(
         self,
@@ -254,6 +257,18 @@ class Context:
     def _steps(self) -> Steps:
         # Two threads can get here at the same time.
         return cast(Steps, self.__dict__.setdefault("_steps", Steps(self)))
+
+    def _cancel(self, cause: str) -> None:
+        """Any thread may call this."""
+        self._cancel_cause = cause
+        if task := self._nested_task:
+            # The task's event loop closes when it ends.
+            with suppress(RuntimeError):
+                task.get_loop().call_soon_threadsafe(self._cancel_nested_task)
+
+    def _cancel_nested_task(self) -> None:
+        if self._nested_task:
+            self._nested_task.cancel(self._cancel_cause)
 
     def _raise_if_suspended(self) -> None:
         if self._suspension is not None:

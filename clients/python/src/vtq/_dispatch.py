@@ -151,7 +151,7 @@ class Dispatcher:
             # Reading the source can call a module's own loader, whose failure must not end this thread.
             with suppress(Exception):
                 self._send_stack(attempt_id, ctx)
-        ctx._cancel_cause = cause
+        ctx._cancel(cause)
         if (job := self._find(ctx.queue, ctx.kind)) and job._is_async:
             # The task can be cancelled after its first step, which a second callback follows.
             with suppress(RuntimeError):
@@ -159,7 +159,9 @@ class Dispatcher:
 
     def _send_stack(self, attempt_id: int, ctx: Context) -> None:
         detail = ""
-        if thread_id := ctx._thread_id:
+        if task := ctx._nested_task:
+            detail = _stacks.of_task(task)
+        elif thread_id := ctx._thread_id:
             detail = _stacks.of_thread(thread_id)
         elif task := self.tasks.get(attempt_id):
             detail = _stacks.of_task(task)

@@ -249,7 +249,7 @@ def _asgiref() -> Any:
 @contextmanager
 def _timeout(ctx: Context, interrupt: Callable[[], None]) -> Iterator[None]:
     def expire() -> None:
-        ctx._cancel_cause = "timeout"
+        ctx._cancel("timeout")
         interrupt()
 
     timer = threading.Timer(min(ctx._frame["timeout"] or threading.TIMEOUT_MAX, threading.TIMEOUT_MAX), expire)

@@ -15,7 +15,7 @@ from django.utils import timezone
 
 from .. import Context, Failure, PayloadError
 from .._attempt import report_invalid_result
-from . import _connections, _results
+from . import _cancellation, _connections, _results
 from ._results import Record, update
 from ._tasks import normalize_json, package_of
 
@@ -37,7 +37,7 @@ def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
         signals.task_started.send(type(backend), task_result=result)
         leading = [base.TaskContext(task_result=result)] if task.takes_context else []
         try:
-            value = task.call(*leading, *args, **kwargs)
+            value = _cancellation.call(ctx, task, [*leading, *args], kwargs)
         except BaseException as error:
             if backend.supports_get_result:
                 ctx._error_code = _class_path(error)
