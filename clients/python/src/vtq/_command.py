@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Any
 
-from . import _engine, _executor, _greenlets, _signals, _worker
+from . import _engine, _executor, _greenlets, _signals, _termination, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
@@ -57,6 +57,7 @@ def start(app: App, options: WorkerOptions) -> None:
     # The report comes first, because closing the runner also closes the channel.
     with asyncio.Runner() as runner, reports.fatal_errors():
         runner.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest)))
+    _termination.call_handler()
 
 
 async def _serve(app: App, channel: Channel, manifest: str) -> None:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 from typing import IO, NoReturn, cast
 
+from . import _first_import
 from ._channel import Channel
 from ._errors import EngineError
 from ._log import has_output, logger
@@ -135,6 +136,7 @@ def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoRetur
         signal.signal(number, signal.SIG_IGN)
     # The application ends here, and may have to stop the processes that it has started.
     atexit._run_exitfuncs()
+    _first_import.release_sockets()
     sys.stdout.flush()
     sys.stderr.flush()
     with starting(binary):

@@ -10,14 +10,14 @@ import sys
 from contextlib import suppress
 
 
-def _is_worker_command() -> bool:
+def is_worker_command() -> bool:
     arguments = getattr(sys, "argv", [])
     # While `python -m` imports a package, only the original command line has the package's name.
-    is_package = arguments[:2] == ["-m", "start"] and sys.orig_argv[-len(arguments)] in ("vtq", "-mvtq")
+    is_package = arguments[:2] == ["-m", "start"] and sys.orig_argv[-len(arguments) :][0] in ("vtq", "-mvtq")
     return is_package or arguments[1:2] == ["vtq_worker"]
 
 
-if os.getpid() == 1 and _is_worker_command() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+if os.getpid() == 1 and is_worker_command() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
     # Only the main thread may install a handler.
     with suppress(ValueError):
         signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
