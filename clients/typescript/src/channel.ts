@@ -6,7 +6,7 @@ import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
 export const nextTurn = setImmediate;
 
 /** What a dispatcher needs to exchange frames. */
-export type Link = Pick<Channel, 'listen' | 'send' | 'sendNow'>;
+export type Link = Pick<Channel, 'listen' | 'send' | 'sendNow'> & Partial<Pick<Channel, 'flush'>>;
 
 /** The socket to the engine. A line has a JSON object, and can continue with a tab and a payload. */
 export class Channel {

@@ -7,6 +7,7 @@ import { AttemptError, PayloadError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
 import type { Definition } from './job.js';
 import { outcomeOf, reportOf } from './outcome.js';
+import { now, Pacer, SLOW_MS } from './pacer.js';
 import { matches } from './patterns.js';
 import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame } from './protocol.js';
 import { Requests } from './requests.js';
@@ -50,6 +51,9 @@ export class Dispatcher {
   readonly #slots = new Slots(() => {
     this.#announcer.leaveStack();
   });
+  readonly #pacer = new Pacer(() => {
+    this.#announcer.leaveStack();
+  });
 
   constructor(jobs: Jobs, hooks: Hooks, integrations: Integrations, channel: Link) {
     this.reporter = new Reporter(hooks, integrations.sentry);
@@ -83,17 +87,22 @@ export class Dispatcher {
         // On Node.js 20, `AsyncLocalStorage.enterWith` would otherwise change the context of the socket.
         const run = { ctx: new Attempt(frame, this.#channel.send, this.#requests), scope: new AsyncResource('vtq.job') };
         this.#runs.set(frame.id, run);
-        this.#slots.add(frame, () => void run.scope.runInAsyncScope(() => this.#start(frame, run)));
+        this.#slots.add(frame, () => {
+          this.#pacer.run(() => void run.scope.runInAsyncScope(() => this.#start(frame, run)));
+        });
         break;
       }
       case 'cancel':
         if (this.#slots.remove(frame.id)) {
           this.#runs.delete(frame.id);
           this.#channel.sendNow(`{"type":"returned","id":${frame.id}}`);
-        } else if (frame.cause !== 'recall') this.#runs.get(frame.id)?.ctx.cancel(frame.cause);
+        } else if (frame.cause !== 'recall') {
+          const { id, cause } = frame;
+          this.#pacer.run(() => this.#runs.get(id)?.ctx.cancel(cause));
+        }
         break;
       case 'outcome':
-        void this.#report(frame);
+        this.#pacer.run(() => void this.#report(frame));
         break;
       case 'reply':
         this.#requests.answer(frame);
@@ -125,6 +134,7 @@ export class Dispatcher {
     let outcome: Outcome | undefined;
     let result = '';
     let isDecoded = false;
+    const startedAt = now();
     this.#announcer.start(id, frame.pool);
     try {
       const job = this.#find(frame);
@@ -149,9 +159,10 @@ export class Dispatcher {
     }
     outcome = ctx.suspension ?? outcome;
     if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
-    this.#channel.send(
-      outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`,
-    );
+    const line = outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`;
+    // `send` also schedules this turn's write, which must precede the start of the spares.
+    this.#channel.send(line);
+    if (now() - startedAt > SLOW_MS) this.#channel.flush?.();
     this.#slots.free(frame);
   }
 

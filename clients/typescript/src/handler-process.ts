@@ -8,11 +8,12 @@ import { Dispatcher, loadIntegrations } from './dispatcher.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { reportFatalError } from './fatal.js';
-import { startUp } from './hooks.js';
+import { type Reporter, startUp } from './hooks.js';
 import { flushOutput } from './output.js';
 import { binary } from './program.js';
 import type { Certificates } from './settings.js';
 import { onStopRequest } from './signals.js';
+import { TerminationListeners } from './termination.js';
 import { type Application, argumentsOf, workerManifest, type WorkerOptions } from './worker.js';
 
 /** The key of the `App` method that calls `takePart`. The module may use another copy of this package than the command. */
@@ -58,18 +59,24 @@ export async function takePart(app: Application, { role, fd, options, addresses 
   onStopRequest(() => {
     channel.sendNow('{"type":"stop"}');
   });
+  const listeners = new TerminationListeners();
   socket.on('close', () => {
     void dispatcher.close(new EngineError('this handler process is stopping'));
-    const { reporter } = dispatcher;
-    void reporter
-      .shutDown()
-      .then(() => reporter.flush())
-      .then(() => setTimeout(() => void flushOutput().then(() => process.exit(0)), EXIT_MS).unref());
+    void shutDown(dispatcher.reporter, listeners);
   });
   const sendNow = channel.sendNow.bind(channel);
   // With one write, the engine knows the addresses before it sends a job.
   sendNow([workerManifest(app), ...(addresses?.connect(sendNow) ?? [])].join('\n'));
   reportFatalError(sendNow, (error) => addresses?.ofError(error));
+}
+
+async function shutDown(reporter: Reporter, listeners: TerminationListeners): Promise<void> {
+  await reporter.shutDown();
+  await reporter.flush();
+  // The listeners come last, because they often exit the process.
+  await flushOutput();
+  await listeners.call(reporter);
+  setTimeout(() => void flushOutput().then(() => process.exit(0)), EXIT_MS).unref();
 }
 
 function describe(app: Application, options: WorkerOptions): Description {

@@ -119,11 +119,11 @@ export class Reporter {
   }
 
   async ready(): Promise<void> {
-    await this.#call('onReady', () => this.#hooks.onReady?.());
+    await this.call('onReady', () => this.#hooks.onReady?.());
   }
 
   async shutDown(): Promise<void> {
-    for (const hook of listOf(this.#hooks.onShutdown).reverse()) await this.#call('onShutdown', hook);
+    for (const hook of listOf(this.#hooks.onShutdown).reverse()) await this.call('onShutdown', hook);
   }
 
   async failed({ error, ctx, outcome, callJobHook }: Failure): Promise<void> {
@@ -133,15 +133,15 @@ export class Reporter {
     const what = outcome === 'released' ? 'was interrupted and released, which has not used' : 'failed on';
     const text = `job ${kind} (${queue}/${msgId}) ${what} attempt ${attempt} of ${maxAttempts}${isDead ? ', and was dead-lettered' : ''}`;
     const fields = { err: error, outcome, queue, kind, msg_id: msgId, attempt, max_attempts: maxAttempts };
-    void this.#call('Sentry', () => {
+    void this.call('Sentry', () => {
       captureFailure(this.#sentry, error, ctx, outcome);
     });
     this.log({ level: isDead ? 'error' : 'warn', event: isDead ? 'dead_lettered' : 'attempt_failed', text, fields });
     if (!logger && !onError) console.error(`vtq: ${text}\n${describe(error)}`);
-    await this.#call('onError', () => onError?.(error, ctx, outcome));
+    await this.call('onError', () => onError?.(error, ctx, outcome));
     if (isDead) {
-      await this.#call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
-      await this.#call('onDeadLetter', () => onDeadLetter?.(error, ctx));
+      await this.call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
+      await this.call('onDeadLetter', () => onDeadLetter?.(error, ctx));
     }
     // The engine may end this process next.
     if (ctx.signal.aborted) await this.flush();
@@ -149,10 +149,11 @@ export class Reporter {
 
   /** Waits until Sentry has sent its events. */
   async flush(): Promise<void> {
-    await this.#call('Sentry', () => this.#sentry?.flush(FLUSH_MS));
+    await this.call('Sentry', () => this.#sentry?.flush(FLUSH_MS));
   }
 
-  async #call(name: string, hook: () => unknown): Promise<void> {
+  /** Awaits a function of the application, and logs its error. */
+  async call(name: string, hook: () => unknown): Promise<void> {
     try {
       await finish(await hook());
     } catch (err) {

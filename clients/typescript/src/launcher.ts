@@ -6,6 +6,8 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 
@@ -39,7 +41,8 @@ export async function launch(commandFile: string): Promise<number> {
   const changed = Object.keys({ ...process.env, ...env, ...certificates }).filter(
     (name) => name in certificates || env[name] !== process.env[name],
   );
-  env.VTQ_HANDLER_ENV = JSON.stringify(Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null])));
+  const restored = Object.fromEntries(changed.map((name) => [name, process.env[name] ?? null]));
+  env.VTQ_HANDLER_ENV = JSON.stringify({ ...restored, ...preloadVariables(commandFile) });
   const words = [`--forward=${INSPECT}`, ...args, '--spawn', process.execPath, ...commandLine];
 
   // This process must stay to delete the files of certificates, or to keep the channel to a parent such as pm2 open.
@@ -57,6 +60,16 @@ export async function launch(commandFile: string): Promise<number> {
   // A signal can reach the engine before it has installed its handlers.
   if (exit.code === null && !SIGNALS.some((name) => name === exit.signal)) throw new EngineError(describeExit(exit));
   return exit.code ?? 0;
+}
+
+/** Returns the variables that make `preload.cjs` the first preloaded module, if the application has any. */
+function preloadVariables(commandFile: string): NodeJS.ProcessEnv {
+  const options = process.env.NODE_OPTIONS ?? '';
+  const hasPreloads = [...process.execArgv, ...options.split(' ')].some((word) => /^(-r|--require|--import)(=|$)/.test(word));
+  const file = join(dirname(commandFile), 'preload.cjs');
+  // With Yarn's Plug'n'Play, the file is in an archive that only a later preloaded module can open.
+  if (!hasPreloads || 'pnp' in process.versions || !existsSync(file)) return {};
+  return { NODE_OPTIONS: `--require=${JSON.stringify(file)} ${options}`.trimEnd() };
 }
 
 /** Passes the signals that stop a worker on to the current child. The engine counts a repeated signal only once. */

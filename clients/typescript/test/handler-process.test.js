@@ -124,3 +124,44 @@ test('an uncaught error is not fatal if its listener keeps the process alive', a
   assert.deepEqual(await peer.closed, [0, null]);
   assert.deepEqual(peer.frames(), []);
 });
+
+for (const [name, keys] of [['together', {}], ['as spares', { pool: 1, slots: 3 }]]) {
+  test(`a kill loses no result of a CPU-bound job, if the jobs start ${name}`, async (t) => {
+    const peer = await handlerProcess(t, `
+      app.job('compute', async () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20));
+      app.job('kill', () => process.kill(process.pid, 'SIGKILL'));`);
+
+    peer.start(['nothing', 'nothing', 'nothing', 'compute', 'compute', 'kill'], keys);
+
+    await peer.closed;
+    assert.deepEqual(peer.frames().map(({ id }) => id).sort(), [1, 2, 3, 4, 5]);
+  });
+}
+
+test('SIGTERM listeners run once after the hooks, even if others throw or raise the signal again', async (t) => {
+  const peer = await handlerProcess(t, `
+    import { onExit } from 'signal-exit';
+    setInterval(() => {}, 1000);
+    onExit(() => console.log('exit'));
+    process.on('SIGTERM', () => { throw new Error('broken'); });
+    process.once('SIGTERM', (signal) => process.kill(process.pid, signal));
+    // This outlasts the time that open handles get.
+    process.on('SIGTERM', () => sleep(900).then(() => console.log('flushed')));`);
+
+  peer.socket.end();
+
+  assert.deepEqual(await peer.closed, [0, null]);
+  assert.equal(peer.output.stdout, 'hook\nflushed\nexit\n');
+  assert.equal(peer.output.stderr.match(/a SIGTERM listener failed: Error: broken/g).length, 1);
+});
+
+test('a SIGTERM listener that has received the signal is not called again', async (t) => {
+  const peer = await handlerProcess(t, `process.on('SIGTERM', () => console.log('listener'));`);
+  peer.child.kill('SIGTERM');
+  await until(() => peer.frames().some(({ type }) => type === 'stop'));
+
+  peer.socket.end();
+
+  assert.deepEqual(await peer.closed, [0, null]);
+  assert.equal(peer.output.stdout, 'listener\nhook\n');
+});

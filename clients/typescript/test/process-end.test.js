@@ -1,0 +1,56 @@
+// How the worker command ends a handler process, and what it records when the process ends by itself.
+
+import assert from 'node:assert/strict';
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+
+import { App } from 'vtq-postgres';
+
+import { command, database, scratchDirectory } from './support.js';
+
+const { databaseUrl, pool, rows } = await database();
+const COMMAND = join(import.meta.dirname, '../dist/command.js');
+const directory = await scratchDirectory('process-end-');
+after(() => rm(directory, { recursive: true }));
+
+const sender = new App({ databaseUrl });
+const work = sender.job('work', { maxAttempts: 1 }, () => {});
+await sender.migrate();
+
+/** Runs one job with the worker command, which must succeed, and returns the standard output. */
+async function runOnce(source, { flags = [], env } = {}) {
+  await writeFile(join(directory, 'jobs.mjs'), `import { App } from 'vtq-postgres';\nexport const app = new App();\n${source}`);
+  await work.enqueue(pool);
+  const options = { cwd: directory, env: { ...process.env, DATABASE_URL: databaseUrl, ...env } };
+  return command(process.execPath, [COMMAND, 'start', 'jobs.mjs', '--once', ...flags], options);
+}
+
+for (const [name, ending] of [['exits with an error', 'process.exit(143)'], ['hangs', 'new Promise(() => setInterval(() => {}, 1000))']]) {
+  test(`the worker stops cleanly if a SIGTERM listener ${name}`, async () => {
+    const source = `
+      app.job('work', () => console.log('worked'));
+      process.on('SIGTERM', () => {
+        console.log('flushed');
+        return ${ending};
+      });`;
+
+    assert.equal(await runOnce(source, { flags: ['--grace=1s'] }), 'worked\nflushed\n');
+  });
+}
+
+test('the servers of a preloaded module are observed, and the application keeps its NODE_OPTIONS', async () => {
+  await writeFile(join(directory, 'exporter.cjs'), `globalThis.server = require('node:http').createServer().listen(0, '127.0.0.1').unref();`);
+  const source = `
+    import { errorMonitor } from 'node:events';
+    app.job('work', () => console.log(String(server.listenerCount(errorMonitor)), process.env.NODE_OPTIONS));`;
+
+  assert.equal(await runOnce(source, { env: { NODE_OPTIONS: '-r ./exporter.cjs' } }), '1 -r ./exporter.cjs\n');
+});
+
+test('the dead letter of a crash has the unhandled rejection and its stack', async () => {
+  await runOnce(`app.job('work', () => new Promise(function forgetToAwait() { Promise.reject(new RangeError('card declined')); }));`);
+
+  const [{ headers }] = await rows('SELECT headers::text FROM vtq.default_dlq');
+  for (const expected of [/"crashed"/, /card declined/, /forgetToAwait/]) assert.match(headers, expected);
+});
