@@ -6,6 +6,7 @@ mod exec;
 mod guard;
 pub(crate) mod handlers;
 pub(crate) mod log;
+mod memory;
 mod pipe;
 mod pipe_child;
 mod progress;

@@ -26,7 +26,6 @@ mod frame;
 mod isolation;
 mod launcher;
 mod marker;
-mod memory;
 mod outbox;
 mod outcome;
 mod overlap;

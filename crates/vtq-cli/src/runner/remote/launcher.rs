@@ -16,7 +16,6 @@ use tokio_util::task::TaskTracker;
 
 use super::command::HandlerCommand;
 use super::frame::Address;
-use super::memory::Meter;
 use super::ports::{Cause, EXIT_WITHIN};
 use super::process::{Crash, End, Kinds, Process, Role};
 use super::socket::{self, Descriptor, Reader, Writer};
@@ -24,6 +23,7 @@ use super::{Remote, State};
 use crate::manifest::Manifest;
 use crate::runner::child::{Child, Groups};
 use crate::runner::log::Line;
+use crate::runner::memory::Meter;
 use crate::runner::run_result;
 use crate::runner::shutdown::is_stop_signal;
 
