@@ -8,7 +8,6 @@ pub(crate) mod handlers;
 pub(crate) mod log;
 mod memory;
 mod pipe;
-mod pipe_child;
 mod progress;
 pub(crate) mod reload;
 pub(crate) mod remote;

@@ -80,9 +80,13 @@ pub(crate) struct StartArgs {
     ///
     /// A "done" reply can have a "result". Before its reply, the process can print progress lines, as with --exec.
     ///
-    /// The process must flush each reply, write its logs to standard error, and exit when its input closes. Lines that
-    /// are not JSON objects are skipped if the reply follows within 10 seconds. If the process crashes or sends an
-    /// invalid reply, vtq replaces it and retries the message.
+    /// The process must flush each reply, write its logs to standard error, and exit when its input closes. Only a JSON
+    /// object with "outcome" is a reply, and other lines on standard output are skipped. If the process crashes or sends
+    /// an invalid reply, vtq replaces it and retries the message.
+    ///
+    /// An attempt and its timeout begin when the process reads the message. If a new process exits before that, or reads
+    /// nothing for 5 minutes, vtq releases the message and backs off. With --once, it exits with 2 after six such
+    /// failures in a row.
     #[arg(long, group = "handler", value_name = "COMMAND", value_parser = command)]
     pub(crate) pipe: Option<String>,
 
@@ -112,16 +116,21 @@ pub(crate) struct StartArgs {
     #[arg(long, group = "handler", value_name = "PROGRAM", num_args = 1.., allow_hyphen_values = true)]
     pub(crate) spawn: Option<Vec<OsString>>,
 
-    /// Number of handler processes, which share the concurrency and the database connections [default: 1]
+    /// Number of --spawn processes, which share the concurrency and the database connections [default: 1]
     #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) processes: Option<u16>,
 
-    /// Replace a handler process after this many jobs. It gets further jobs until its replacement is ready
-    #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Replace a handler process after this many jobs
+    ///
+    /// For the handler processes of --spawn, 1 is exact. Larger values are approximate, because a process gets further
+    /// jobs until its replacement is ready. With --pipe, every value is exact.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_jobs: Option<u64>,
 
     /// Replace a handler process whose resident memory exceeds this many mebibytes. Its running jobs finish first
-    #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    ///
+    /// This applies to --spawn and --pipe. With --pipe, vtq measures the command's whole process group between jobs.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_memory_mb: Option<u64>,
 
     /// Restart the worker when a Python, JavaScript or TypeScript file under the current directory changes

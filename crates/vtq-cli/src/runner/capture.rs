@@ -15,7 +15,7 @@ use super::run_result::ErrorInfo;
 use crate::output::clean_lines;
 
 /// How long to wait for EOF after the command exits. A process that left the group can keep the pipe open forever.
-const EOF_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const EOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest line that is buffered until it is complete. Buffering keeps concurrent commands' lines from mixing.
 const MAX_LINE: usize = 64 * 1024;

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -134,7 +134,7 @@ impl Program {
         Self { line, groups, grace }
     }
 
-    /// Builds the command. The caller adds its environment and its output streams.
+    /// Builds the command. The caller adds its environment and its standard streams.
     ///
     /// The command runs through a shell, as in cron, make or a Dockerfile, because users expect pipes, `&&` and
     /// `$VTQ_MSG_ID` to work. A simple command needs no extra process, because dash and bash `exec` it.
@@ -146,7 +146,7 @@ impl Program {
 
     /// Starts a command that was built by [`command`](Self::command).
     pub(super) fn start(&self, command: &mut Command) -> io::Result<Child> {
-        Child::start(command.stdin(Stdio::piped()), None, &self.groups, self.grace)
+        Child::start(command, None, &self.groups, self.grace)
     }
 }
 
@@ -211,11 +211,21 @@ impl Child {
         status
     }
 
+    /// Returns how long the command has between SIGTERM and SIGKILL.
+    pub(super) fn grace(&self) -> Duration {
+        self.grace
+    }
+
+    /// Sends SIGTERM to the group.
+    pub(super) fn terminate(&self) {
+        self.group.signal(Signal::SIGTERM);
+    }
+
     /// Sends SIGTERM to the group, and SIGKILL after the grace period.
     ///
     /// It waits for the entire group, because a shell exits on SIGTERM immediately but its children may need longer.
     pub(super) async fn stop(&mut self) -> io::Result<ExitStatus> {
-        self.group.signal(Signal::SIGTERM);
+        self.terminate();
         let all_ended = async {
             let _ = self.process.wait().await;
             while self.group.is_alive() {

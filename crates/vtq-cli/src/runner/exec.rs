@@ -103,6 +103,7 @@ impl Exec {
             .env("VTQ_QUEUE", context.queue().as_str())
             .env("VTQ_HEADERS", message.headers.as_ref().map_or("{}", |headers| headers.get()))
             .envs(traceparent::active().into_iter().map(|(name, value)| (name.to_uppercase(), value)))
+            .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         self.program.start(&mut command)

@@ -1,12 +1,12 @@
 //! Builds a handler for each worker pool from `--exec`, `--pipe`, `--url`, `--socket-fd` or `--spawn`.
 
-use vtq::worker::{Capsule, Handler, Outcome};
+use vtq::worker::{Capsule, Handler, Location, Outcome};
 use vtq::{Context, Message};
 
 use super::child::{Groups, Program};
 use super::exec::Exec;
 use super::log::{Line, Log};
-use super::pipe::{self, Pipe};
+use super::pipe::{self, Pipe, WorkerControl};
 use super::remote::{Pool, Remote};
 use super::run_result::RunResult;
 use super::shutdown::Shutdown;
@@ -79,11 +79,18 @@ impl Handlers {
                     .allow_only(pool.queues())
                     .location(pool.location())
                     .holds_spares(pool.holds_spares()),
+                // The attempt starts when a process reads the message. Suspects get no extra process.
+                Runner::Pipe(_) => capsule.location(Location::Parent),
                 _ => capsule,
             };
             handlers.capsules.push(capsule.concurrency(spec.slots));
         }
         Ok(handlers)
+    }
+
+    /// Returns the handle with which `--pipe` pauses or stops the worker. All worker pools share it.
+    pub(crate) fn pipe_control(&self) -> Option<&WorkerControl> {
+        self.pipes.first().map(Pipe::worker_control)
     }
 
     /// Closes the idle `--pipe` children.
@@ -109,10 +116,9 @@ fn runner(
             };
             ("--exec".to_owned(), Runner::Exec(exec))
         }
-        (_, Some(line), _) => (
-            "--pipe".to_owned(),
-            Runner::Pipe(Pipe::new(program(line), args.defer, args.output, log.clone(), shutdown.clone())),
-        ),
+        (_, Some(line), _) => {
+            ("--pipe".to_owned(), Runner::Pipe(Pipe::new(program(line), args, log, shutdown)))
+        }
         (_, _, Some(address)) => {
             let post = Post::new(address, args.finals.clone().unwrap_or_default(), shutdown.clone())?;
             (format!("--url {}", post.origin()), Runner::Post(post))

@@ -1,152 +1,241 @@
 //! `--pipe`: long-lived child processes that read one message per line and write one reply per line.
+//!
+//! This file decides which process gets a message, and what follows if it does not reply.
+//!
+//! | file | job |
+//! |---|---|
+//! | `pool.rs` | keeps the idle processes, and starts and retires processes |
+//! | `starts.rs` | backs off while new processes fail |
+//! | `process.rs` | exchanges a request and a reply with one process |
+//! | `stdin.rs` | writes a request, and tells whether it was read |
+//! | `stdout.rs`, `line.rs` | separate replies from stray output |
+//! | `group_memory.rs` | measures a process together with its descendants |
 
-use std::io;
-use std::process::Stdio;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+mod group_memory;
+mod line;
+mod pool;
+mod process;
+mod starts;
+mod stdin;
+mod stdout;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
-use vtq::{Context, Message};
+use tokio::time::timeout;
+use vtq::worker::Outcome;
+use vtq::{Context, Failure, Message};
 
+use self::pool::{Pool, Wanted};
+use self::process::{Exited, POLL_INTERVAL, Process, ReplyError, Request};
+pub(crate) use self::starts::WorkerControl;
 use super::child::Program;
 use super::log::{Line, Log};
-use super::pipe_child::{IdleState, PipeChild, ReplyError};
 use super::reply;
 use super::run_result::RunResult;
-use super::shutdown::Shutdown;
-use crate::args::start::Output;
+use super::shutdown::{Shutdown, is_stop_signal};
+use crate::args::start::{Output, StartArgs};
 
-/// The restart delay after a child exits without any valid reply. It doubles up to `MAX_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
-
-/// Sends messages to child processes. Each child handles one at a time, so children never outnumber slots.
+/// Sends the messages of one worker pool to child processes.
 #[derive(Debug, Clone)]
 pub(super) struct Pipe {
-    program: Program,
+    pool: Arc<Pool>,
     defer: Duration,
     output: Output,
     log: Log,
     shutdown: Shutdown,
-    idle: Arc<Mutex<Idle>>,
+    has_warned_of_stray_output: Arc<AtomicBool>,
 }
 
-/// The idle children, and the backoff for starting new ones.
-#[derive(Debug, Default)]
-struct Idle {
-    children: Vec<PipeChild>,
-    /// The number of consecutive children that exited without a valid reply.
-    deaths: u32,
-    start_at: Option<Instant>,
-    /// Whether the warning about stray output has been logged.
-    has_warned_of_stray_output: bool,
+/// What follows after a process was sent a message.
+enum Next {
+    Return(RunResult),
+    SendTo(Wanted),
 }
 
 impl Pipe {
-    pub(super) fn new(
-        program: Program,
-        defer: Duration,
-        output: Output,
-        log: Log,
-        shutdown: Shutdown,
-    ) -> Self {
-        Self { program, defer, output, log, shutdown, idle: Arc::default() }
+    pub(super) fn new(program: Program, args: &StartArgs, log: &Log, shutdown: &Shutdown) -> Self {
+        Self {
+            pool: Arc::new(Pool::new(program, args, log, WorkerControl::new(args, shutdown))),
+            defer: args.defer,
+            output: args.output,
+            log: log.clone(),
+            shutdown: shutdown.clone(),
+            has_warned_of_stray_output: Arc::default(),
+        }
     }
 
     /// Returns a handler for the same command with a separate set of children.
     pub(super) fn sibling(&self) -> Self {
-        Self { idle: Arc::default(), ..self.clone() }
+        Self {
+            pool: Arc::new(self.pool.sibling()),
+            has_warned_of_stray_output: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn worker_control(&self) -> &WorkerControl {
+        &self.pool.starts.worker
     }
 
     pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
         let line = reply::request(&message, context);
+        let request = Request {
+            line: &line,
+            context,
+            timeout: message.timeout,
+            log: &self.log,
+            shutdown: &self.shutdown,
+        };
+        let mut wanted = Wanted::Any;
         loop {
-            let mut child = tokio::select! {
+            let process = tokio::select! {
                 biased;
                 cause = context.until_cancelled() => return RunResult::cancelled(cause, ""),
-                child = self.child() => match child {
-                    Ok(child) => child,
+                process = excused(context, self.pool.take(wanted)) => match process {
+                    Ok(process) => process,
                     Err(error) => return RunResult::not_started(&error, context).await,
                 },
+                () = self.shutdown.begun() => return unread_at_shutdown(),
             };
-            let answer = tokio::select! {
-                biased;
-                answer = child.ask(&line, context) => answer,
-                cause = context.until_cancelled() => {
-                    return RunResult::cancelled(cause, &child.stop().await);
-                }
-            };
-            if child.has_stray_output && !std::mem::replace(&mut self.idle().has_warned_of_stray_output, true)
-            {
-                let text = "a --pipe process wrote a non-reply line to standard output; write logs to standard error";
-                self.log.emit(Line::warn("stray", text));
-            }
-            let ended = answer
-                .inspect(|reply| reply::set_result(reply, context))
-                .and_then(|reply| reply::outcome(&reply, message.id(), self.defer).map_err(ReplyError::Bad));
-            match ended {
-                Ok(ended) => {
-                    self.keep(child);
-                    return ended;
-                }
-                Err(fault) => {
-                    if !child.has_replied() {
-                        self.count_death();
-                    }
-                    if let Some(ended) = child.fail(fault, &self.shutdown, context).await {
-                        return ended;
-                    }
-                }
+            match self.send(process, &request).await {
+                Next::Return(result) => return result,
+                Next::SendTo(other) => wanted = other,
             }
         }
     }
 
-    /// Takes the idle child that was used last, or starts one.
-    async fn child(&self) -> io::Result<PipeChild> {
-        loop {
-            let Some(mut child) = self.idle().children.pop() else { break };
-            match child.idle_state().await {
-                IdleState::Waiting => return Ok(child),
-                // The child exited while idle, so no message is affected.
-                IdleState::Gone => {}
-                IdleState::UnexpectedOutput => self.log.emit(Line::warn(
-                    "unasked",
-                    "replacing a --pipe process that printed more than one line for a message",
-                )),
+    async fn send(&self, mut process: Process, request: &Request<'_>) -> Next {
+        let context = request.context;
+        let answer = tokio::select! {
+            biased;
+            answer = process.ask(request) => answer,
+            cause = context.until_cancelled() => {
+                return Next::Return(RunResult::cancelled(cause, &process.stop().await));
+            }
+        };
+        if process.has_stray_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
+            let text =
+                "a --pipe process wrote a non-reply line to standard output; write logs to standard error";
+            self.log.emit(Line::warn("stray", text));
+        }
+        match answer.and_then(|reply| self.result_of(&reply, context).map_err(ReplyError::Bad)) {
+            Ok(result) => {
+                self.pool.put_back(process).await;
+                Next::Return(result)
+            }
+            Err(ReplyError::Bad(text)) => {
+                if process.reply_ct == 0 {
+                    self.pool.starts.count_death();
+                }
+                process.stop().await;
+                Next::Return(bad_reply(text))
+            }
+            Err(ReplyError::Gone) => {
+                self.after_exit(excused(context, process.end(context)).await, context).await
             }
         }
-        let start_at = self.idle().start_at;
-        if let Some(instant) = start_at {
-            sleep_until(instant).await;
+    }
+
+    fn result_of(&self, reply: &[u8], context: &Context) -> Result<RunResult, String> {
+        reply::set_result(reply, context);
+        reply::outcome(reply, context.lease().id, self.defer)
+    }
+
+    async fn after_exit(&self, exited: Exited, context: &Context) -> Next {
+        let Some(read_for) = exited.read_for else { return self.after_unread_exit(&exited, context) };
+        let is_success = exited.status.is_some_and(|status| status.success());
+        if is_success && !self.shutdown.has_begun() {
+            if let Some(reply) = &exited.trailing_reply {
+                return Next::Return(self.result_of(reply, context).unwrap_or_else(bad_reply));
+            }
+            // The process may have read ahead while it exited after its last message, as Node.js does. A fresh process
+            // has not replied before, so the message is repeated only once.
+            if exited.has_replied {
+                context.excuse(read_for);
+                return Next::SendTo(Wanted::Fresh);
+            }
         }
-        let mut command = self.program.command();
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        self.program.start(&mut command).and_then(|child| PipeChild::new(child, self.output))
+        if !exited.has_replied {
+            self.pool.starts.count_death();
+        }
+        // A child that handles the signal may exit with 0 and leave its message unanswered.
+        let may_be_stopped = is_success || exited.status.is_some_and(is_stop_signal);
+        if may_be_stopped && excused(context, self.shutdown.begins_soon(context)).await {
+            return Next::Return(self.shutdown.release());
+        }
+        let error = exited.into_error();
+        Next::Return(RunResult::failed(error.word("lost"), error.into_failure()))
     }
 
-    fn keep(&self, mut child: PipeChild) {
-        child.replies += 1;
-        let mut idle = self.idle();
-        (idle.deaths, idle.start_at) = (0, None);
-        idle.children.push(child);
+    fn after_unread_exit(&self, exited: &Exited, context: &Context) -> Next {
+        if self.shutdown.has_begun() {
+            return Next::Return(unread_at_shutdown());
+        }
+        let why = exited.why_unread();
+        if exited.has_replied && exited.stalled_for.is_some() {
+            self.log.emit(pool::retired(exited.pid, "blocked", &why));
+            // The other idle processes may be in the same state.
+            return Next::SendTo(Wanted::Fresh);
+        }
+        if exited.has_replied {
+            return Next::SendTo(Wanted::Any);
+        }
+        // The process has never read a message, so its error cannot quote one.
+        let with_error = match &exited.printed.message {
+            Some(error) => format!("{why}: {error}"),
+            None => why.clone(),
+        };
+        let shown = if self.output == Output::Hide { &why } else { &with_error };
+        self.pool.starts.count_failure(exited.spawned_at, shown, &self.log);
+        // An earlier process may have run the message. After a release, every other old process could run it too.
+        if context.has_started() {
+            let text = format!(
+                "the --pipe process exited without replying, and the next failed to start: {with_error}"
+            );
+            return Next::Return(RunResult::failed(
+                "exit 0",
+                Failure::new(text).class("exit 0").code("exit-0"),
+            ));
+        }
+        Next::Return(released(format!("the --pipe process failed to start: {with_error}")))
     }
+}
 
-    fn count_death(&self) {
-        let mut idle = self.idle();
-        let pause = FIRST_PAUSE.saturating_mul(1 << idle.deaths.min(10)).min(MAX_PAUSE);
-        idle.deaths = idle.deaths.saturating_add(1);
-        idle.start_at = Some(Instant::now() + pause);
+/// Waits for something that is not the handler's work, and so must not count toward its timeout.
+async fn excused<T>(context: &Context, future: impl Future<Output = T>) -> T {
+    if !context.has_started() {
+        return future.await;
     }
+    let mut future = Box::pin(future);
+    loop {
+        let since = Instant::now();
+        let output = timeout(POLL_INTERVAL, &mut future).await;
+        context.excuse(since.elapsed());
+        if let Ok(output) = output {
+            return output;
+        }
+    }
+}
 
-    fn idle(&self) -> MutexGuard<'_, Idle> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn bad_reply(text: String) -> RunResult {
+    RunResult::failed("bad reply", Failure::new(text).class("bad reply").code("bad-reply"))
+}
+
+fn unread_at_shutdown() -> RunResult {
+    // The engine stores the same reason for prefetched messages.
+    released("not started before shutdown".to_owned())
+}
+
+fn released(reason: String) -> RunResult {
+    RunResult::other("not started", Outcome::Released { reason: Some(reason) })
 }
 
 /// Closes all idle children.
 pub(super) async fn close(pipes: &[Pipe]) {
-    let idle = pipes.iter().flat_map(|pipe| std::mem::take(&mut pipe.idle().children));
-    let mut ends: JoinSet<_> = idle.map(PipeChild::close).collect();
+    let pools = pipes.iter().map(|pipe| pipe.pool.clone());
+    let mut ends: JoinSet<_> = pools.map(|pool| async move { pool.close().await }).collect();
     while ends.join_next().await.is_some() {}
 }

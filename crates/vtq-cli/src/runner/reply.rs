@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -12,7 +13,7 @@ use super::run_result::{ErrorInfo, RunResult};
 use crate::output::unquoted;
 
 /// The valid outcomes of a reply.
-const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
+pub(super) const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
 
 /// The longest delay that the database accepts.
 const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
@@ -90,6 +91,10 @@ fn without_lone_surrogates(line: &[u8]) -> Vec<u8> {
 }
 
 fn parse(line: &[u8]) -> serde_json::Result<Reply> {
+    parse_as(line)
+}
+
+pub(super) fn parse_as<T: DeserializeOwned>(line: &[u8]) -> serde_json::Result<T> {
     // Invalid Unicode in an error text must not invalidate the reply.
     serde_json::from_slice(line).or_else(|_| {
         serde_json::from_slice(&without_lone_surrogates(String::from_utf8_lossy(line).as_bytes()))

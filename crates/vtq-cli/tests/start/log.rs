@@ -104,8 +104,8 @@ async fn quiet_worker_logs_only_problems() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn log_contains_no_payload_header_or_error_text() {
-    // A run of the last handler takes 10 s: retries that come due meanwhile would keep the worker from its end.
-    let world = World::with_options(r#"{"backoff": {"base": 1000, "max": 1000}}"#).await;
+    // The last handler runs until its timeout: retries that come due meanwhile would keep the worker from its end.
+    let world = World::with_options(r#"{"timeout": 1, "backoff": {"base": 1000, "max": 1000}}"#).await;
     let fails = "cat >&2; echo $VTQ_HEADERS >&2; exit 1";
     let answers = r#"while read -r line; do echo '{"outcome":"retry","error":"S3CRET"}'; done"#;
     for handler in

@@ -1,12 +1,38 @@
 //! `--pipe`: the lines, the children, and children that do not do as they should.
 
+mod limits;
+mod output;
+mod unread;
+
 use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use vtq_tests::wait_until;
 
-use crate::worker::{LIMIT, Worker, World, wait_for_end};
+use crate::worker::{Ended, LIMIT, Worker, World, wait_for_end};
+
+const DONE: &str = r#"echo '{"outcome":"done"}'"#;
+const ONE_ATTEMPT: &str = r#"{"max_attempts": 1}"#;
+
+/// Returns a handler that runs `work` for each message, and then completes it.
+fn serving(work: &str) -> String {
+    format!("while read -r line; do {work}; {DONE}; done")
+}
+
+async fn with_messages(options: &str, count: usize) -> World {
+    let world = World::with_options(options).await;
+    for n in 0..count {
+        world.send(&n.to_string()).await;
+    }
+    world
+}
+
+/// Runs a worker with one slot until nothing is ready. Each process adds its ID to the file `pids`.
+async fn in_one_slot(world: &World, handler: &str, args: &[&str]) -> Ended {
+    let handler = format!("echo $$ >> pids; {handler}");
+    Worker::start(world.command(&["--queues", "q: 1", "--once", "--pipe", &handler]).args(args)).ended().await
+}
 
 /// A child that answers with what the message says: its text is the reply.
 const ECHO: &str =
@@ -124,12 +150,14 @@ async fn error_of_a_child_that_exits_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn bad_reply_fails_the_message_and_stops_the_child() {
-    // The worker waits a while for something better than a line that is no JSON, and nothing is to be tried again by then.
     let world = World::with_options(r#"{"backoff": {"base": 1000, "max": 1000}}"#).await;
     let mut ids = Vec::new();
-    for reply in ["S3CRET", r#"{"outcome":"done","msg_id":77}"#, r#"{"outcome":"S3CRET"}"#] {
+    for reply in [
+        "{'outcome': 'retry', 'error': 'S3CRET'}",
+        r#"{"outcome":"done","msg_id":77}"#,
+        r#"{"outcome":"S3CRET"}"#,
+    ] {
         ids.push(world.send(&Value::from(reply).to_string()).await);
     }
 
@@ -166,14 +194,15 @@ async fn stray_line_does_not_hide_the_reply_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn children_that_exit_immediately_are_restarted_with_a_backoff() {
+async fn children_that_exit_at_their_first_message_are_restarted_with_a_backoff() {
     let world = World::with_options(r#"{"max_attempts": 1}"#).await;
     for n in 0..4 {
         world.send(&n.to_string()).await;
     }
 
     let started = Instant::now();
-    let mut command = world.command(&["--queues", "q: 1", "--once", "--pipe", "echo $$ >> pids; exit 7"]);
+    let mut command =
+        world.command(&["--queues", "q: 1", "--once", "--pipe", "echo $$ >> pids; read -r line; exit 7"]);
     let ended = Worker::start(&mut command).ended().await;
 
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);

@@ -72,7 +72,7 @@ async fn sigterm_to_the_handler_alone_is_a_failure() {
     let run = async |kind| {
         let world = World::new().await;
         let id = world.send("1").await;
-        world.once(&[kind, "kill -TERM $$"]).await;
+        world.once(&[kind, "read -r line; kill -TERM $$"]).await;
         let attempt = world.attempt(id).await;
         assert_eq!((&attempt["outcome"], &attempt["error_code"]), (&"failed".into(), &"SIGTERM".into()));
     };

@@ -83,6 +83,9 @@ impl<'a> Service<'a> {
         let name = Arc::new(OnceLock::new());
         let worker = builder(vtq, args, log, &handlers, &name, remote.cloned())?.build()?;
         remote.iter().for_each(|remote| remote.set_health(worker.health()));
+        if let Some(control) = handlers.pipe_control() {
+            control.set_health(worker.health());
+        }
         if *renews_credentials {
             tokio::spawn(login::give_up_when_rejected(vtq.clone(), worker.health()));
         }
@@ -219,6 +222,9 @@ fn builder(
                 log.emit(line);
             }
         });
+    if let Some(control) = handlers.pipe_control() {
+        builder = builder.readiness(control.readiness());
+    }
     if let Some(duration) = args.vt {
         builder = builder.visibility_timeout(duration);
     }

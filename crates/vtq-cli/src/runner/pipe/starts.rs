@@ -1,0 +1,169 @@
+//! Backs off while new `--pipe` processes fail. A process has started when it reads its first message.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use vtq::worker::{Readiness, WorkerHealth};
+
+use crate::args::start::StartArgs;
+use crate::runner::log::{Line, Log};
+use crate::runner::shutdown::Shutdown;
+
+/// The restart delay after a process ends without any valid reply. It doubles up to `MAX_PAUSE`.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// With `--once`, the worker stops after this many consecutive failed starts.
+const MAX_FAILED_STARTS: u32 = 6;
+
+/// Pauses or stops the worker when it has no process to run its messages. Clones share the state.
+#[derive(Debug, Clone)]
+pub(crate) struct WorkerControl {
+    is_once: bool,
+    shutdown: Shutdown,
+    health: Arc<OnceLock<WorkerHealth>>,
+    readiness: watch::Sender<Readiness>,
+    /// Counts the started processes of all worker pools.
+    started: TaskTracker,
+}
+
+impl WorkerControl {
+    pub(super) fn new(args: &StartArgs, shutdown: &Shutdown) -> Self {
+        Self {
+            is_once: args.once,
+            shutdown: shutdown.clone(),
+            health: Arc::default(),
+            readiness: watch::Sender::new(Readiness::Ready),
+            started: TaskTracker::new(),
+        }
+    }
+
+    pub(crate) fn readiness(&self) -> watch::Receiver<Readiness> {
+        self.readiness.subscribe()
+    }
+
+    pub(crate) fn set_health(&self, health: WorkerHealth) {
+        let _ = self.health.set(health);
+    }
+
+    /// Leaves the released messages to other workers for a while.
+    fn pause_reading(&self, pause: Duration) {
+        let readiness = self.readiness.clone();
+        readiness.send_replace(Readiness::Missing);
+        tokio::spawn(async move {
+            sleep(pause).await;
+            readiness.send_replace(Readiness::Ready);
+        });
+    }
+
+    fn give_up(&self, reason: String) {
+        if let Some(health) = self.health.get() {
+            health.give_up(reason);
+        }
+        self.shutdown.begin();
+    }
+}
+
+/// The recent starts of one worker pool.
+#[derive(Debug)]
+pub(super) struct Starts {
+    pub(super) worker: WorkerControl,
+    /// Counts the pool's started processes.
+    started: TaskTracker,
+    state: Mutex<State>,
+}
+
+/// Counts a process as started until it is dropped.
+pub(super) type Started = [TaskTrackerToken; 2];
+
+#[derive(Debug, Default)]
+struct State {
+    /// Processes that failed to start. The next successful start resets it.
+    failures: Backoff,
+    /// Processes that read a message, but never sent a valid reply. Any reply resets it.
+    deaths: Backoff,
+}
+
+#[derive(Debug, Default)]
+struct Backoff {
+    count: u32,
+    last_at: Option<Instant>,
+}
+
+impl Backoff {
+    fn add(&mut self) {
+        self.count = self.count.saturating_add(1);
+        self.last_at = Some(Instant::now());
+    }
+
+    fn pause(&self) -> Duration {
+        FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.count.saturating_sub(1))).min(MAX_PAUSE)
+    }
+
+    fn ends_at(&self) -> Option<Instant> {
+        self.last_at.map(|at| at + self.pause())
+    }
+}
+
+impl Starts {
+    pub(super) fn new(worker: WorkerControl) -> Self {
+        Self { worker, started: TaskTracker::new(), state: Mutex::default() }
+    }
+
+    /// Returns the time before which no process should start.
+    pub(super) fn paused_until(&self) -> Option<Instant> {
+        let state = self.state();
+        state.failures.ends_at().max(state.deaths.ends_at()).filter(|at| *at > Instant::now())
+    }
+
+    pub(super) fn count_start(&self) -> Started {
+        self.state().failures = Backoff::default();
+        [self.started.token(), self.worker.started.token()]
+    }
+
+    pub(super) fn count_reply(&self) {
+        self.state().deaths = Backoff::default();
+    }
+
+    pub(super) fn count_death(&self) {
+        self.state().deaths.add();
+    }
+
+    /// Counts a failed start. Processes that were starting together count once.
+    pub(super) fn count_failure(&self, spawned_at: Instant, why: &str, log: &Log) {
+        let failures = &mut self.state().failures;
+        if failures.last_at.is_some_and(|at| spawned_at < at) {
+            return;
+        }
+        failures.add();
+        log.emit(Line::warn("process_not_started", format!("a --pipe process failed to start: {why}")));
+        // A program that binds a port can run only once, but that process can handle all messages of its pool.
+        if self.worker.is_once && failures.count >= MAX_FAILED_STARTS && self.started.is_empty() {
+            self.worker.give_up(format!(
+                "the --pipe command failed to start {} times in a row: {why}",
+                failures.count
+            ));
+        } else if self.worker.started.is_empty() {
+            self.worker.pause_reading(failures.pause());
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_doubles_up_to_its_limit() {
+        let pauses = [1, 2, 7, 8, u32::MAX].map(|count| Backoff { count, last_at: None }.pause().as_millis());
+
+        assert_eq!(pauses, [100, 200, 6400, 10_000, 10_000]);
+    }
+}

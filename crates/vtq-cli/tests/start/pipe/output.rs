@@ -1,0 +1,135 @@
+//! Handlers that print more than their replies to standard output.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use vtq_tests::wait_until;
+
+use super::{DONE, ONE_ATTEMPT, in_one_slot, serving, with_messages};
+use crate::worker::{LIMIT, World};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_webhook_arrives_once_and_equal_at_a_handler_that_logs_it() {
+    let world = World::with_options(ONE_ATTEMPT).await;
+    let mut sent = Vec::new();
+    for payload in include_str!("../../fixtures/webhooks.ndjson").lines() {
+        world.send(payload).await;
+        sent.push(serde_json::from_str::<Value>(payload).unwrap());
+    }
+
+    let ended = in_one_slot(&world, &serving(r#"printf '%s\n' "$line" | tee -a received"#), &[]).await;
+
+    let lines = fs::read_to_string(world.path("received")).unwrap();
+    let mut requests: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    requests.sort_by_key(|request| request["msg_id"].as_i64());
+    let received: Vec<_> = requests.iter().map(|request| request["message"].clone()).collect();
+    assert_eq!(received, sent);
+    assert_eq!(world.count("vtq.q_archive").await, sent.len() as i64, "{}", ended.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_lines_before_and_after_a_reply_are_skipped_and_hidden() {
+    let world = with_messages(ONE_ATTEMPT, 3).await;
+    let text = br#"{"level":30,"time":1,"msg":"S3CRET"}
+{"level":30,"outcome":"sent"}
+{"note":"n","percent":5}
+{"progress":{"percent":5},"level":30}
+{"progress":{"percent":5}}
+{"payload":{"outcome":"permanent"}}
+{'msg_id': 1, 'message': {'outcome': 'permanent'}}
+upstream said {"outcome":"permanent"}
+["outcome"]
+{}
+{
+"#;
+    let log = [&text[..], b"{\xff\0\n"].concat();
+    fs::write(world.path("output"), [&log[..], b" {\"outcome\":\"done\"}\r\n", &log[..]].concat()).unwrap();
+
+    let ended = in_one_slot(&world, "while read -r line; do cat output; done", &[]).await;
+
+    assert_eq!(world.count("vtq.q_archive").await, 3, "{}", ended.stderr);
+    assert_eq!(world.words("pids").len(), 1);
+    assert!(!format!("{ended:?}").contains("S3CRET"), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_line_after_a_reply_is_not_part_of_the_next_reply() {
+    let world = with_messages(ONE_ATTEMPT, 2).await;
+
+    let ended =
+        in_one_slot(&world, r#"while read -r line; do printf '{"outcome":"done"}\n> '; done"#, &[]).await;
+
+    assert_eq!(world.count("vtq.q_archive").await, 2, "{}", ended.stderr);
+    assert!(ended.stderr.contains("without a newline"), "{}", ended.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_pipes_block_neither_the_start_nor_the_exit() {
+    let world = World::with_options(r#"{"max_attempts": 1, "timeout": 20}"#).await;
+    let id = world.send(&json!("x".repeat(100_000)).to_string()).await;
+    let print = r"printf '%50000s\n' a b c d";
+
+    in_one_slot(&world, &format!("{print}; {}; {print}; touch ended", serving(":")), &[]).await;
+
+    assert_eq!(world.fate(id).await, "done");
+    assert!(world.path("ended").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn oversized_line_fails_the_attempt_only_if_it_is_a_reply() {
+    let world = World::with_options(ONE_ATTEMPT).await;
+    for (beginning, fate) in [(r#"{"msg":"#, "done"), (r#"{"outcome":"done","result":"#, "dead")] {
+        let id = world.send("1").await;
+
+        in_one_slot(&world, &serving(&format!(r#"printf '{beginning}"%17000000s"}}\n' x"#)), &[]).await;
+
+        assert_eq!(world.fate(id).await, fate);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn output_without_a_reply_times_out_with_a_hint() {
+    let world = World::with_options(r#"{"max_attempts": 1, "timeout": 1}"#).await;
+    for work in [r#"echo '{"status":"ok"}'"#, "yes \"$line\"", "cat /dev/zero"] {
+        let id = world.send("1").await;
+
+        in_one_slot(&world, &format!("while read -r line; do {work}; done"), &[]).await;
+
+        let attempt = world.attempt(id).await;
+        assert_eq!(attempt["outcome"], "timed_out", "{work}");
+        assert!(attempt["error_detail"].as_str().unwrap().contains("has not replied"), "{attempt}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn overdue_reply_is_a_warning_and_still_decides_the_outcome() {
+    let run = async |work| {
+        let world = with_messages(ONE_ATTEMPT, 1).await;
+        let worker = world.start(&["--pipe", &serving(work)]);
+        worker.says("q/1: the --pipe process has written to standard output").await;
+        fs::write(world.path("go"), "").unwrap();
+        wait_until(LIMIT, work, async || world.fate(1).await == "done").await;
+    };
+
+    tokio::join!(
+        run("echo working; until [ -e go ]; do sleep 0.2; done"),
+        run(r#"echo 'upstream said {"outcome":"permanent"}'; read -r end_of_input"#),
+        run("printf working..."),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn reply_at_the_end_of_the_last_line_counts_unless_it_may_be_the_payload() {
+    let world = World::with_options(ONE_ATTEMPT).await;
+    let plain = world.send("1").await;
+    let like_reply = world.send(r#"{"outcome":"done"}"#).await;
+
+    in_one_slot(&world, &format!("read -r line; printf 'working on '; {DONE}"), &[]).await;
+
+    assert_eq!(world.fate(plain).await, "done");
+    assert_eq!(world.fate(like_reply).await, "dead");
+}
