@@ -381,7 +381,7 @@ impl Remote {
                         context.set_stack(&detail);
                     }
                 }
-                ("fatal", _) => process.fatal = serde_json::from_slice(line).ok(),
+                ("fatal", _) => process.fatal = serde_json::from_slice(line).ok().map(|fatal| (fatal, now)),
                 ("bound" | "in_use", _) => {
                     match serde_json::from_slice(line) {
                         Ok(Address::Bound { address }) => state.ports.bind(process.id, address),

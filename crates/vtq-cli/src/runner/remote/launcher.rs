@@ -297,9 +297,9 @@ impl Connection {
 fn record_end(state: &mut State, process: &mut Process, crash: Crash) -> End {
     let now = Instant::now();
     let cause = match &process.fatal {
-        Some(fatal) => fatal.address.as_deref().map_or(Cause::Other, Cause::InUse),
-        None if crash.has_exited && !process.was_signalled() => Cause::Unknown,
-        None => Cause::Other,
+        Some((fatal, at)) => fatal.address.as_deref().map_or(Cause::Error { at: *at }, Cause::InUse),
+        None if crash.has_exited => Cause::Unknown,
+        None => Cause::Signal,
     };
     let conflict = state.ports.remove(process.id, cause, now);
     if let Some(end) = process.end.take() {
@@ -310,7 +310,7 @@ fn record_end(state: &mut State, process: &mut Process, crash: Crash) -> End {
         return End::Conflict(address);
     }
     let is_repeat = state.crashes.record(process.ready_at, now);
-    let error = process.fatal.take().map(|fatal| fatal.error);
+    let error = process.fatal.take().map(|(fatal, _)| fatal.error);
     End::Crashed(Arc::new(Crash { is_repeat, error, ..crash }))
 }
 

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 /// An application that catches a conflict in order to exit does so within this time.
 pub(super) const EXIT_WITHIN: Duration = Duration::from_secs(3);
+/// An application that replaces the error with its own does so within this time.
+const RETHROW_WITHIN: Duration = Duration::from_millis(100);
 /// The limit for each process. Its servers come first, and its jobs may bind any number of temporary sockets.
 const MAX_ADDRESSES: usize = 32;
 const MAX_VACANCIES: usize = 8 * MAX_ADDRESSES;
@@ -49,7 +51,11 @@ pub(super) enum Cause<'a> {
     InUse(&'a str),
     /// It has exited by itself, and has reported no error.
     Unknown,
-    Other,
+    /// It has reported another error.
+    Error {
+        at: Instant,
+    },
+    Signal,
 }
 
 impl Ports {
@@ -99,13 +105,15 @@ impl Ports {
             }
         }
         self.vacancies.truncate(MAX_VACANCIES);
-        let mut conflicts =
-            refused.into_iter().filter(|(_, refusal)| refusal.is_conflict).map(|(address, _)| address);
-        match cause {
-            Cause::InUse(fatal) => conflicts.find(|address| address == fatal),
-            Cause::Unknown if !self.had_survivor => conflicts.next(),
-            Cause::Unknown | Cause::Other => None,
-        }
+        let explains = |address: &str, refusal: &Refusal| match cause {
+            Cause::InUse(fatal) => address == fatal,
+            Cause::Unknown => !self.had_survivor,
+            Cause::Error { at } => !self.had_survivor && at < refusal.at + RETHROW_WITHIN,
+            Cause::Signal => false,
+        };
+        let conflict =
+            refused.into_iter().find(|(address, refusal)| refusal.is_conflict && explains(address, refusal));
+        conflict.map(|(address, _)| address)
     }
 
     /// Returns an address that is free again, and that all these processes have given up on. It does so only once.
@@ -150,11 +158,23 @@ mod tests {
             (Cause::InUse("tcp:9"), Duration::ZERO, false),
             (Cause::Unknown, Duration::ZERO, true),
             (Cause::Unknown, EXIT_WITHIN, false),
-            (Cause::Other, Duration::ZERO, false),
+            (Cause::Signal, Duration::ZERO, false),
         ] {
             let (mut ports, now) = conflict();
 
             assert_eq!(ports.remove(2, cause, now + after).is_some(), is_explained, "{cause:?} {after:?}");
+        }
+    }
+
+    #[test]
+    fn conflict_explains_another_error_only_if_that_follows_immediately() {
+        for (after, is_explained) in [(Duration::ZERO, true), (RETHROW_WITHIN, false)] {
+            let (mut ports, now) = conflict();
+
+            assert_eq!(
+                ports.remove(2, Cause::Error { at: now + after }, now + after).is_some(),
+                is_explained
+            );
         }
     }
 
@@ -181,7 +201,7 @@ mod tests {
         let (mut ports, now) = conflict();
         assert_eq!(ports.take_lost(&[2]), None);
 
-        ports.remove(1, Cause::Other, now);
+        ports.remove(1, Cause::Signal, now);
 
         assert_eq!(ports.take_lost(&[2, 3]), None, "process 3 may still bind it");
         assert_eq!([ports.take_lost(&[2]), ports.take_lost(&[2])], [Some(PORT.into()), None]);
@@ -192,7 +212,7 @@ mod tests {
         let (mut ports, now) = conflict();
         ports.bind(2, "tcp:8081".into());
 
-        ports.remove(1, Cause::Other, now);
+        ports.remove(1, Cause::Signal, now);
 
         assert_eq!(ports.take_lost(&[2]), None);
     }
@@ -200,11 +220,11 @@ mod tests {
     #[test]
     fn application_that_retries_is_left_to_do_so() {
         let (mut ports, now) = conflict();
-        ports.remove(1, Cause::Other, now);
+        ports.remove(1, Cause::Signal, now);
         ports.bind(2, PORT.into());
         ports.refuse(3, PORT.into(), now);
 
-        ports.remove(2, Cause::Other, now);
+        ports.remove(2, Cause::Signal, now);
 
         assert_eq!(ports.take_lost(&[3]), None);
     }

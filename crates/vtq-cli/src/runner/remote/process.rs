@@ -150,7 +150,8 @@ pub(super) struct Process {
     pub(super) ready_at: Instant,
     /// Since when an extra process has waited for a suspect.
     pub(super) free_since: Option<Instant>,
-    pub(super) fatal: Option<Fatal>,
+    /// The error that is ending it, and when it was reported.
+    pub(super) fatal: Option<(Fatal, Instant)>,
     /// Whether it has been sent `stopping`.
     knows_of_stop: bool,
     /// Cancelled when the process needs a replacement.
