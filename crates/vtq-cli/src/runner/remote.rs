@@ -61,6 +61,7 @@ use self::reports::Reports;
 use self::socket::Writer;
 use super::log::{Level, Line, Log};
 use super::progress::Progress;
+use super::reply::parse_as;
 use super::shutdown::Shutdown;
 use crate::manifest::Manifest;
 
@@ -375,13 +376,11 @@ impl Remote {
                     steps::answer(line, request, process.job(id).cloned(), process.writer.clone());
                 }
                 ("stack", Some(id)) => {
-                    if let (Ok(Stack { detail }), Some(context)) =
-                        (serde_json::from_slice(line), process.job(id))
-                    {
+                    if let (Ok(Stack { detail }), Some(context)) = (parse_as(line), process.job(id)) {
                         context.set_stack(&detail);
                     }
                 }
-                ("fatal", _) => process.fatal = serde_json::from_slice(line).ok().map(|fatal| (fatal, now)),
+                ("fatal", _) => process.fatal = parse_as(line).ok().map(|fatal| (fatal, now)),
                 ("bound" | "in_use", _) => {
                     match serde_json::from_slice(line) {
                         Ok(Address::Bound { address }) => state.ports.bind(process.id, address),

@@ -37,7 +37,7 @@ pub enum Location {
     /// In this process.
     #[default]
     Local,
-    /// In a process that the worker cannot replace.
+    /// In another process that is not supervised: the worker's parent, or a `--pipe` process, which its handler kills.
     Parent,
     /// In processes that are replaced when a handler is stuck.
     Supervised,

@@ -36,7 +36,8 @@ pub enum Condition {
     PasswordRejected,
     /// Stuck handlers keep the worker from processing messages, so it is stopping. The process must be restarted.
     Stuck,
-    /// No handler process is ready, so the worker does not read. This applies only to the Python and TypeScript commands.
+    /// No handler process is ready, so the worker does not read. This applies only to `--pipe`, and to the Python and
+    /// TypeScript commands.
     NoHandlerProcess,
 }
 
