@@ -115,6 +115,8 @@ COMMENT ON FUNCTION vtq.run_now(text, bigint) IS 'Makes a delayed or retrying me
 --   writes   vtq.<queue>; wakes sleeping workers
 --   index    primary key; see vtq._candidate_ids
 --   raises   VT001, 22023
+-- A sleep ends only if the filter has msg_id, step or the wait_reason suspended. A job that has recovered from a failure
+-- still matches its last error and the state retrying. Under such a filter, it resumes and sleeps for the remaining time.
 CREATE OR REPLACE FUNCTION vtq.run_now_all(
     queue text,
     filter jsonb,
@@ -132,7 +134,9 @@ DECLARE
     batch record := vtq._lock_batch(queue, '{"is_due": false}' || filter, qty, after_msg_id);
 BEGIN
     due := vtq._run_now(queue, batch.msg_ids);
-    PERFORM vtq._end_sleeps(queue, batch.msg_ids);
+    IF filter ?| '{msg_id,step}' OR filter ->> 'wait_reason' = 'suspended' THEN
+        PERFORM vtq._end_sleeps(queue, batch.msg_ids);
+    END IF;
     locked := cardinality(batch.locked_ids);
     last_msg_id := batch.last_msg_id;
 END;

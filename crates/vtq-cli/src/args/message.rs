@@ -229,6 +229,8 @@ pub(crate) struct MoveArgs {
 /// same filters. Messages are changed oldest first, in transactions of 1000. If the command is interrupted, run it again to
 /// continue.
 ///
+/// A job's sleep ends only if you select the job by ID, with --step, or with --wait-reason suspended.
+///
 /// Exits with 1 if a named message is neither delayed nor retrying, or if nothing matches. To retry dead letters, use `vtq dlq
 /// retry`.
 #[derive(Debug, clap::Args)]

@@ -125,6 +125,9 @@ impl Queue {
     /// Makes up to `qty` (1 to 10000) matching delayed or retrying messages due now. Call it in a loop, like
     /// [`cancel_all`](Self::cancel_all).
     ///
+    /// It ends a job's sleep only if the filter has [`ids`](MessageFilter::ids), a [`step`](MessageFilter::step) or the
+    /// [`wait_reason`](MessageFilter::wait_reason) `suspended`.
+    ///
     /// # SQL
     /// `vtq.run_now_all`
     pub async fn run_now_all(

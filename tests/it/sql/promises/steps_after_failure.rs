@@ -409,8 +409,36 @@ async fn signal_never_reaches_another_job_after_a_swap_of_queues() {
 }
 
 #[tokio::test]
-async fn making_a_sleeping_job_due_ends_its_sleep() {
-    for call in ["run_now('q', 1)", "run_now_all('q', '{}')"] {
+async fn bulk_retry_keeps_the_sleep_of_a_job_that_has_recovered() {
+    let s = running(", group_key => 'ann'").await;
+    s.run(r#"SELECT vtq.fail('q', 1, 1, '{"class": "Timeout", "code": "504", "message": "no reply"}', '0')"#)
+        .await;
+    resume(&s, "q").await;
+    for filter in [
+        json!({}),
+        json!({"state": "retrying"}),
+        json!({"error_class": "Timeout"}),
+        json!({"error_code": "504"}),
+        json!({"error_contains": "reply"}),
+        json!({"min_attempts": 1}),
+        json!({"group_key": "ann"}),
+    ] {
+        s.run("SELECT vtq.suspend('q', msg_id, read_ct, 'nap', 'sleep', '14 days') FROM vtq.q").await;
+
+        s.run(&format!("SELECT vtq.run_now_all('q', '{filter}')")).await;
+
+        assert_eq!(resume(&s, "q").await, json!({"charge": 7, "nap": "open"}), "{filter}");
+    }
+}
+
+#[tokio::test]
+async fn retry_that_names_a_job_its_step_or_suspended_jobs_ends_a_sleep() {
+    for call in [
+        "run_now('q', 1)",
+        r#"run_now_all('q', '{"msg_id": [1]}')"#,
+        r#"run_now_all('q', '{"step": "nap"}')"#,
+        r#"run_now_all('q', '{"wait_reason": "suspended"}')"#,
+    ] {
         let s = running("").await;
         s.run("SELECT vtq.suspend('q', 1, 1, 'nap', 'sleep', '14 days')").await;
 

@@ -145,7 +145,10 @@ pub(crate) fn confirmation(
 
 fn effect(operation: &Operation, search: &Search) -> &'static str {
     match (operation, search.is_dead()) {
-        (Operation::Retry, false) => "Delayed and retrying messages become due immediately.",
+        (Operation::Retry, false) => {
+            "Delayed and retrying messages become due immediately. Sleeps end only if the search is for a step or \
+             for suspended jobs."
+        }
         (Operation::Retry, true) => {
             "They return to their queues immediately, each with a new set of attempts."
         }

@@ -15,7 +15,11 @@ impl Check<'_> {
             };
             if is_selected && self.changes.queued.contains_key(&message.id) {
                 self.make_due(message.id);
-                if self.written_steps(message.id).contains(&SLEEP) {
+                let has_ended_sleep = self.written_steps(message.id).contains(&SLEEP);
+                if matches!(selection, Selection::Matching(_)) {
+                    // No filter of the model names an ID, a step or suspended jobs.
+                    ensure!(!has_ended_sleep, "a bulk retry ended the sleep of {}", message.id);
+                } else if has_ended_sleep {
                     self.step_mut(message, SLEEP).due = Some(now);
                 } else {
                     let is_asleep = message.waits_for.contains(&SLEEP);
