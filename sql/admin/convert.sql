@@ -142,19 +142,6 @@ BEGIN
 END;
 $$;
 
--- vtq._has_old_members: whether a release before 0.3.0 has added members to a batch.
---   index    _batch_count_pk
-CREATE OR REPLACE FUNCTION vtq._has_old_members(batch_id bigint)
-RETURNS boolean
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-    SELECT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = $1 AND c.added_ct > 0 AND c.storage IS NULL)
-$$;
-
 -- vtq._may_lack_restored_rows: whether a batch has used a table of a queue that has never had a row in this database.
 --   index    _batch_count_pk, _dead_letter_count_pk
 CREATE OR REPLACE FUNCTION vtq._may_lack_restored_rows(queue text, batch vtq._batch)

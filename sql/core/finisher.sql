@@ -255,6 +255,7 @@ BEGIN
             RAISE EXCEPTION '%. Run vtq doctor', vtq._explain_missing_members(missing_ct) USING ERRCODE = 'VT005';
         END IF;
     END IF;
+    PERFORM vtq._drop_deleted_children(batch_id) WHERE batch.state <> 'succeeded';
     -- One statement counts the members and clears the pending rows, so a concurrent redrive keeps its row.
     WITH counted AS MATERIALIZED (
         SELECT c.*, c.queued = 0 AND c.queues = locked_queues AS is_drained FROM vtq._count_members(batch.batch_id) AS c

@@ -3,6 +3,7 @@
 -- A member that is in no table normally counts as succeeded, because PGMQ's clients and operators may delete rows.
 -- That no longer follows once a restore or a TRUNCATE has replaced the files of a table. So vtq records the files that
 -- members enter, and every acknowledgement. After a replacement, only a recorded success counts.
+-- A child job always needs a recorded success, because its parent uses its result.
 
 -- vtq._member_storage: identifies the files that store a queue's messages and dead letters.
 -- Two servers can assign the same numbers to their files. Some providers restrict pg_control_system.
@@ -157,6 +158,56 @@ BEGIN
     END IF;
     RETURN missing_ct;
 END;
+$$;
+
+-- vtq._drop_deleted_children: counts the child jobs that were removed with DELETE as dropped.
+--   batch_id  a batch that has not succeeded. The caller has locked its row and its queues
+--   writes   vtq._batch_count
+--   index    _step_children
+-- Either record of a success is enough. vtq.batch_resolve writes only vtq._batch_success, and a role whose privileges
+-- were granted by hand may write only the child's row. Releases before 0.3.0 wrote neither for a child without a result.
+CREATE OR REPLACE FUNCTION vtq._drop_deleted_children(batch_id bigint)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    deleted_ct bigint;
+BEGIN
+    IF NOT vtq._may_have_steps() OR NOT has_table_privilege('vtq._batch_success', 'SELECT') THEN
+        RETURN;
+    END IF;
+    -- One statement takes all counts, so a child that is retried concurrently is counted once.
+    SELECT CASE WHEN u.unfinished_ct > 0 AND NOT vtq._has_old_members(batch_id) THEN (
+        SELECT least(u.unfinished_ct - c.dead - c.dropped, c.succeeded - vtq._recorded_successes(batch_id))
+        FROM vtq._count_members(batch_id) AS c
+        WHERE c.queued = 0
+    ) END
+    INTO deleted_ct
+    FROM (
+        SELECT count(*) AS unfinished_ct FROM vtq._readable_step AS s
+        WHERE s.batch_id = batch_id AND s.place > 0 AND s.state <> 'done'
+    ) AS u;
+    IF deleted_ct > 0 THEN
+        INSERT INTO vtq._batch_count (batch_id, queue, dropped_ct, is_pending) VALUES (batch_id, '', deleted_ct, false);
+    END IF;
+END;
+$$;
+
+-- vtq._has_old_members: whether a release before 0.3.0 has added members to a batch.
+--   index    _batch_count_pk
+CREATE OR REPLACE FUNCTION vtq._has_old_members(batch_id bigint)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = $1 AND c.added_ct > 0 AND c.storage IS NULL)
 $$;
 
 -- vtq._drop_lost_members: counts the members that a queue has lost with a dropped table as dropped.

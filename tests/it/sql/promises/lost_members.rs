@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::batches::{add, create, fan_out, finish, follow_ups, session, status, work};
+use super::steps::{complete, parent, resume};
 use crate::sql::findings::{found, is_reported, only};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
@@ -214,4 +215,41 @@ async fn batch_whose_queue_has_vanished_ends_without_success() {
         assert_eq!(status(&s, batch).await, "ended 0 0 0 2", "{call}");
     }
     assert_eq!(follow_ups(&s).await, ["end"; 4]);
+}
+
+#[tokio::test]
+async fn deleted_child_fails_the_step_of_its_parent() {
+    for removal in [
+        "DELETE FROM vtq.kids WHERE msg_id = 1",
+        "SELECT vtq.dead_letter('kids', msg_id, read_ct) FROM vtq.read('kids'); DELETE FROM vtq.kids_dlq",
+        "SELECT vtq.dead_letter('kids', msg_id, read_ct) FROM vtq.read('kids', qty => 2); SELECT vtq.batch_finish();
+        DELETE FROM vtq.kids_dlq WHERE msg_id = 1; SELECT vtq.redrive('kids', 2)",
+    ] {
+        let s = parent().await;
+        s.run(removal).await;
+
+        complete(&s, "kids").await;
+        s.run("SELECT vtq.batch_finish('{1}')").await;
+
+        assert_eq!(resume(&s, "q").await["labels"], "failed", "{removal}");
+        assert_eq!(status(&s, 1).await, "ended 0 1 0 1", "{removal}");
+    }
+}
+
+#[tokio::test]
+async fn acknowledged_child_with_incomplete_records_is_not_taken_for_deleted() {
+    for loss in [
+        "DELETE FROM vtq._batch_success",
+        "UPDATE vtq._step SET state = 'open' WHERE kind = 'child'",
+        // Release 0.2.0 recorded none of these.
+        "DELETE FROM vtq._batch_success; UPDATE vtq._step SET state = 'open' WHERE kind = 'child';
+        UPDATE vtq._batch_count SET storage = NULL",
+    ] {
+        let s = parent().await;
+        s.run(&format!("SELECT vtq.ack_one('kids', msg_id, read_ct) FROM vtq.read('kids'); {loss}")).await;
+
+        complete(&s, "kids").await;
+
+        assert_eq!(resume(&s, "q").await["labels"], json!([null, 20]), "{loss}");
+    }
 }
