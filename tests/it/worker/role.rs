@@ -144,3 +144,28 @@ async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches(
     worker.stop().await;
     drop_role(&fixture, &role).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_a_temporary_trigger_blocks_is_sent_after_its_grace() {
+    let (mut fixture, role) = fixture().await;
+    fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();
+    let blocked = "DELETE FROM vtq._schedule;
+        CREATE FUNCTION log_change() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER repack_trigger AFTER INSERT ON vtq.q EXECUTE FUNCTION log_change();
+        SELECT vtq.schedule_add('nightly', '0 0 29 2 *', 'q', '{}')";
+    fixture.client.batch_execute(blocked).await.unwrap();
+    act_as(&mut fixture, &role).await;
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+    let is_refusal = |event: &WorkerEvent| matches!(event, WorkerEvent::ScheduleTrouble { .. });
+    until("the refusal", async || worker.events.count(is_refusal) == 1).await;
+    let make_due = "UPDATE vtq._schedule SET grace = '0', next_at = date_trunc('second', now()) + '1 s'";
+    fixture.client.batch_execute(make_due).await.unwrap();
+    let late = "SELECT count(*) FROM vtq._schedule WHERE next_at + grace < now()";
+    until("the grace to end", async || fixture.number(late).await == 1).await;
+
+    fixture.client.batch_execute("DROP TRIGGER repack_trigger ON vtq.q").await.unwrap();
+
+    until("the run", async || fixture.archived().await == 1).await;
+    worker.stop().await;
+    drop_role(&fixture, &role).await;
+}

@@ -23,7 +23,7 @@ const MAX_SENT: usize = 1000;
 #[derive(Debug, Clone)]
 pub(crate) struct Due {
     /// The database's clock.
-    at: DateTime<Utc>,
+    pub(crate) at: DateTime<Utc>,
     /// How long until it is due; zero if it is due now.
     pub(crate) due_in: Duration,
     pub(crate) name: String,
@@ -34,6 +34,8 @@ pub(crate) struct Due {
     grace: TimeDelta,
     /// The first run that was neither sent nor skipped. `None` if it has not been calculated yet.
     pub(crate) next_at: Option<DateTime<Utc>>,
+    /// Since when the database has denied this worker the permission to fire it.
+    pub(crate) refused_at: Option<DateTime<Utc>>,
 }
 
 /// A run that was sent.
@@ -65,6 +67,7 @@ impl Due {
             missed: Missed::from_sql(&missed, column(row, "missed_cap", what)?),
             grace: TimeDelta::from_std(column::<Interval>(row, "grace", what)?.0).unwrap_or(TimeDelta::MAX),
             next_at: column(row, "next_at", what)?,
+            refused_at: None,
         })
     }
 
@@ -74,7 +77,8 @@ impl Due {
     /// one step, it skips only the runs that are too old in any case, and the next step continues.
     fn step(&self, cron: &Cron) -> Step {
         let Some(first) = self.next_at else {
-            return Step { ticks: Vec::new(), skipped: 0, next_at: cron.next_after(self.at) };
+            let next_at = cron.next_after(self.refused_at.unwrap_or(self.at));
+            return Step { ticks: Vec::new(), skipped: 0, next_at };
         };
         let mut ticks = Vec::new();
         let mut next_at = Some(first);
@@ -85,8 +89,11 @@ impl Due {
         let sees_all = next_at.is_none_or(|next| next > self.at);
         let missed = ticks.iter().take_while(|tick| **tick < self.at - self.grace).count();
         let is_all_missed = missed == ticks.len();
+        // The latest run is only late if this worker would have sent it in time, but was refused.
+        let was_refused =
+            self.refused_at.zip(ticks.last()).is_some_and(|(at, last)| at - *last <= self.grace);
         let made_up_for = match self.missed {
-            Missed::Skip => 0,
+            Missed::Skip => usize::from(is_all_missed && was_refused),
             // A run that is sent on time also covers the missed ones.
             Missed::Once => usize::from(is_all_missed),
             Missed::All { cap } => missed.min(cap.into()),

@@ -35,11 +35,28 @@ const RETRY_WHEN_LOCKED: Duration = Duration::from_secs(1);
 const RETRY_IN: Duration = Duration::from_secs(10);
 /// The retry delay for an expression or time zone that cannot be parsed. A newer worker may know the time zone.
 const REREAD_IN: Duration = Duration::from_secs(300);
-/// The retry delay after the role was denied permission to read schedules, or to fire one.
+/// The retry delay after the role was denied permission to read schedules, and the longest one for firing a schedule.
 const REFUSED: Duration = Duration::from_secs(300);
+/// The shortest retry delay after the role was denied permission to fire a schedule.
+const FIRST_REFUSED: Duration = Duration::from_secs(2);
 
 /// A schedule's name, its revision, and its first scheduled run that was neither sent nor skipped.
 type Progress = (String, i64, Option<DateTime<Utc>>);
+
+/// When the role was first denied permission to fire a schedule that is still due.
+struct Refusal {
+    revision: i64,
+    /// By the database's clock.
+    at: DateTime<Utc>,
+    began: Instant,
+}
+
+impl Refusal {
+    /// The delay grows, because the cause can be brief, such as the trigger of `pg_repack`, or permanent.
+    fn retry_in(&self) -> Duration {
+        (self.began.elapsed() / 20).clamp(FIRST_REFUSED, REFUSED)
+    }
+}
 
 /// The scheduler's state between polls.
 #[derive(Default)]
@@ -48,10 +65,11 @@ struct State {
     seen: HashSet<Progress>,
     /// The schedules that this worker could not fire, and until when it leaves them to other workers.
     avoided: HashMap<String, Instant>,
+    refusals: HashMap<String, Refusal>,
     /// The last error reported for each schedule.
     reported: HashMap<String, String>,
     was_refused: bool,
-    /// When the next schedule is due, as of the last poll.
+    /// When the next schedule is due or is retried, as of the last poll.
     next_due_at: Option<Instant>,
 }
 
@@ -113,10 +131,16 @@ async fn poll(shared: &Shared, session: &mut Session, state: &mut State) -> Opti
     let mut wait = later.first().map_or(longest, |next| next.due_in.min(longest));
     state.next_due_at = later.first().and_then(|next| Instant::now().checked_add(next.due_in));
     let mut seen = HashSet::new();
-    for due in &now {
-        if state.avoided.contains_key(&due.name) {
+    state
+        .refusals
+        .retain(|name, refusal| now.iter().any(|due| due.name == *name && due.revision == refusal.revision));
+    for mut due in now {
+        if let Some(&until) = state.avoided.get(&due.name) {
+            wait = wait.min(until.saturating_duration_since(Instant::now()));
+            state.next_due_at = Some(state.next_due_at.map_or(until, |at| at.min(until)));
             continue;
         }
+        due.refused_at = state.refusals.get(&due.name).map(|refusal| refusal.at);
         if shared.stop.is_cancelled() {
             return None;
         }
@@ -125,7 +149,7 @@ async fn poll(shared: &Shared, session: &mut Session, state: &mut State) -> Opti
         // before retrying.
         wait = wait.min(if state.seen.contains(&progress) { RETRY_WHEN_LOCKED } else { Duration::ZERO });
         seen.insert(progress);
-        if let Err(error) = fire(shared, session, state, &client, due).await {
+        if let Err(error) = fire(shared, session, state, &client, &due).await {
             // The next poll shows whether the message was sent. A scheduled run is never sent twice. If only this
             // schedule is blocked, for example by a lock on its queue, skip it for a while so that the others can run.
             if error.kind() != ErrorKind::Unavailable {
@@ -172,7 +196,9 @@ async fn fire(
     let retry_in = match error.kind() {
         // Another worker's role may have the privilege, so leave the schedule due and skip it in this worker.
         ErrorKind::PermissionDenied => {
-            state.avoided.insert(due.name.clone(), Instant::now() + REFUSED);
+            let first = Refusal { revision: due.revision, at: due.at, began: Instant::now() };
+            let refusal = state.refusals.entry(due.name.clone()).or_insert(first);
+            state.avoided.insert(due.name.clone(), Instant::now() + refusal.retry_in());
             return Ok(());
         }
         ErrorKind::InvalidArgument if error.code().is_none() => REREAD_IN,

@@ -15,6 +15,7 @@ fn due(cron: &str, missed: Missed, next_at: &str, at: &str) -> Due {
         missed,
         grace: TimeDelta::minutes(1),
         next_at: (!next_at.is_empty()).then(|| instant(next_at)),
+        refused_at: None,
     }
 }
 
@@ -110,4 +111,19 @@ fn a_grace_longer_than_the_calendar_makes_nothing_missed() {
     due.grace = TimeDelta::days(36_500);
 
     assert_eq!(step(&due).1, 0);
+}
+
+#[test]
+fn refusal_delays_the_latest_run_unless_it_was_already_missed() {
+    for (next_at, refused_at, at, result) in [
+        ("08:00:00", "08:00:01", "08:20:00", expected(&["08:00:00"], 0, "09:00:00")),
+        ("08:00:00", "08:00:01", "10:20:00", expected(&["10:00:00"], 2, "11:00:00")),
+        ("08:00:00", "08:00:01", "10:00:30", expected(&["10:00:00"], 2, "11:00:00")),
+        ("08:00:00", "08:10:00", "08:20:00", expected(&[], 1, "09:00:00")),
+        ("", "07:59:00", "08:20:00", expected(&[], 0, "08:00:00")),
+    ] {
+        let due = Due { refused_at: Some(instant(refused_at)), ..due(HOURLY, Missed::Skip, next_at, at) };
+
+        assert_eq!(step(&due), result, "refused from {refused_at} to {at}");
+    }
 }
