@@ -189,3 +189,20 @@ async fn missing_privilege_is_logged_with_the_grant_command() {
     worker.ended().await;
     world.client.batch_execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_logged_as_errors() {
+    let world = World::new().await;
+    let send = "SELECT vtq.send('q', '1', max_attempts => 1), vtq.send('q', '2');
+        UPDATE vtq.q SET expires_at = now() WHERE message = '2'";
+    world.client.batch_execute(send).await.unwrap();
+
+    let ended = world.once(&["--exec", "exit 3", "--log", "json"]).await;
+
+    let lines: Vec<Value> =
+        ended.stderr.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    for event in ["settled", "found_dead"] {
+        let line = lines.iter().find(|line| line["event"] == event).expect(event);
+        assert_eq!(line["level"], "error", "{line}");
+    }
+}

@@ -162,6 +162,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
             let why = log.take_note(queue, *lease);
             let level = match ending {
                 Ending::Done | Ending::GivenBack => Level::Debug,
+                Ending::Dead => Level::Error,
                 _ => Level::Warn,
             };
             let because = why.as_ref().map_or_else(String::new, |why| format!("{why}, "));
@@ -179,7 +180,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
                 .with("attempt", *attempt)
                 .with("ending", ending.to_string())
                 .with("ran_ms", millis(*ran));
-            let line = if level == Level::Warn { line.not_forwarded() } else { line };
+            let line = if level >= Level::Warn { line.not_forwarded() } else { line };
             Some(match why {
                 Some(why) => line.with("class", why),
                 None => line,
@@ -220,13 +221,16 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
         WorkerEvent::QueueTrouble { queue, error } => {
             let hint = permission_hint(cause, &grant(queue.as_str()));
             let text = format!("cannot process queue {queue}: {error}{hint}");
-            Line::warn("queue_trouble", text).queue(queue).with("error", error.as_str())
+            Line::new(Level::Error, "queue_trouble", text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::Unburied { queue, id, error } => {
             let text = format!(
                 "{queue}/{id}: cannot dead-letter the message, so it stays hidden in the queue: {error}"
             );
-            Line::warn("unburied", text).queue(queue).with("msg_id", *id).with("error", error.as_str())
+            Line::new(Level::Error, "unburied", text)
+                .queue(queue)
+                .with("msg_id", *id)
+                .with("error", error.as_str())
         }
         WorkerEvent::QueuesChanged { added, removed, .. } => {
             let parts =
@@ -277,7 +281,7 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             Line::warn("maintenance_refused", text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::ScheduleTrouble { name, error } => {
-            Line::warn("schedule_trouble", format!("schedule {name} failed: {error}"))
+            Line::new(Level::Error, "schedule_trouble", format!("schedule {name} failed: {error}"))
                 .with("schedule", name.as_str())
                 .with("error", error.as_str())
         }
@@ -307,7 +311,7 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
                 more => format!(" and {more} more"),
             };
             let text = format!("dead-lettered ({reason}): {}{more}", names.join(", "));
-            Line::warn("found_dead", text)
+            Line::new(Level::Error, "found_dead", text)
                 .queue(queue)
                 .with("reason", reason.as_str())
                 .with("dead", *dead)
