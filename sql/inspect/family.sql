@@ -89,7 +89,8 @@ BEGIN
         ORDER BY j.location = 'live', cardinality(j.path) DESC, j.path
         LIMIT 1
     ),
-    marked AS (
+    -- If it were inlined, it would scan all jobs once for each job.
+    marked AS MATERIALIZED (
         SELECT b.path FROM blocker AS b
         UNION ALL
         SELECT j.path FROM job AS j WHERE (j.queue, j.msg_id) = (queue, msg_id)

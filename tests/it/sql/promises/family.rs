@@ -1,5 +1,8 @@
 //! `vtq.family` shows a job's relatives and its blocker, and `vtq.redrive_with_ancestors` releases them.
 
+use serde_json::Value;
+use tokio_postgres::AsyncMessage;
+
 use crate::sql::session::Session;
 
 /// Starts `qty` children in queue `q` for a ready job, and suspends it on them. The other ready jobs are left leased.
@@ -107,4 +110,39 @@ async fn batches_of_children_are_listed_only_on_request() {
     s.run("SELECT vtq.batch_create()").await;
 
     assert_eq!([s.count("vtq.batches_v2()").await, s.count("vtq.batches()").await], [1, 3]);
+}
+
+/// The rows that the nodes of a plan have returned or discarded.
+fn rows_read(node: &Value) -> f64 {
+    let number = |key: &str| node[key].as_f64().unwrap_or(0.0);
+    let per_loop =
+        number("Actual Rows") + number("Rows Removed by Filter") + number("Rows Removed by Join Filter");
+    let below: f64 = node["Plans"].as_array().into_iter().flatten().map(rows_read).sum();
+    per_loop * number("Actual Loops") + below
+}
+
+#[tokio::test]
+async fn tree_reads_rows_in_proportion_to_the_family() {
+    const CHILDREN: u32 = 1000;
+    let (s, mut heard) = Session::with_queue("{}").await.overheard().await;
+    s.send().await;
+    start(&s, 1, CHILDREN).await;
+    s.run(
+        "LOAD 'auto_explain';
+        SET auto_explain.log_nested_statements = on; SET auto_explain.log_analyze = on;
+        SET auto_explain.log_timing = off; SET auto_explain.log_format = json;
+        SET auto_explain.log_level = notice; SET auto_explain.log_min_duration = 0",
+    )
+    .await;
+    for id in [1, 500] {
+        tree(&s, id).await;
+
+        let mut rows = 0.0;
+        while let Ok(AsyncMessage::Notice(notice)) = heard.try_recv() {
+            let (_, plan) = notice.message().split_once("plan:").unwrap();
+            rows += rows_read(&serde_json::from_str::<Value>(plan).unwrap()["Plan"]);
+        }
+        let per_child = rows / f64::from(CHILDREN);
+        assert!((1.0..100.0).contains(&per_child), "job {id}: {per_child} rows for each child");
+    }
 }
