@@ -39,7 +39,7 @@ use crate::watch::Watch;
 /// All routes, relative to [`PATH`].
 pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {
     let api = Arc::new(Api {
-        vtq: watch.vtq.clone(),
+        vtq: watch.priority_vtq.clone(),
         watch,
         guard,
         auth,

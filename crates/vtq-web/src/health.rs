@@ -28,7 +28,7 @@ pub(crate) async fn live(State(watch): State<Arc<Watch>>) -> Answer {
         Some(Condition::Stalled) => stalled(),
         Some(Condition::Stuck) => STUCK,
         Some(Condition::PasswordRejected) => PASSWORD_REJECTED,
-        None if watch.vtq.recheck_password().await => PASSWORD_REJECTED,
+        None if watch.priority_vtq.recheck_password().await => PASSWORD_REJECTED,
         _ => OK,
     }
 }

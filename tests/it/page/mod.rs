@@ -18,6 +18,7 @@ mod schedules;
 mod scopes;
 mod search;
 mod secrets;
+mod slow;
 mod text;
 mod waiting;
 

@@ -21,7 +21,7 @@ pub(super) async fn register(registry: &mut Registry, watch: &Watch, snapshot: &
             metrics.expired,
         ];
         let has_any = counts.into_iter().flatten().any(|count| count > 0);
-        let Some(handle) = watch.vtq.queue(queue.name()).ok().filter(|_| has_any) else { continue };
+        let Some(handle) = watch.priority_vtq.queue(queue.name()).ok().filter(|_| has_any) else { continue };
         let Ok(counts) = timeout_at(deadline, watch.jobs.waiting(&handle)).await else { break };
         for count in counts.unwrap_or_default().iter() {
             let labels = vec![("queue", queue.name().to_owned()), ("reason", count.wait_reason.clone())];

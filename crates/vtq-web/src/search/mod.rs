@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use vtq::Queue;
 
 /// How many queues are queried concurrently. The rest of the connection pool stays free for other requests.
-const CONCURRENCY: usize = 3;
+const CONCURRENCY: usize = 2;
 
 /// Runs a query for each queue, and returns the results in the order of the queues.
 async fn for_each<T, F>(queues: &[Queue], query: impl Fn(Queue) -> F) -> Vec<vtq::Result<T>>

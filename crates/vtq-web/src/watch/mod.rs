@@ -92,7 +92,10 @@ type CachedExamples = HashMap<(String, String), Cached<Example>>;
 /// The state that all requests share: the database handle, the caches and the task that advances redrives.
 #[derive(Debug)]
 pub(crate) struct Watch {
+    /// The handle for pages. Their queries can be slow, so it leaves one connection free.
     pub(crate) vtq: Vtq,
+    /// The handle for the API and for the queries that `/metrics` needs. It may use every connection.
+    pub(crate) priority_vtq: Vtq,
     pub(crate) redrives: Driver,
     pub(crate) jobs: jobs::Jobs,
     /// The worker in this process, if there is one.
@@ -121,7 +124,8 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn new(vtq: Vtq, worker: Option<WorkerHealth>) -> Self {
         Self {
-            vtq,
+            vtq: vtq.leaving_one_connection(),
+            priority_vtq: vtq,
             redrives: Driver::default(),
             jobs: jobs::Jobs::default(),
             worker,
@@ -145,7 +149,7 @@ impl Watch {
     /// Returns a snapshot of all queues. It is at most two seconds old, unless the queries are slow.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, QueryError> {
         self.redrives.note_visit();
-        let query = take_snapshot(self.vtq.clone(), self.ahead.clone(), self.snapshot.last());
+        let query = take_snapshot(self.priority_vtq.clone(), self.ahead.clone(), self.snapshot.last());
         self.unless_unavailable(self.snapshot.get(query)).await
     }
 
@@ -180,7 +184,7 @@ impl Watch {
     /// Checks that the database responds, or with shards, that any does. After a failed check it waits only briefly, and
     /// a slower response counts for the next check.
     async fn ping(&self) -> Result<(), QueryError> {
-        let (vtq, is_down) = (self.vtq.clone(), self.is_down.clone());
+        let (vtq, is_down) = (self.priority_vtq.clone(), self.is_down.clone());
         let max_wait = if is_down.load(Ordering::Relaxed) { REFRESH_WAIT } else { PING_TIMEOUT };
         let ping = tokio::spawn(async move {
             let answer = timeout(PING_TIMEOUT, vtq.now()).await.ok();
@@ -211,32 +215,32 @@ impl Watch {
 
     /// Returns the findings of `vtq doctor`.
     pub(crate) async fn findings(&self) -> Result<Arc<Vec<Diagnosis>>, QueryError> {
-        let vtq = self.vtq.clone();
+        let vtq = self.priority_vtq.clone();
         self.unless_unavailable(self.findings.get(async move { vtq.doctor(&[]).await })).await
     }
 
     /// Returns the cumulative statistics that workers have recorded.
     pub(crate) async fn totals(&self) -> Result<Arc<Vec<Totals>>, QueryError> {
-        let (vtq, counters) = (self.vtq.clone(), self.counters.clone());
+        let (vtq, counters) = (self.priority_vtq.clone(), self.counters.clone());
         self.totals.get(async move { counters.totals(&vtq).await }).await
     }
 
     /// Like `totals`, for each job kind.
     pub(crate) async fn kind_totals(&self) -> Result<Arc<Vec<KindTotals>>, QueryError> {
-        let (vtq, counters) = (self.vtq.clone(), self.counters.clone());
+        let (vtq, counters) = (self.priority_vtq.clone(), self.counters.clone());
         self.kind_totals.get(async move { counters.kind_totals(&vtq).await }).await
     }
 
     /// How many messages each queue has dead-lettered.
     pub(crate) async fn dead_letter_counts(&self) -> Result<Arc<Vec<DeadLetterCounts>>, QueryError> {
-        let (vtq, counters) = (self.vtq.clone(), self.counters.clone());
+        let (vtq, counters) = (self.priority_vtq.clone(), self.counters.clone());
         self.dead_letter_counts.get(async move { counters.dead_letter_counts(&vtq).await }).await
     }
 
     /// Checks which shards are available. A single database is shard 0. A change invalidates the cached results that
     /// cover all shards.
     pub(crate) async fn shard_availability(&self) -> Vec<bool> {
-        let mut available = self.vtq.shard_availability().await;
+        let mut available = self.priority_vtq.shard_availability().await;
         if available.is_empty() {
             available.push(self.ping().await.is_ok());
         }
@@ -254,7 +258,7 @@ impl Watch {
 
     /// Returns the differences between the configurations of the shards.
     pub(crate) async fn shard_differences(&self) -> Result<Arc<Vec<ShardDifference>>, QueryError> {
-        let vtq = self.vtq.clone();
+        let vtq = self.priority_vtq.clone();
         self.shard_differences.get(async move { vtq.shard_differences().await }).await
     }
 

@@ -1,7 +1,7 @@
 //! The databases of a sharded handle, and their last known state. This module runs no queries.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::error::{Error, Result};
@@ -23,7 +23,7 @@ pub(crate) struct Identity {
 pub(crate) struct List<D> {
     pub(crate) databases: Vec<D>,
     turn: AtomicUsize,
-    known: Mutex<Known>,
+    known: Arc<Mutex<Known>>,
 }
 
 struct Known {
@@ -45,9 +45,14 @@ enum Contact {
 impl<D> List<D> {
     pub(crate) fn new(databases: Vec<D>) -> Self {
         let contacts = vec![Contact::None; databases.len()];
-        let known = Mutex::new(Known { members: Vec::new(), is_alone: false, contacts });
+        let known = Arc::new(Mutex::new(Known { members: Vec::new(), is_alone: false, contacts }));
         // Otherwise all processes that send one message and end would send it to the same shard.
         Self { databases, turn: AtomicUsize::new(rand::random::<u16>().into()), known }
+    }
+
+    /// Returns a list of other handles to the same databases. Both lists share what they learn.
+    pub(crate) fn map(&self, handle: impl Fn(&D) -> D) -> Self {
+        Self { known: self.known.clone(), ..Self::new(self.databases.iter().map(handle).collect()) }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -56,6 +56,8 @@ pub struct Vtq {
     shared: Arc<Shared>,
     /// The shards, if this is a sharded handle. `shared` then belongs to the first shard, and provides no connections.
     list: Option<Arc<List<Vtq>>>,
+    /// Limits the pooled connections of this handle and its clones, if they may not use all.
+    quota: Option<Arc<Semaphore>>,
 }
 
 struct Shared {
@@ -116,11 +118,24 @@ impl Vtq {
         let rest = |size: usize| (size - (size / 2).min(DEFAULT_SIZE)).min(Semaphore::MAX_PERMITS);
         let transactions = Arc::new(Semaphore::new(options.pool_size.map_or(MAX_FOR_HANDLERS, rest)));
         let shared = Shared { options, dialer, pool, names, reached, transactions, waiters: OnceLock::new() };
-        Self { shared: Arc::new(shared), list: None }
+        Self { shared: Arc::new(shared), list: None, quota: None }
     }
 
     pub(crate) fn of_several(databases: Vec<Self>) -> Self {
-        Self { shared: databases[0].shared.clone(), list: Some(Arc::new(List::new(databases))) }
+        Self { shared: databases[0].shared.clone(), list: Some(Arc::new(List::new(databases))), quota: None }
+    }
+
+    /// Returns a handle whose calls leave one connection of each pool to the other handles, unless the pool has only
+    /// one. For the pages of the web UI.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaving_one_connection(&self) -> Self {
+        let size = self.shared.pool.status().max_size;
+        Self {
+            shared: self.shared.clone(),
+            list: self.list().map(|list| Arc::new(list.map(Self::leaving_one_connection))),
+            quota: Some(Arc::new(Semaphore::new(size.saturating_sub(1).max(1)))),
+        }
     }
 
     pub(crate) fn list(&self) -> Option<&List<Self>> {
@@ -213,7 +228,30 @@ impl Vtq {
 
     /// Takes a connection from the pool, or makes one.
     pub(crate) async fn client(&self) -> Result<PooledClient> {
-        Ok(PooledClient { client: self.take(&self.shared.pool).await?, limit: self.statement_limit() })
+        let permit = match &self.quota {
+            Some(quota) => Some(self.wait_for_quota(quota).await?),
+            None => None,
+        };
+        Ok(PooledClient { _permit: permit, ..self.client_beyond_quota().await? })
+    }
+
+    /// Takes a connection to check that a shard responds. A wait for the quota would make the shard look unavailable.
+    pub(crate) async fn client_beyond_quota(&self) -> Result<PooledClient> {
+        let client = self.take(&self.shared.pool).await?;
+        Ok(PooledClient { client, limit: self.statement_limit(), _permit: None })
+    }
+
+    fn wait_for_quota(&self, quota: &Arc<Semaphore>) -> BoxFuture<'static, Result<OwnedSemaphorePermit>> {
+        let limit = self.shared.options.pool_timeout;
+        let permit = quota.clone().acquire_owned();
+        Box::pin(async move {
+            match tokio::time::timeout(limit, permit).await {
+                Ok(permit) => Ok(permit.expect("the semaphore is never closed")),
+                Err(_) => {
+                    Err(Error::timeout("wait for one of the pool's connections", limit).without_effect())
+                }
+            }
+        })
     }
 
     /// Runs one statement on a pooled connection, within the statement limit. `what` names the step in an error.
@@ -371,6 +409,8 @@ pub(crate) async fn is_alive(client: &tokio_postgres::Client, idle_for: Duration
 pub(crate) struct PooledClient {
     client: CachingClient,
     limit: Duration,
+    /// Its part of the handle's quota, which is released after the connection.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl PooledClient {

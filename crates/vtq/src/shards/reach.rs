@@ -40,7 +40,7 @@ pub(crate) async fn identity(client: &impl Caller) -> Result<Option<Identity>> {
 
 impl Vtq {
     pub(super) async fn identity(&self) -> Result<Option<Identity>> {
-        let client = self.client().await?;
+        let client = self.client_beyond_quota().await?;
         client.bounded(WHICH, identity(&*client)).await
     }
 
@@ -98,7 +98,7 @@ impl Vtq {
         }
         let ready = async {
             let shard = self.reach(position).await?;
-            shard.client().await.map_err(|error| error.on_shard(position))?;
+            shard.client_beyond_quota().await.map_err(|error| error.on_shard(position))?;
             Ok::<_, Error>(shard)
         };
         match timeout(limit, ready.boxed()).await {

@@ -167,7 +167,7 @@ async fn serve(
     worker: WorkerHealth,
     log: &Log,
 ) -> anyhow::Result<WebServer> {
-    let vtq = global.lazy(|options| options.pool_size(2))?;
+    let vtq = global.lazy(|options| options.pool_size(3))?;
     let token = variable("VTQ_TOKEN");
     let needs_token = token.is_none() && !address.ip().is_loopback();
     let served =
