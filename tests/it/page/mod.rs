@@ -4,6 +4,7 @@ mod access;
 mod assistant;
 mod bulk;
 mod health;
+mod invalid_input;
 mod jobs;
 mod kind_figures;
 mod kinds;

@@ -10,7 +10,7 @@ use vtq::{Error, ErrorKind};
 
 use crate::access::Denied;
 use crate::auth::Challenge;
-use crate::query_error::QueryError;
+use crate::query_error::{QueryError, is_invalid_input};
 
 const CONTENT_TYPE: &str = "application/problem+json";
 
@@ -107,13 +107,8 @@ impl Problem {
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        // Class 22 is "data exception", such as a timestamp that is out of range.
-        let is_bad_data = error.code().is_some_and(|code| code.starts_with("22"));
         let (status, code) = match error.kind() {
-            ErrorKind::InvalidArgument | ErrorKind::InvalidPayload => {
-                (StatusCode::BAD_REQUEST, "invalid_request")
-            }
-            ErrorKind::Database if is_bad_data => (StatusCode::BAD_REQUEST, "invalid_request"),
+            _ if is_invalid_input(&error) => (StatusCode::BAD_REQUEST, "invalid_request"),
             ErrorKind::QueueNotFound => (StatusCode::NOT_FOUND, "queue_not_found"),
             ErrorKind::MessageNotFound => (StatusCode::NOT_FOUND, "message_not_found"),
             ErrorKind::BatchNotFound => (StatusCode::NOT_FOUND, "batch_not_found"),

@@ -74,7 +74,7 @@ impl From<QueryError> for Rejection {
     fn from(error: QueryError) -> Self {
         let (status, title, command) = match error.kind {
             ErrorKind::QueueNotFound => (StatusCode::NOT_FOUND, "Queue not found.", "vtq queues"),
-            ErrorKind::InvalidArgument => (StatusCode::BAD_REQUEST, "Invalid request.", "vtq queues"),
+            _ if error.is_invalid_input => (StatusCode::BAD_REQUEST, "Invalid request.", "vtq queues"),
             ErrorKind::Refused => (StatusCode::CONFLICT, "Nothing was changed.", "vtq queues"),
             ErrorKind::KeyTaken => (StatusCode::CONFLICT, "The unique key is in use.", "vtq doctor"),
             ErrorKind::PermissionDenied => (

@@ -7,11 +7,12 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use vtq::admin::Scope;
-use vtq::{ErrorKind, Queue, QueueName};
+use vtq::{Queue, QueueName};
 
 use super::page::render;
 use super::rejection::Rejection;
 use crate::access::Field;
+use crate::query_error::is_invalid_input;
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{self, Cursor, Matches, Total};
 use crate::view::Visitor;
@@ -131,7 +132,7 @@ async fn find(
     };
     let began = Instant::now();
     let mut matches = match list::page(queues, &filter, &cursor).await {
-        Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+        Err(error) if is_invalid_input(&error) => {
             return Ok(Err(capitalize(&format!("{error}."))));
         }
         result => result?,

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use tokio::time::timeout;
 use vtq::admin::{Backlog, DeadLetter, FoundMessage, Payload, Preview};
-use vtq::{ErrorKind, MessageId, Queue};
+use vtq::{MessageId, Queue};
 
 use super::criteria::Filter;
-use crate::query_error::QueryError;
+use crate::query_error::{QueryError, is_invalid_input};
 
 /// The number of rows on a page.
 const PAGE_SIZE: u16 = 50;
@@ -160,7 +160,7 @@ pub(crate) async fn page(queues: &[Queue], filter: &Filter, after: &Cursor) -> v
     for result in super::for_each(queues, |queue| page_of(queue, filter, after)).await {
         match result {
             Ok(rows) => lists.push(rows),
-            Err(error) if queues.len() == 1 || error.kind() == ErrorKind::InvalidArgument => {
+            Err(error) if queues.len() == 1 || is_invalid_input(&error) => {
                 return Err(error);
             }
             Err(error) => matches.errors.push(error.into()),
