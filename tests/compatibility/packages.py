@@ -1,6 +1,7 @@
 """Runs a release's own package tests against the work tree's packages and program.
 
 Those tests also run the release's examples, and the code in its README and manual.
+The release's worker tests also run with its own packages, and the work tree's program.
 """
 
 import contextlib
@@ -10,7 +11,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -35,6 +36,8 @@ LANGUAGES = {
 FROM_RELEASE = ["clients/python/tests", "clients/typescript/test", "docs/manual", "README.md"]
 # These install the dependencies of the work tree's package. The TypeScript package has its own outside test/.
 FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requirements.txt"]
+# The tests of these topics depend most on the engine.
+ENGINE_TOPICS = re.compile(r"(test_)?(worker|handlers|results|hooks|steps|processes|command)\.")
 
 
 @contextlib.contextmanager
@@ -63,25 +66,40 @@ def environment(**variables: str) -> dict[str, str]:
 
 
 def test(release: str, language: str, url: str) -> Report:
-    pattern, command = LANGUAGES[language]
-    with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree, ThreadPoolExecutor(2) as pool:
-        combine(release, Path(tree))
+    """Tests the work tree's package."""
+    with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
+        combine(release, Path(tree), FROM_RELEASE)
         package = Path(tree, "clients", language)
-        # The largest files start first, so that both threads finish at about the same time.
-        files = sorted(package.glob(pattern), key=lambda file: -file.stat().st_size)
-        reports = list(pool.map(partial(run, command.split(), package, url), files))
+        return run_all(language, package, url, package.glob(LANGUAGES[language][0]))
+
+
+def test_released(release: str, language: str, url: str) -> Report:
+    """Tests the release's package. It uses the work tree's dependencies, which are already installed."""
+    with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
+        combine(release, Path(tree), [*FROM_RELEASE, f"clients/{language}/src"])
+        package = Path(tree, "clients", language)
+        files = [file for file in package.glob(LANGUAGES[language][0]) if ENGINE_TOPICS.match(file.name)]
+        return run_all(language, package, url, files)
+
+
+def run_all(language: str, package: Path, url: str, files: Iterable[Path]) -> Report:
+    command = LANGUAGES[language][1]
+    # The largest files start first, so that both threads finish at about the same time.
+    ordered = sorted(files, key=lambda file: -file.stat().st_size)
+    with ThreadPoolExecutor(2) as pool:
+        reports = list(pool.map(partial(run, command.split(), package, url), ordered))
     failures = {name: output for report in reports for name, output in report.failures.items()}
     return Report(sum(report.passed for report in reports), failures)
 
 
-def combine(release: str, tree: Path) -> None:
-    """Copies the work tree, and replaces its tests, examples and manual with those of a release."""
+def combine(release: str, tree: Path, paths: list[str]) -> None:
+    """Copies the work tree, and replaces its examples and these paths with those of a release."""
     copy(tree, ".")
     examples = git("ls-tree", "-d", "--name-only", commit(release), "examples/").decode().split()
-    for path in FROM_RELEASE + examples:
+    for path in paths + examples:
         if (tree / path).is_dir():
             shutil.rmtree(tree / path)
-    extract(release, tree, *FROM_RELEASE, *examples)
+    extract(release, tree, *paths, *examples)
     copy(tree, *FROM_WORK_TREE)
 
 

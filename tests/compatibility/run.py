@@ -18,26 +18,37 @@ import packages
 import rust
 from releases import RELEASES
 
+PACKAGE_CHECKS = [*packages.LANGUAGES, *(f"released-{language}" for language in packages.LANGUAGES)]
+
+
+def check(release: str, language: str, url: str) -> accepted.Report:
+    if language == "rust":
+        return rust.compare(release)
+    if language in packages.LANGUAGES:
+        return packages.test(release, language, url)
+    return packages.test_released(release, language.removeprefix("released-"), url)
+
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--release", choices=RELEASES, help="default: each of them")
-    parser.add_argument("--language", choices=[*packages.LANGUAGES, "rust"], help="default: each of them")
+    parser.add_argument("--language", nargs="+", choices=[*PACKAGE_CHECKS, "rust"], help="default: each of them")
     arguments = parser.parse_args()
-    checks = [(release, language) for release in RELEASES for language in packages.LANGUAGES]
+    checks = [(release, language) for release in RELEASES for language in PACKAGE_CHECKS]
     # The crates of each release were compared with those of the one before it.
     checks.append((next(iter(RELEASES)), "rust"))
-    checks = [(r, lang) for r, lang in checks if arguments.release in (None, r) and arguments.language in (None, lang)]
+    checks = [(r, lang) for r, lang in checks if arguments.release in (None, r)]
+    checks = [(r, lang) for r, lang in checks if not arguments.language or lang in arguments.language]
     if not checks:
         parser.error("the Rust crates are compared with the latest release only")
 
     differences = accepted.load()
     has_problems = False
     with contextlib.ExitStack() as stack:
-        url = stack.enter_context(packages.server()) if arguments.language != "rust" else ""
+        url = stack.enter_context(packages.server()) if arguments.language != ["rust"] else ""
         for release, language in checks:
             started = time.monotonic()
-            report = rust.compare(release) if language == "rust" else packages.test(release, language, url)
+            report = check(release, language, url)
             found = accepted.problems(differences, release, language, report)
             has_problems |= bool(found)
             for problem in found:
