@@ -272,6 +272,14 @@ stage_compatibility() {
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 
+stage_comparison() {
+    packages base python node
+    build_program
+    step 'build release 0.3.0' 20m bash .ci/build-for-upgrade "$cache" 0.3.0
+    step 'ordinary applications on 0.3.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.3.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
+}
+
 stage_release() {
     local tools=(env PATH="$cache/release-tools/bin:$PATH" VTQ_CLIENTS="$cache/clients")
     packages base python node release

@@ -1,0 +1,58 @@
+"""One worker of an application. It has a separate health port, as in a container."""
+
+import os
+import signal
+import socket
+import subprocess
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+
+FLAGS = ["--vt=10s", "--drain-timeout=5m", "--verbose"]
+
+
+class Worker:
+    def __init__(self, name: str, command: list[str], directory: Path, variables: dict[str, str]) -> None:
+        self.name = name
+        self.is_stopped = False
+        # A socket that never listens keeps the port from other tests, and still lets the application bind it.
+        self.reservation = socket.socket()
+        self.reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self.reservation.bind(("127.0.0.1", 0))
+        self.port: int = self.reservation.getsockname()[1]
+        environment = os.environ | variables | {"APP_PORT": str(self.port)}
+        with (directory / f"{name}.log").open("w") as log:
+            self.process = subprocess.Popen(
+                command + FLAGS, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def answers(self) -> bool:
+        with suppress(OSError, HTTPException), closing(HTTPConnection("127.0.0.1", self.port, timeout=5)) as connection:
+            connection.request("GET", "/")
+            return connection.getresponse().status == 200
+        return False
+
+    def terminate(self) -> None:
+        self.is_stopped = True
+        self.process.terminate()
+
+    def kill(self) -> None:
+        """Kills all of its processes. They are stopped first, so that none of them reacts to the end of another."""
+        self.is_stopped = True
+        if self.process.poll() is None:
+            for pid in reversed(freeze(self.process.pid)):
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+        self.process.wait()
+        self.reservation.close()
+
+
+def freeze(pid: int) -> list[int]:
+    """Stops a process and its descendants, and returns them."""
+    children: list[int] = []
+    with suppress(OSError):
+        os.kill(pid, signal.SIGSTOP)
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with suppress(OSError):
+                children += map(int, (thread / "children").read_text().split())
+    return [pid, *(descendant for child in set(children) for descendant in freeze(child))]
