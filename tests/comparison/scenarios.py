@@ -10,7 +10,7 @@ from worker import Worker
 
 LONG_JOBS = 4
 # Only time can show that a port stays closed.
-PORT_SECONDS = 10
+PORT_SECONDS = 30
 
 
 def deployment(trial: Trial) -> None:
