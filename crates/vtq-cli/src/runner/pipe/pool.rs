@@ -108,7 +108,7 @@ impl Pool {
                     let text =
                         "replacing a --pipe process that printed text without a newline after its reply";
                     self.settings.log.emit(Line::warn("unasked", text));
-                    self.retire(process);
+                    self.retire(process.close());
                 }
             }
         }
@@ -120,11 +120,11 @@ impl Pool {
         self.starts.count_reply();
         if let Some((cause, why)) = self.reached_limit(&mut process).await {
             self.settings.log.emit(retired(process.pid(), cause, &why));
-            self.retire(process);
+            self.retire(process.recycle());
         } else if process.is_reusable() {
             self.state().idle.push(process);
         } else {
-            self.retire(process);
+            self.retire(process.close());
         }
         self.replied.notify_waiters();
     }
@@ -139,8 +139,8 @@ impl Pool {
     }
 
     /// Closes a process in the background, so that its exit delays no outcome.
-    fn retire(&self, process: Process) {
-        let exit = self.closing.spawn(process.close());
+    fn retire(&self, closing: impl Future<Output = ()> + Send + 'static) {
+        let exit = self.closing.spawn(closing);
         self.state().retired.push_back(exit);
     }
 
@@ -148,7 +148,7 @@ impl Pool {
     pub(super) async fn close(&self) {
         let idle = std::mem::take(&mut self.state().idle);
         for process in idle {
-            self.retire(process);
+            self.retire(process.close());
         }
         self.closing.close();
         self.closing.wait().await;

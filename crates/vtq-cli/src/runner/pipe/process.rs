@@ -300,6 +300,13 @@ impl Process {
         self.wait().await;
     }
 
+    /// Like [`close`](Self::close), but allows the grace period for cleanup, because the worker is not stopping.
+    pub(super) async fn recycle(mut self) {
+        self.stdin.close();
+        let _ = self.stdout.drain_during(timeout(self.child.grace(), self.child.wait())).await;
+        self.wait().await;
+    }
+
     /// Ends a process that is [gone](ReplyError::Gone).
     pub(super) async fn end(mut self, context: &Context) -> Exited {
         // Otherwise the input stays open, because only that shows whether the process reads before it exits.

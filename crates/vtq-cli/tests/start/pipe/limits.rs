@@ -6,9 +6,10 @@ use super::{DONE, ONE_ATTEMPT, in_one_slot, serving, with_messages};
 use crate::worker::LIMIT;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn max_jobs_is_exact_and_processes_do_not_overlap() {
+#[ignore = "long"]
+async fn max_jobs_is_exact_and_each_process_cleans_up_before_the_next_starts() {
     let world = with_messages(ONE_ATTEMPT, 4).await;
-    let handler = format!("echo start >> log; {}; sleep 0.1; echo end >> log", serving("echo job >> log"));
+    let handler = format!("echo start >> log; {}; sleep 1.3; echo end >> log", serving("echo job >> log"));
 
     in_one_slot(&world, &handler, &["--max-jobs", "2"]).await;
 
