@@ -48,7 +48,9 @@ def regressions(application: Application, previous: Counts, current: Counts) -> 
     crashers = 0 if application.is_pipe else len(current.starts.get("crash", []))
     for kind, starts in current.starts.items():
         earlier = previous.starts.get(kind, [])
-        if any(now > before + crashers for now, before in zip(starts, earlier, strict=False)):
+        # A crasher also starts once more if it follows another suspect in an extra process. That interrupts no other job.
+        allowed = crashers + 1 if crashers and kind == "crash" else crashers
+        if any(now > before + allowed for now, before in zip(starts, earlier, strict=False)):
             yield f"the {kind} jobs started {starts} times instead of {earlier}"
     # A process that has continued without its port may be replaced once.
     limit = previous.imports + crashers + current.conflicts
