@@ -99,10 +99,12 @@ impl Check<'_> {
             }
             Outcome::DeadLetter => self.dead_letter(id),
             Outcome::Release => self.requeue(id)?,
-            Outcome::RecordStop => ensure!(
-                self.changes.row(id).is_some_and(|row| row.observed.attempts == attempts),
-                "the stop of its worker has changed the attempts of {id}"
-            ),
+            Outcome::RecordStop => {
+                ensure!(
+                    self.changes.row(id).is_some_and(|row| row.observed.attempts == attempts),
+                    "the stop of its worker has changed the attempts of {id}"
+                );
+            }
             Outcome::PostponeSuspects(delay) => {
                 self.message_mut(id).due = self.now.plus(delay);
                 self.requeue(id)?;
