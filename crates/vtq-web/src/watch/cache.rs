@@ -184,6 +184,10 @@ impl<T> Inner<T> {
             Ok(value) => (answer.value, answer.error) = (Some(Arc::new(value)), None),
             // An error is cached only briefly.
             Err(error) => {
+                // The next request may follow the creation of that queue.
+                if error.kind() == vtq::ErrorKind::QueueNotFound {
+                    (answer.is_invalidated, answer.is_discarded) = (true, true);
+                }
                 answer.error = Some(error.into());
                 answer.until = Some(Instant::now() + MIN_TTL / 2);
             }
