@@ -20,6 +20,7 @@ while Path("slow").exists():
     time.sleep(0.02)
 if Path("broken").exists():
     raise ImportError("half deployed")
+app = vtq.App()
 
 def listen():
     global listener
@@ -40,8 +41,7 @@ match Path("server").read_text() if Path("server").exists() else None:
     case "thread":
         threading.Thread(target=listen).start()
     case "late":
-        threading.Thread(target=listen_or_exit_later).start()
-app = vtq.App()
+        app.on_startup(threading.Thread(target=listen_or_exit_later).start)
 
 def note(name):
     with open(name, "a") as file:
@@ -318,6 +318,43 @@ def test_a_conflict_after_the_import_is_charged_to_no_job(start, db, runs, tmp_p
     wait_until(is_open)
     stop(worker, db, tmp_path)
     assert dead(db) == []
+
+
+def test_a_crash_soon_after_a_survived_conflict_costs_no_process(start, db, runs, tmp_path):
+    serve(tmp_path, "thread")
+    for _ in range(2):
+        send(db, "crash", max_attempts=1)
+    worker = start("--processes", "2", "--concurrency", "2")
+    wait_until(lambda: len(dead(db)) == 2)
+
+    send(db, "long")
+    send(db, "long")
+
+    assert len(set(runs("long", 2))) == 2
+    assert "running fewer" not in stop(worker, db, tmp_path)
+
+
+def test_a_worker_says_that_a_port_leaves_it_fewer_processes(start, db, runs, tmp_path):
+    serve(tmp_path, "late")
+    worker = start("--processes", "2")
+
+    read_until(worker, "running fewer than --processes: only one process can bind tcp:")
+
+    send(db, "short")
+    runs("short", 1)
+    stop(worker, db, tmp_path)
+
+
+def test_jobs_wait_while_another_program_has_the_port(start, db, tmp_path):
+    serve(tmp_path, "late")
+    job = send(db, "long", max_attempts=1)
+    with socket.create_server(("127.0.0.1", int((tmp_path / "port").read_text()))):
+        worker = start()
+
+        read_until(worker, "another program has bound tcp:")
+
+    stop(worker, db, tmp_path)
+    assert rows(db, "SELECT msg_id, read_ct <= 2 FROM vtq.default_archive") == [(job, True)]
 
 
 @pytest.mark.parametrize("how", ["optional", "thread"])

@@ -273,7 +273,7 @@ fcntl.flock(port := open("port", "w"), fcntl.LOCK_EX | fcntl.LOCK_NB)
 """)
     send(db, "wait")
     worker = python(url, *COMMAND, "--max-jobs", "1", cwd=tmp_path)
-    for _ in range(7):
+    for _ in range(2):
         while "cannot replace" not in worker.stderr.readline():
             assert worker.poll() is None
 

@@ -15,6 +15,7 @@
 //! | `crashes.rs` | decides whether a crash makes suspects |
 //! | `isolation.rs` | runs suspects in extra children |
 //! | `ports.rs`, `overlap.rs` | learn whether children can run side by side |
+//! | `probation.rs` | withholds jobs while another program has the application's port |
 //! | `steps.rs` | answers the requests for steps |
 //! | `outbox.rs` | passes the log to the application |
 
@@ -32,6 +33,7 @@ mod overlap;
 pub(crate) mod parent;
 mod pool;
 mod ports;
+mod probation;
 mod process;
 mod readiness;
 mod reports;
@@ -55,6 +57,7 @@ use self::outbox::Outbox;
 use self::overlap::Overlaps;
 pub(super) use self::pool::Pool;
 use self::ports::Ports;
+use self::probation::Probation;
 use self::process::{Call, Kinds, Process, Reply, Role};
 use self::readiness::Sharing;
 use self::reports::Reports;
@@ -106,6 +109,7 @@ struct State {
     crashes: Crashes,
     ports: Ports,
     overlaps: Overlaps,
+    probation: Probation,
     /// Since when no process has accepted jobs.
     missing_since: Option<Instant>,
     /// The messages whose process has crashed before it started them.

@@ -16,7 +16,8 @@ use tokio_util::task::TaskTracker;
 
 use super::command::HandlerCommand;
 use super::frame::Address;
-use super::ports::{Cause, EXIT_WITHIN};
+use super::ports::{Cause, EXIT_WITHIN, Holder};
+use super::probation::STARTUP;
 use super::process::{Crash, End, Kinds, Process, Role};
 use super::socket::{self, Descriptor, Reader, Writer};
 use super::{Remote, State};
@@ -45,18 +46,21 @@ pub(super) struct Started {
 }
 
 impl Started {
-    /// Waits briefly if the process has had a conflict, so that it gets no job if it is about to exit.
+    /// Waits briefly if the process has had a conflict or will have one, so that it gets no job if it is about to exit.
     async fn outlive_conflict(&mut self, remote: &Remote) -> Result<(), String> {
         let mut frames = self.reader.unread().split(|byte| *byte == b'\n');
         let conflict = frames.find_map(|line| match serde_json::from_slice(line) {
             Ok(Address::InUse { address }) if remote.state().ports.is_held(&address) => Some(address),
             _ => None,
         });
+        let expected = remote.state().contested_address().filter(|_| self.role == Role::Normal);
+        let conflict = conflict.or(expected);
         let Some(address) = conflict.filter(|_| !remote.state().ports.survives_conflicts(Instant::now()))
         else {
             return Ok(());
         };
-        if timeout(EXIT_WITHIN, self.child.wait()).await.is_err() {
+        let time = EXIT_WITHIN + STARTUP.min(remote.state().overlaps.time_to_conflict);
+        if timeout(time, self.child.wait()).await.is_err() {
             remote.state().ports.set_survived();
             return Ok(());
         }
@@ -64,6 +68,16 @@ impl Started {
         let why = describe_conflict(&address);
         remote.state().overlaps.record_conflict(self.role, address);
         Err(why)
+    }
+
+    async fn pass_probation(&mut self, remote: &Remote) -> Result<(), String> {
+        let Some((address, time)) = remote.state().probation.pending.clone() else { return Ok(()) };
+        if timeout(time, self.child.wait()).await.is_ok() {
+            self.writer.close();
+            return Err(format!("another program has bound {address}"));
+        }
+        remote.state().probation.pass(address);
+        Ok(())
     }
 }
 
@@ -83,8 +97,8 @@ pub(super) enum Exit {
     Used,
     /// It had not been sent a job.
     Unused,
-    /// Another process holds this address.
-    Conflict(String),
+    /// Another process holds an address that it needs.
+    Conflict,
 }
 
 #[derive(Debug, Clone)]
@@ -136,6 +150,7 @@ impl Launcher {
             .map_err(|_| "it has sent no manifest for 5 min")?
             .map_err(|error| format!("{error:#}"))?;
         started.outlive_conflict(remote).await?;
+        started.pass_probation(remote).await?;
         Ok(started)
     }
 
@@ -266,7 +281,7 @@ impl Connection {
         process.end_calls(&end);
         self.remote.0.outbox.changed.notify_one();
         match end {
-            End::Conflict(address) => Exit::Conflict(address),
+            End::Conflict(_) => Exit::Conflict,
             _ if process.job_ct == 0 => Exit::Unused,
             _ => Exit::Used,
         }
@@ -301,13 +316,18 @@ fn record_end(state: &mut State, process: &mut Process, crash: Crash) -> End {
         None if crash.has_exited => Cause::Unknown,
         None => Cause::Signal,
     };
-    let conflict = state.ports.remove(process.id, cause, now);
+    let holder = state.ports.remove(process.id, cause, now);
     if let Some(end) = process.end.take() {
         return end;
     }
-    if let Some(address) = conflict {
-        state.overlaps.record_conflict(process.role, address.clone());
-        return End::Conflict(address);
+    match holder {
+        Some(Holder::Sibling(address)) => {
+            state.overlaps.record_conflict(process.role, address.clone());
+            state.overlaps.time_to_conflict = now - process.ready_at;
+            return End::Conflict(address);
+        }
+        Some(Holder::OtherProgram(address)) => state.probation.begin(address, now - process.ready_at),
+        None => {}
     }
     let is_repeat = state.crashes.record(process.ready_at, now);
     let error = process.fatal.take().map(|(fatal, _)| fatal.error);

@@ -1,7 +1,7 @@
 //! Tracks the fixed addresses that handler processes bind, such as a health port. The caller supplies the time.
 //!
-//! A *conflict* is an `EADDRINUSE` for an address that another process of the worker holds. Only conflicts have
-//! consequences, because processes with a range of ports or `SO_REUSEPORT` can run side by side.
+//! A *conflict* is an `EADDRINUSE` for an address that another process of the worker holds. Only conflicts end the
+//! overlap of processes, because those with a range of ports or `SO_REUSEPORT` can run side by side.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -58,6 +58,12 @@ pub(super) enum Cause<'a> {
     Signal,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Holder {
+    Sibling(String),
+    OtherProgram(String),
+}
+
 impl Ports {
     pub(super) fn bind(&mut self, process: u64, address: String) {
         self.vacancies.retain(|vacancy| vacancy.address != address);
@@ -95,8 +101,8 @@ impl Ports {
         self.had_survivor || refusals.any(|refusal| refusal.is_conflict && now >= refusal.at + EXIT_WITHIN)
     }
 
-    /// Removes a process. Returns the address of the conflict that has ended it, if one has.
-    pub(super) fn remove(&mut self, process: u64, cause: Cause<'_>, now: Instant) -> Option<String> {
+    /// Removes a process. Returns who holds the address whose refusal has ended it, if one has.
+    pub(super) fn remove(&mut self, process: u64, cause: Cause<'_>, now: Instant) -> Option<Holder> {
         self.had_survivor = self.survives_conflicts(now);
         let Addresses { held, refused } = self.processes.remove(&process)?;
         for address in &held {
@@ -111,9 +117,9 @@ impl Ports {
             Cause::Error { at } => !self.had_survivor && at < refusal.at + RETHROW_WITHIN,
             Cause::Signal => false,
         };
-        let conflict =
-            refused.into_iter().find(|(address, refusal)| refusal.is_conflict && explains(address, refusal));
-        conflict.map(|(address, _)| address)
+        let explanations = refused.into_iter().filter(|(address, refusal)| explains(address, refusal));
+        let (address, refusal) = explanations.max_by_key(|(_, refusal)| refusal.is_conflict)?;
+        Some(if refusal.is_conflict { Holder::Sibling(address) } else { Holder::OtherProgram(address) })
     }
 
     /// Returns an address that is free again, and that all these processes have given up on. It does so only once.
@@ -192,7 +198,7 @@ mod tests {
         ports.refuse(1, PORT.into(), now);
         ports.refuse(3, "tcp:9".into(), now);
 
-        assert_eq!(ports.remove(3, Cause::InUse("tcp:9"), now), None);
+        assert_eq!(ports.remove(3, Cause::InUse("tcp:9"), now), Some(Holder::OtherProgram("tcp:9".into())));
         assert_eq!(ports.remove(1, Cause::InUse(PORT), now), None);
     }
 

@@ -18,6 +18,9 @@ const MAX_FAILED_STARTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// A process that exits this soon without having had a job has failed to start.
 const STARTUP: Duration = Duration::from_secs(1);
+/// How long a replacement that has failed beside an old process waits for its end. The pause doubles.
+const FIRST_OVERLAP_PAUSE: Duration = Duration::from_secs(1);
+const MAX_OVERLAP_PAUSE: Duration = Duration::from_secs(16);
 /// How long a seat stays empty after a conflict with the process of another seat, which may never end.
 const CONFLICT_PAUSE: Duration = Duration::from_secs(60);
 
@@ -43,10 +46,11 @@ impl Seat {
             let exit = if has_ended { serving.task.await.ok() } else { None };
             match exit {
                 Some(Exit::Unused) if started_at.elapsed() < STARTUP => failed_ct += 1,
-                Some(Exit::Conflict(address)) => {
-                    let _ =
-                        timeout(CONFLICT_PAUSE, remote.until(|state| !state.ports.is_held(&address))).await;
+                // Otherwise, the next process first runs without a job, which shows whether the conflict was the cause.
+                Some(Exit::Conflict) if remote.state().ports.survives_conflicts(Instant::now()) => {
+                    self.wait_for_other_seat().await;
                 }
+                Some(Exit::Conflict) => {}
                 _ => failed_ct = 0,
             }
             let place = self.take_place().await;
@@ -72,6 +76,7 @@ impl Seat {
     ) -> Result<(Started, RwLockReadGuard<'_, ()>), String> {
         let remote = &self.remote;
         let mut why = "it exits immediately".to_owned();
+        let mut overlap_pause = FIRST_OVERLAP_PAUSE;
         while *failed_ct < MAX_FAILED_STARTS {
             if *failed_ct > 0 {
                 sleep(FIRST_PAUSE * 2_u32.pow(*failed_ct - 1)).await;
@@ -82,6 +87,7 @@ impl Seat {
                 Ok(started) => return Ok((started, turn)),
                 Err(why) => why,
             };
+            drop(turn);
             remote.state().is_recycling = false;
             remote.0.outbox.changed.notify_one();
             // An old process may still have something that the new one needs, such as a port.
@@ -89,18 +95,33 @@ impl Seat {
             if may_conflict {
                 remote.with(old_id, |process| remote.retire(process));
             }
-            let has_predecessor = remote
-                .state()
-                .processes
-                .iter()
-                .any(|process| process.id == old_id || may_conflict && !process.accepts_calls());
-            *failed_ct = (*failed_ct + 1).min(MAX_FAILED_STARTS - if has_predecessor { 2 } else { 0 });
             remote
                 .0
                 .log
                 .emit(Line::warn("process_not_started", format!("cannot replace a handler process: {why}")));
+            let has_predecessor = |state: &State| {
+                let mut processes = state.processes.iter();
+                processes.any(|process| process.id == old_id || may_conflict && !process.accepts_calls())
+            };
+            if has_predecessor(&remote.state()) {
+                let _ = timeout(overlap_pause, remote.until(|state| !has_predecessor(state))).await;
+                overlap_pause = MAX_OVERLAP_PAUSE.min(2 * overlap_pause);
+            } else if !self.wait_for_other_seat().await {
+                *failed_ct += 1;
+            }
         }
         Err(why)
+    }
+
+    /// Leaves the seat empty for a while if another seat holds an address that it needs. Returns whether one does.
+    async fn wait_for_other_seat(&self) -> bool {
+        let remote = &self.remote;
+        let address = remote.state().contested_address();
+        let Some(address) = address.filter(|_| self.launcher.seat_ct > 1) else { return false };
+        let text = format!("running fewer than --processes: only one process can bind {address}");
+        remote.0.log.emit(Line::warn("process_not_started", text));
+        let _ = timeout(CONFLICT_PAUSE, remote.until(|state| !state.ports.is_held(&address))).await;
+        true
     }
 
     /// Lets the old processes end first if a conflict would end the new one, and interrupt its jobs.
