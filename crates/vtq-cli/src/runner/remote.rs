@@ -38,6 +38,7 @@ mod process;
 mod readiness;
 mod reports;
 mod seat;
+mod sharing;
 mod socket;
 mod steps;
 
@@ -59,8 +60,8 @@ pub(super) use self::pool::Pool;
 use self::ports::Ports;
 use self::probation::Probation;
 use self::process::{Call, Kinds, Process, Reply, Role};
-use self::readiness::Sharing;
 use self::reports::Reports;
+use self::sharing::Sharing;
 use self::socket::Writer;
 use super::log::{Level, Line, Log};
 use super::progress::Progress;

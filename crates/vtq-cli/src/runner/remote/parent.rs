@@ -14,7 +14,7 @@ use vtq::worker::{Location, Stopped};
 
 use super::frame::Outbound;
 use super::process::Process;
-use super::readiness::Sharing;
+use super::sharing::Sharing;
 use super::socket::{self, Descriptor, Reader, Writer};
 use super::{Remote, stopped_frame};
 use crate::manifest::Manifest;

@@ -14,7 +14,7 @@ use super::frame::{Limit, Outbound};
 use super::isolation::Request;
 use super::outcome::{Attempt, Origin};
 use super::process::{Call, Company, Crash, End, Link, Process, Reply, Role, Work};
-use super::readiness::Sharing;
+use super::sharing::Sharing;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;

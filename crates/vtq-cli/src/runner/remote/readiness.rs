@@ -4,39 +4,12 @@ use std::time::{Duration, Instant};
 
 use vtq::worker::Readiness;
 
+use super::sharing::Sharing;
 use super::{Remote, State};
-use crate::args::start::StartArgs;
 use crate::runner::log::Line;
 
 /// How long the log waits for a process before it is printed too.
 const PRINT_AFTER: Duration = Duration::from_secs(3);
-
-/// How many jobs a normal process gets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sharing {
-    Many,
-    /// The worker has a process for each of its slots.
-    OneAtATime {
-        slots: usize,
-    },
-    /// `--max-jobs 1`.
-    OnlyOne {
-        slots: usize,
-    },
-}
-
-impl Sharing {
-    pub(super) fn of(args: &StartArgs) -> Self {
-        let slots = args.queues.iter().flat_map(|queues| &queues.0).map(|pool| pool.slots).sum();
-        if args.max_jobs == Some(1) {
-            Self::OnlyOne { slots }
-        } else if usize::from(args.processes.unwrap_or(1)) >= slots {
-            Self::OneAtATime { slots }
-        } else {
-            Self::Many
-        }
-    }
-}
 
 impl State {
     fn readiness(&self, sharing: Sharing, now: Instant) -> Readiness {

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::launcher::{Exit, Launcher, Serving, Started};
 use super::overlap::Overlap;
 use super::process::Role;
-use super::readiness::Sharing;
+use super::sharing::Sharing;
 use super::{Remote, State};
 use crate::runner::log::Line;
 
