@@ -85,7 +85,7 @@ async fn every_function_pins_its_search_path() {
             AND NOT (
                 starts_with(p.proname, '_') AND NOT p.prosecdef AND p.provolatile <> 'v'
                     AND p.prolang = (SELECT l.oid FROM pg_language AS l WHERE l.lanname = 'sql')
-                    AND replace(p.prosrc, 'epoch FROM', '') !~ 'FROM'
+                    AND p.prosrc !~ '(?<!epoch |DISTINCT )FROM'
             )
         ORDER BY 1";
 
