@@ -8,6 +8,7 @@ import pg from 'pg';
 
 import { cases, EVENTS } from './cases.js';
 import { measureSends, measureWorker } from './measure.js';
+import { percentile } from './percentile.js';
 
 const PINGS = 40;
 
@@ -21,10 +22,6 @@ const rows = cases.flatMap((one) =>
     .filter((participant) => isSelected(`${one.name}: ${participant.name}`))
     .map((participant) => ({ case: one, participant, runs: [] })),
 );
-
-function percentile(numbers, fraction) {
-  return numbers.toSorted((a, b) => a - b)[Math.ceil(numbers.length * fraction) - 1];
-}
 
 async function inNewDatabase(server, work) {
   const url = new URL(process.env.DATABASE_URL);
