@@ -1,4 +1,4 @@
--- How a worker with many queues checks those that have nothing to read.
+-- How workers of releases up to 0.3.0 check the queues that have nothing to read. Later ones use check.sql.
 
 -- vtq._check_quiet: finds out when each queue next needs a read, without loading its per-queue functions.
 --   queues       names of queues

@@ -266,6 +266,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/notices",
     "core/per_queue",
     "core/progress",
+    "core/check",
     "core/quiet",
     "core/read",
     "core/removal",
@@ -567,16 +568,18 @@ pub(crate) const DUE_FOR: &str = "\
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_for($1, $2)";
 pub(crate) const FIRE: &str = "SELECT tick_at, msg_id FROM vtq._fire($1, $2, $3, $4, $5, $6)";
 pub(crate) const SCHEDULE_FAILED: &str = "SELECT vtq._schedule_failed($1, $2, $3, $4)";
-pub(crate) const WORKER_SLEEPS: &str = "SELECT due_in, is_written FROM vtq._worker_sleeps($1, $2, $3)";
 pub(crate) const ANNOUNCE_SLEEP: &str = "SELECT vtq._announce_sleep($1, $2, $3)";
-pub(crate) const CHECK_QUIET: &str = "SELECT due_in, will_notify FROM vtq._check_quiet($1, $2, $3)";
-pub(crate) const WORKER_WAKES: &str = "SELECT vtq._worker_wakes($1)";
+pub(crate) const CHECK_QUEUES: &str =
+    "SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_queues($1, $2, $3)";
+pub(crate) const WITHDRAW_ANNOUNCEMENTS: &str = "SELECT vtq._withdraw_announcements($1, $2)";
+pub(crate) const NOTIFY_EACH: &str = "SELECT pg_notify($1, payload) FROM unnest($2) AS payload";
 pub(crate) const RENEW_LAPSED: &str = "SELECT vtq._renew_lapsed($1, $2, $3)";
 pub(crate) const HEARTBEAT: &str = "\
 SELECT b.queue, b.visibility_timeout, b.priorities, b.worker_no, b.worker_ct, q.max_in_flight, \
 q.paused_until IS NOT NULL AND q.paused_until > clock_timestamp(), \
 CASE WHEN isfinite(q.paused_until) THEN q.paused_until END, q.pause_reason, \
-q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)) AS is_breaker_open \
+q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)) AS is_breaker_open, \
+coalesce(((SELECT vtq._older_workers($1)) ->> b.queue)::integer, 0) AS older_ct \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";
 pub(crate) const WORKER_STOPS: &str = "SELECT vtq._worker_stops($1)";
 /// Notifies the listener's private channel. A connection that receives this notification also receives queue

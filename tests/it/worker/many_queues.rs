@@ -90,32 +90,23 @@ async fn every_kind_of_work_in_a_quiet_queue_is_found_without_a_poll() {
     worker.stop().await;
 }
 
-/// The request for notifications does not report the due times of quiet queues, and the last read finds nothing due.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
-async fn delayed_message_that_is_sent_while_the_worker_falls_asleep_is_found_without_a_poll() {
+async fn delayed_message_that_shares_a_notification_is_found_without_a_poll() {
     let fixture = with_many_queues().await;
-    run(
-        &fixture,
-        "CREATE FUNCTION block() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
-        AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';
-        CREATE TRIGGER block BEFORE INSERT ON vtq._sleeper EXECUTE FUNCTION block()",
-    )
-    .await;
-    // This keeps `q` active. A queue that becomes quiet would make the worker repeat its request.
-    run(&fixture, "SELECT vtq.send('q', '1'), vtq.pause('q')").await;
     let worker = start(&fixture, |builder| builder.slowest_poll(NEVER));
     until_asleep(&worker).await;
 
-    // The worker wakes up, finds nothing, and is blocked in its next request for notifications.
-    run(&fixture, "SELECT pg_advisory_lock(1); NOTIFY vtq_q").await;
-    let blocked = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'";
-    until("the worker to fall asleep", async || fixture.number(blocked).await > 0).await;
-    run(&fixture, "SELECT vtq.send('t9', '1', delay => '2 s')").await;
-    // The pause lets the notification arrive first. The test must pass in either order.
-    run(&fixture, "SELECT pg_sleep(0.2), pg_advisory_unlock(1)").await;
+    run(&fixture, "SELECT vtq.send('t9', '1'), vtq.send('t9', '2', delay => '1 s')").await;
 
-    until_done(&fixture, "t9", 1).await;
+    until_done(&fixture, "t9", 2).await;
+    // A burst for one queue must not displace the notification of another.
+    run(
+        &fixture,
+        "SELECT pg_notify('vtq_q', n::text) FROM generate_series(1, 200) AS n; SELECT vtq.send('t9', '3')",
+    )
+    .await;
+    until_done(&fixture, "t9", 3).await;
     worker.stop().await;
 }
 

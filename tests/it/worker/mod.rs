@@ -7,6 +7,7 @@ mod breaker;
 mod dead_letter_hooks;
 mod doctor;
 mod fan_out;
+mod fleet;
 mod interrupt;
 mod job;
 mod leases;

@@ -1,5 +1,7 @@
 //! A worker's periodic tasks reuse a connection. The server counts the sessions.
 
+use std::time::Duration;
+
 use vtq::{Outgoing, QueueOptions, Schedule, WorkerEvent, handler_fn};
 
 use super::{Fixture, Running, until};
@@ -30,6 +32,8 @@ async fn maintenance_opens_no_session() {
     let worker = idle_worker(&fixture).await;
     let maintained_at = "SELECT coalesce(maintained_at::text, '') FROM vtq._queue WHERE queue = 'q'";
     let maintain = async || {
+        let age = "UPDATE vtq._queue SET maintained_at = now() - interval '1 h'";
+        fixture.client.batch_execute(age).await.unwrap();
         let last = fixture.text(maintained_at).await;
         // An idle queue would be maintained only after minutes.
         let is_maintained = async || {
@@ -85,5 +89,32 @@ async fn test_of_the_listener_reuses_a_session() {
     // Each listener is a new session. A test needs another one only if it coincides with a search for schedules.
     let for_tests = sessions_opened(&fixture, ROUNDS, replace_listener).await - ROUNDS;
     assert!(for_tests < ROUNDS / 2, "{ROUNDS} tests opened {for_tests} sessions");
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn worker_keeps_three_connections_and_a_lock_wait_of_maintenance_stops_no_job() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let block = "
+        DROP FUNCTION vtq.maintain(text);
+        CREATE FUNCTION vtq.maintain(queue text) RETURNS jsonb LANGUAGE plpgsql SET lock_timeout = 0
+        AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN ''{}''; END';
+        SELECT pg_advisory_lock(1), vtq.send('q', '1')";
+    fixture.client.batch_execute(block).await.unwrap();
+    fixture.vtq.close_idle_connections(Duration::ZERO);
+    let others = "
+        SELECT count(*) FROM pg_stat_activity
+        WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    let blocked = format!("{others} AND wait_event = 'advisory'");
+    let worker = idle_worker(&fixture).await;
+    until("maintenance to wait", async || fixture.number(&blocked).await == 1).await;
+
+    fixture.number("SELECT vtq.send('q', '2')").await;
+
+    until("the job to run", async || fixture.archived().await == 2).await;
+    assert_eq!(fixture.number(&blocked).await, 1);
+    fixture.client.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
+    until("three connections", async || fixture.number(others).await == 3).await;
     worker.stop().await;
 }

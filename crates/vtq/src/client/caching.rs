@@ -185,7 +185,7 @@ impl CachingClient {
     }
 
     /// Returns whether a call was abandoned before the server responded.
-    pub(super) fn is_cut_short(&self) -> bool {
+    pub(crate) fn is_cut_short(&self) -> bool {
         self.under_way.load(Ordering::Relaxed) > 0
     }
 

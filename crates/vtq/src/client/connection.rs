@@ -9,7 +9,7 @@ use tokio_postgres::{AsyncMessage, Client, Notification};
 
 use crate::error::{Error, Result};
 
-/// The capacity of the notification channel. Notifications have no payload, so dropping the excess loses nothing.
+/// The capacity of the notification channel.
 const NOTIFICATIONS_KEPT: usize = 64;
 
 /// A dedicated connection outside the pool.
@@ -36,8 +36,12 @@ impl Dedicated {
     /// Spawns the connection as a task on the current runtime.
     ///
     /// The receiver yields notifications, and closes with the connection. It buffers 64 notifications and drops any more.
-    pub fn spawn(mut self) -> (Client, mpsc::Receiver<Notification>) {
-        let (sender, receiver) = mpsc::channel(NOTIFICATIONS_KEPT);
+    pub fn spawn(self) -> (Client, mpsc::Receiver<Notification>) {
+        self.spawn_with_buffer(NOTIFICATIONS_KEPT)
+    }
+
+    pub(crate) fn spawn_with_buffer(mut self, capacity: usize) -> (Client, mpsc::Receiver<Notification>) {
+        let (sender, receiver) = mpsc::channel(capacity);
         tokio::spawn(async move {
             while let Some(Ok(message)) = self.connection.next().await {
                 if let AsyncMessage::Notification(notification) = message {

@@ -1,8 +1,8 @@
 //! A dedicated connection for one part of the engine, which reconnects automatically.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use tokio::sync::futures::Notified;
 use tokio_postgres::error::DbError;
@@ -14,6 +14,7 @@ use crate::sql::{self, call};
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 use crate::worker::notice;
+use crate::worker::plans::CachedPlans;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
 
@@ -123,11 +124,29 @@ pub(super) struct Open {
     watcher: Arc<Watcher>,
 }
 
-/// Observes the connection itself: its primary, its notices and its end.
+/// A reference that does not keep a connection open.
+#[derive(Clone)]
+pub(super) struct WeakOpen {
+    client: Weak<CachingClient>,
+    watcher: Arc<Watcher>,
+}
+
+impl WeakOpen {
+    pub(super) fn upgrade(self) -> Option<Open> {
+        Some(Open { client: self.client.upgrade()?, watcher: self.watcher })
+    }
+
+    pub(super) fn is(&self, open: &Open) -> bool {
+        Arc::ptr_eq(&self.watcher, &open.watcher)
+    }
+}
+
+/// Observes the connection itself: its primary, its notices, its plans and its end.
 struct Watcher {
     /// When the connection broke. That may be long before the next statement notices.
     broke_at: OnceLock<Moment>,
     primary: OnceLock<Primary>,
+    plans: Mutex<CachedPlans>,
     events: Events,
 }
 
@@ -150,11 +169,21 @@ impl Open {
         let watcher = Arc::new(Watcher {
             broke_at: OnceLock::new(),
             primary: OnceLock::new(),
+            plans: Mutex::default(),
             events: shared.events.clone(),
         });
         let client = shared.vtq.watched_session(watcher.clone()).await?;
         let client = client.lock_timeout(format!("{}ms", lock_timeout.as_millis().max(1)));
         Ok(Self { client: Arc::new(client), watcher })
+    }
+
+    pub(super) fn downgrade(&self) -> WeakOpen {
+        WeakOpen { client: Arc::downgrade(&self.client), watcher: self.watcher.clone() }
+    }
+
+    /// Records that the session now keeps plans for a queue.
+    pub(super) fn note_queue(&self, queue: usize, has_messages: bool) {
+        lock(&self.watcher.plans).add(queue, has_messages, Instant::now());
     }
 
     /// Waits until the synchronous standby, if there is one, has everything that this server has committed.
@@ -277,9 +306,25 @@ impl Session {
         self.open = None;
     }
 
-    /// Gives up the connection without closing it.
-    pub(super) fn release(&mut self) -> Option<Open> {
-        self.open.take()
+    pub(super) fn open(&self) -> Option<&Open> {
+        self.open.as_ref()
+    }
+
+    pub(super) fn note_queue(&self, queue: usize, has_messages: bool) {
+        self.open.iter().for_each(|open| open.note_queue(queue, has_messages));
+    }
+
+    /// Returns when the connection keeps too much of the server's memory.
+    pub(super) fn replace_at(&self, now: Instant) -> Option<Instant> {
+        let open = self.open.as_ref().filter(|open| !open.client.is_closed())?;
+        lock(&open.watcher.plans).replace_at(now)
+    }
+
+    /// Drops the connection if that time has come, and returns whether it has.
+    pub(super) fn close_if_large(&mut self) -> bool {
+        let now = Instant::now();
+        let is_large = self.replace_at(now).is_some_and(|at| at <= now);
+        self.open.take_if(|_| is_large).is_some()
     }
 
     /// Returns whether this session has no connection although none was lost.

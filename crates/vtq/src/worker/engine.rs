@@ -21,13 +21,13 @@ use crate::worker::attempt::{Attempt, CancelCause, Event, Location};
 use crate::worker::builder::check_renew_interval;
 use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
+use crate::worker::lending::Lender;
 use crate::worker::mutex::lock;
 use crate::worker::shared::report::Report;
 use crate::worker::shared::served::QueueSetting;
 use crate::worker::shared::state::{Shard, Shared};
 use crate::worker::shared::stopped::Stopped;
 use crate::worker::shared::wake::WakeReason;
-use crate::worker::spare::{self, Spare};
 use crate::worker::upkeep::heartbeat;
 use crate::worker::{fetch, listen, maintain, schedule, settle, watch};
 
@@ -86,14 +86,13 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         served.emit_pause(None, &shared.events);
     }
     let settler = tokio::spawn(settle::run(shared.clone(), reports));
-    let spare = Arc::<Spare>::default();
-    let listener = tokio::spawn(listen::run(shared.clone(), spare.clone()));
-    let maintainer = tokio::spawn(maintain::run(shared.clone(), spare.clone()));
-    let scheduler = tokio::spawn(schedule::run(shared.clone(), spare.clone()));
-    let closer = tokio::spawn(spare::run(shared.clone(), spare));
+    let lender = Arc::<Lender>::default();
+    let listener = tokio::spawn(listen::run(shared.clone(), lender.clone()));
+    let maintainer = tokio::spawn(maintain::run(shared.clone(), lender.clone()));
+    let scheduler = tokio::spawn(schedule::run(shared.clone(), lender.clone()));
     let suspensions = tokio::spawn(watch_for_suspensions(shared.clone()));
     let attempts = tokio::spawn(watch::run(shared.clone()));
-    let fetched = fetch::run(shared.clone()).await;
+    let fetched = fetch::run(shared.clone(), lender).await;
 
     let drained_by = Instant::now() + shared.settings.drain_timeout;
     drain(&shared).await;
@@ -106,10 +105,10 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         let unrecorded = shared.deliveries().len();
         shared.tally().unrecorded = unrecorded as u64;
     }
-    for task in [&listener, &maintainer, &scheduler, &closer, &suspensions, &attempts] {
+    for task in [&listener, &maintainer, &scheduler, &suspensions, &attempts] {
         task.abort();
     }
-    let _ = tokio::join!(listener, maintainer, scheduler, closer, suspensions, attempts);
+    let _ = tokio::join!(listener, maintainer, scheduler, suspensions, attempts);
     // The statements that the aborted tasks left running still have to be cancelled on the server, which needs this
     // runtime.
     Vtq::all_cancelled().await;

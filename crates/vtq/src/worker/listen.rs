@@ -1,9 +1,10 @@
 //! The listener: runs LISTEN on a dedicated connection, and verifies that notifications really arrive.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tokio_postgres::{Client, Notification};
 
@@ -14,9 +15,10 @@ use crate::sql::call;
 use crate::worker::builder::WakeUp;
 use crate::worker::connection::{RetryDelay, wait_to_connect};
 use crate::worker::event::WorkerEvent;
+use crate::worker::lending::Lender;
+use crate::worker::shared::hint::{self, Envelope, Heard};
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
-use crate::worker::spare::Spare;
 
 /// How long the test notification may take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +31,7 @@ const MIN_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The listener's loop: connect, LISTEN, test with a notification, and only then wake the fetcher, so that no message
 /// sent in between is missed.
-pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
+pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
     let vtq = match &shared.settings.wake_up {
         WakeUp::Listen => shared.vtq.clone(),
         WakeUp::ListenAt(other) => other.clone(),
@@ -41,7 +43,7 @@ pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
         let reached = vtq.reached();
         let ended = tokio::select! {
             () = shared.close.cancelled() => return,
-            ended = listen(&shared, &vtq, &spare, &mut retry_delay, &mut status) => ended,
+            ended = listen(&shared, &vtq, &lender, &mut retry_delay, &mut status) => ended,
         };
         if let Err(error) = ended {
             status.broken(&shared, &error);
@@ -101,7 +103,7 @@ impl Status {
 async fn listen(
     shared: &Shared,
     vtq: &Vtq,
-    spare: &Spare,
+    lender: &Lender,
     retry_delay: &mut RetryDelay,
     status: &mut Status,
 ) -> Result<()> {
@@ -111,15 +113,16 @@ async fn listen(
         shared.sleep_until_poll(TEST_INTERVAL).await;
         return Ok(());
     };
-    let (client, mut notifications) = listener.spawn();
+    // No notification may be dropped. This task never waits for long, so the buffer stays small.
+    let (client, mut notifications) = listener.spawn_with_buffer(Semaphore::MAX_PERMITS);
     let own = format!("vtq:{}", shared.worker_id.rsplit(':').next().unwrap_or_default());
     let mut subscribed = shared.queues.indexes();
     let mut channels: Vec<String> =
         subscribed.clone().map(|queue| shared.queues[queue].channel.clone()).collect();
-    channels.extend([own.clone(), sql::SCHEDULES.into()]);
+    channels.extend([own.clone(), sql::SCHEDULES.into(), hint::CHANNEL.into()]);
     channels.extend(shared.has_patterns().then(|| QUEUE_CHANGES.into()));
     subscribe(&client, &channels).await?;
-    test_listener(shared, spare, &own, &mut notifications).await?;
+    test_listener(shared, lender, &own, &mut notifications).await?;
     *retry_delay = RetryDelay::to_connect();
     status.listening(shared);
     catch_up(shared);
@@ -153,15 +156,36 @@ async fn listen(
             Ok(Some(notification)) if notification.channel() == QUEUE_CHANGES => {
                 search_at = Some(last_search + MIN_SEARCH_INTERVAL);
             }
-            Ok(Some(notification)) => shared.notified(notification.channel()),
+            Ok(Some(notification)) if notification.channel() == hint::CHANNEL => {
+                hear_hint(shared, notification.payload())
+            }
+            Ok(Some(notification)) => {
+                let mut queues = shared.queues.current();
+                if let Some(queue) =
+                    queues.find(|&queue| shared.queues[queue].channel == notification.channel())
+                {
+                    shared.hear(queue, Heard::Notification);
+                }
+            }
             Ok(None) => return Err(Error::unavailable("the listener's connection was lost")),
             Err(()) => {
                 // While it waited for its own notification, the test may have discarded others.
-                if test_listener(shared, spare, &own, &mut notifications).await? > 0 {
+                if test_listener(shared, lender, &own, &mut notifications).await? > 0 {
                     catch_up(shared);
                 }
             }
         }
+    }
+}
+
+/// Ignores hints for other queues, and those that only a later release understands.
+fn hear_hint(shared: &Shared, payload: &str) {
+    if payload.is_empty() {
+        shared.has_new_peer.store(true, Ordering::Relaxed);
+    } else if let Ok(Envelope { queue: name, worker_no, hint }) = serde_json::from_str(payload)
+        && let Some(queue) = shared.queues.current().find(|&queue| shared.queues[queue].name.as_str() == name)
+    {
+        shared.hear(queue, if worker_no == shared.holder() { Heard::OwnHint } else { Heard::Hint(hint) });
     }
 }
 
@@ -187,14 +211,17 @@ fn catch_up(shared: &Shared) {
 /// worker's address, because the listener's address may wrongly point to another database.
 async fn test_listener(
     shared: &Shared,
-    spare: &Spare,
+    lender: &Lender,
     own: &str,
     notifications: &mut mpsc::Receiver<Notification>,
 ) -> Result<usize> {
-    let notifier = spare.take_or_open(shared).await?;
+    let (notifier, loan) = lender.borrow_or_open(shared).await?;
     let proof = async {
-        notify(&notifier.client, own).await?;
-        spare.keep(notifier);
+        let work = notifier.client.begin();
+        let notified = notify(&notifier.client, own).await;
+        work.end();
+        drop((notifier, loan));
+        notified?;
         wait_for_notification(own, notifications).await
     };
     tokio::time::timeout(TEST_TIMEOUT, proof).await.unwrap_or_else(|_| {

@@ -1,6 +1,5 @@
 //! Periodic maintenance of retention, partitions and compaction. Any worker of a queue may run it.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,13 +9,18 @@ use tokio::time::Instant;
 
 use crate::admin::maintain;
 use crate::error::{ErrorKind, Result, chain};
-use crate::name::QueueName;
+use crate::sql::call;
+use crate::sql::param::Params;
+use crate::sql::wire::Interval;
 use crate::worker::event::WorkerEvent;
+use crate::worker::lending::Lender;
+use crate::worker::mutex::lock;
 use crate::worker::shared::state::Shared;
-use crate::worker::spare::Spare;
 
-/// The maintenance intervals of a busy and of an idle queue. Workers do not coordinate: jitter spreads them out, and
-/// the database lets only one at a time maintain a queue.
+const WAS_MAINTAINED: &str = "SELECT FROM vtq._queue WHERE queue = $1 AND coalesce(maintained_at, created_at) BETWEEN now() - $2 AND now()";
+
+/// How often a worker considers maintaining a busy and an idle queue. Jitter spreads the workers out, and the database lets
+/// only one at a time maintain a queue.
 const BUSY: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(300);
 /// With more queues than this, `IDLE` grows in proportion, so that the idle queues together cost no more.
@@ -27,25 +31,6 @@ const LONGEST_IDLE: Duration = Duration::from_secs(90 * 60);
 const BATCHES: usize = 20;
 /// After this many deliveries a queue is maintained at the `BUSY` interval, however many other queues the worker has.
 const MANY: u64 = 1000;
-/// A session keeps about 0.2 MB of the server's memory for each queue that it has maintained, so it is replaced after this
-/// many different queues.
-const QUEUES_PER_SESSION: usize = 100;
-
-/// The queues that were maintained since the connection was last replaced for their number.
-#[derive(Default)]
-struct Visited(HashSet<usize>);
-
-impl Visited {
-    /// Records a queue, and returns whether it needs a new connection.
-    fn overflows_with(&mut self, queue: usize) -> bool {
-        self.0.insert(queue);
-        let overflows = self.0.len() > QUEUES_PER_SESSION;
-        if overflows {
-            self.0 = HashSet::from([queue]);
-        }
-        overflows
-    }
-}
 
 /// When a queue was last maintained.
 struct Last {
@@ -54,18 +39,19 @@ struct Last {
     ended_ct: u64,
     /// The jitter factor for the next interval.
     part: f64,
+    is_first: bool,
 }
 
 impl Last {
     fn now(shared: &Shared, queue: usize) -> Self {
         let ended_ct = shared.queues[queue].ended_ct.load(Ordering::Relaxed);
-        Self { at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0) }
+        Self { at: Instant::now(), ended_ct, part: rand::random_range(0.5..1.0), is_first: false }
     }
 
     /// The state at the worker's start. A worker may restart more often than a long idle interval, so the first
     /// maintenance can come at any time within it.
     fn first(shared: &Shared, queue: usize) -> Self {
-        let last = Self::now(shared, queue);
+        let last = Self { is_first: true, ..Self::now(shared, queue) };
         if shared.queues.current_ct() > IDLE_QUEUES { Self { part: rand::random(), ..last } } else { last }
     }
 
@@ -74,24 +60,48 @@ impl Last {
         let ended_ct = shared.queues[queue].ended_ct.load(Ordering::Relaxed) - self.ended_ct;
         let is_idle = ended_ct == 0 && shared.deliveries().of(&[queue]) == 0;
         let every = match ended_ct {
-            _ if is_idle => {
-                IDLE.mul_f64(shared.queues.current_ct().max(IDLE_QUEUES) as f64 / IDLE_QUEUES as f64)
-            }
+            _ if is_idle => idle_interval(shared),
             0..MANY => BUSY.mul_f64(shared.slowdown()),
             MANY.. => BUSY,
         };
-        let due_at = self.at + (every * shared.pollers_of(queue)).min(LONGEST_IDLE).mul_f64(self.part);
+        let sharers = if is_idle && is_oldest(shared, queue) { 1 } else { shared.pollers_of(queue) };
+        let due_at = self.at + (every * sharers).min(LONGEST_IDLE).mul_f64(self.part);
         if is_idle && shared.awaits_poll(due_at.into_std()) {
             return IDLE;
         }
         due_at.saturating_duration_since(Instant::now())
     }
+
+    /// How recent any session's maintenance must be for this worker to skip its own. At low load the oldest worker does all of
+    /// it, because its plans take several megabytes in each session.
+    fn skips_within(&self, shared: &Shared, queue: usize) -> Duration {
+        let served = &shared.queues[queue];
+        let pool = &shared.capsules[served.source.capsule];
+        let is_busy = served.ended_ct.load(Ordering::Relaxed) - self.ended_ct >= MANY;
+        if is_busy || self.is_first && shared.workers_of(queue) <= 1 {
+            Duration::ZERO
+        } else if pool.load() >= pool.concurrency {
+            // The chart of the backlog needs a sample every minute.
+            3 * BUSY
+        } else if is_oldest(shared, queue) {
+            IDLE / 2
+        } else {
+            2 * idle_interval(shared)
+        }
+    }
+}
+
+fn idle_interval(shared: &Shared) -> Duration {
+    IDLE.mul_f64(shared.queues.current_ct().max(IDLE_QUEUES) as f64 / IDLE_QUEUES as f64)
+}
+
+fn is_oldest(shared: &Shared, queue: usize) -> bool {
+    lock(&shared.queues[queue].setting).older_workers == 0
 }
 
 /// The maintenance loop.
-pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
+pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
     let mut last_reported = Vec::new();
-    let mut visited = Visited::default();
     let mut last: Vec<Last> = Vec::new();
     loop {
         last.extend(shared.queues.indexes().skip(last.len()).map(|queue| Last::first(&shared, queue)));
@@ -105,12 +115,11 @@ pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
             if !shared.queues[queue].is_current() || !last.due_in(&shared, queue).is_zero() {
                 continue;
             }
-            if visited.overflows_with(queue) {
-                spare.close();
-            }
             let name = &shared.queues[queue].name;
             // Other parts of the worker report an unavailable database. The next round tries again.
-            let (failure, cause) = match maintain(&shared, &spare, name).await {
+            let (failure, cause) = match maintain(&shared, &lender, queue, last.skips_within(&shared, queue))
+                .await
+            {
                 Ok(failed_steps) => (failed_steps, None),
                 // The fetcher removes this queue.
                 Err(error)
@@ -132,20 +141,30 @@ pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
 }
 
 /// Maintains a queue, and describes the steps that failed, if any.
-async fn maintain(shared: &Shared, spare: &Spare, name: &QueueName) -> Result<Option<String>> {
+async fn maintain(
+    shared: &Shared,
+    lender: &Lender,
+    queue: usize,
+    skips_within: Duration,
+) -> Result<Option<String>> {
     let limit = shared.vtq.statement_limit();
-    let open = spare.take_or_open(shared).await?;
-    let client = &*open.client;
+    let name = &shared.queues[queue].name;
+    let (open, _loan) = lender.borrow_or_open(shared).await?;
+    let (client, what) = (&*open.client, "maintain a queue");
+    let params: Params<'_> = &[&name.as_str(), &Interval(skips_within)];
+    if !client.bounded(limit, what, call::rows(client, what, WAS_MAINTAINED, params)).await?.is_empty() {
+        return Ok(None);
+    }
+    open.note_queue(queue, false);
     let mut failed_steps = None;
     for _ in 0..BATCHES {
-        let done = client.bounded(limit, "maintain a queue", maintain::maintain(client, name)).await?;
+        let done = client.bounded(limit, what, maintain::maintain(client, name)).await?;
         failed_steps = done.get("errors").and_then(Value::as_object).map(describe);
         let is_full = |key: &str| done.get(key).and_then(Value::as_u64) == Some(10_000);
         if !is_full("attempts_removed") && !is_full("dead_removed") && !is_full("results_expired") {
             break;
         }
     }
-    spare.keep(open);
     Ok(failed_steps)
 }
 
@@ -158,16 +177,6 @@ fn describe(errors: &Map<String, Value>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn connection_is_replaced_only_after_many_different_queues() {
-        let replacements = |queues: usize| {
-            let mut visited = Visited::default();
-            (0..queues).cycle().take(1000).filter(|queue| visited.overflows_with(*queue)).count()
-        };
-
-        assert_eq!([100, 101, 1000].map(replacements), [0, 9, 9]);
-    }
 
     #[tokio::test(start_paused = true)]
     async fn queue_is_maintained_early_only_for_its_own_activity() {

@@ -13,10 +13,10 @@ use crate::error::{Error, ErrorKind, chain};
 use crate::schedule::{Due, due_for};
 use crate::worker::connection::{Part, Session};
 use crate::worker::event::WorkerEvent;
+use crate::worker::lending::Lender;
 use crate::worker::shared::idle::SHORTEST_IDLE_TIMER;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
-use crate::worker::spare::Spare;
 
 /// The most schedules that one poll returns.
 const QTY: i32 = 100;
@@ -27,8 +27,6 @@ const POLL_WITHOUT_NOTIFICATIONS: Duration = Duration::from_secs(20);
 /// The minimum time between two polls when a notification triggers the second. Otherwise a listener that keeps
 /// reconnecting would cause continuous polling.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The scheduler keeps its connection if the next poll is due within this time. Otherwise it becomes the spare one.
-const KEEP_CONNECTION: Duration = Duration::from_secs(10);
 /// How long to wait before retrying a schedule that did not advance: another worker, or a person, has locked its row.
 const RETRY_WHEN_LOCKED: Duration = Duration::from_secs(1);
 /// The retry delay after a database error, such as a send to a dropped queue.
@@ -74,23 +72,20 @@ struct State {
 }
 
 /// The scheduler's loop.
-pub(super) async fn run(shared: Arc<Shared>, spare: Arc<Spare>) {
+pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
     let mut session = Session::new(shared.clone(), Part::Schedule);
     let mut state = State::default();
     loop {
         let began = Instant::now();
         // After a lost connection the session opens a new one, which first waits for the synchronous standby.
-        if session.is_released()
-            && let Some(open) = spare.take().await
-        {
+        let borrowed = if session.is_released() { lender.borrow().await } else { None };
+        let loan = borrowed.map(|(open, loan)| {
             session.adopt(open);
-        }
+            loan
+        });
         let Some(wait) = poll(&shared, &mut session, &mut state).await else { return };
-        if wait > KEEP_CONNECTION
-            && let Some(open) = session.release()
-        {
-            spare.keep(open);
-        }
+        session.disconnect();
+        drop(loan);
         let due_at = Instant::now() + wait;
         tokio::select! {
             () = shared.stop.cancelled() => return,

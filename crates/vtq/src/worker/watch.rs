@@ -57,7 +57,7 @@ async fn watch_readiness(shared: &Shared) {
     let Some(mut readiness) = shared.settings.readiness.clone() else { return };
     while readiness.changed().await.is_ok() {
         if shared.readiness().accepts_job() {
-            shared.wake.up(WakeReason::Missed);
+            shared.wake.up(WakeReason::SlotFree);
         }
     }
 }

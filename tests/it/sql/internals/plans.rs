@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::sql::session::{Session, buffers};
 
 /// The verbs of a worker's life, on whatever queue `q` holds; the last ones are stale, or come for the second time.
-const HOT_CALLS: [&str; 21] = [
+const HOT_CALLS: [&str; 22] = [
     "vtq.send('q', '1')",
     "vtq.send_batch('q', '{1,2,3,4,5,6,7,8,9}')",
     "vtq.read('q', qty => 3)",
@@ -24,6 +24,7 @@ const HOT_CALLS: [&str; 21] = [
     "vtq.sweep('q')",
     "vtq.peek('q', 5)",
     "vtq._worker_sleeps('{q}', 'w', '1 min')",
+    "vtq._check_queues('{q}', 'w', '{q}')",
     "vtq.ack('q', '{1}', '{7}')",
     "vtq.fail('q', (SELECT msg_id FROM held WHERE place = 1), 1)",
     "vtq.defer('q', 1, 7, '0')",
@@ -188,6 +189,7 @@ async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
         "vtq.cancel('q', 3)".to_owned(),
         "vtq.run_now('q', 4)".to_owned(),
         "vtq._worker_sleeps('{q}', 'w', '1 min')".to_owned(),
+        "vtq._check_queues('{q}', 'w', '{q}')".to_owned(),
         "vtq.peek('q', 100)".to_owned(),
     ];
     for verb in &verbs {

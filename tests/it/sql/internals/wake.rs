@@ -197,3 +197,41 @@ async fn sleeper_gets_the_time_of_the_next_token() {
 
     assert!(s.value::<bool>(due).await);
 }
+
+#[tokio::test]
+async fn check_reports_what_a_read_would_find() {
+    let s = Session::new().await;
+    let three = "SELECT vtq.send_batch('Q', '{1,2,3}')";
+    let one_read = format!("{three}; SELECT vtq.read('Q', '5 min')");
+    let many_read =
+        "SELECT vtq.send_batch('Q', array_fill('1'::jsonb, '{1102}')); SELECT vtq.read('Q', '5 min', 1100)";
+    let lane = "SELECT vtq.send('Q', '1', group_key => 'g'), vtq.send('Q', '2', group_key => 'g')";
+    // The options, the statements, and then the ready messages, the minutes until the next, and whether any is blocked.
+    let cases = [
+        ("{}", "", "(0,,f)"),
+        ("{}", "SELECT vtq.cancel('Q', vtq.send('Q', '1'))", "(0,,f)"),
+        ("{}", three, "(3,,f)"),
+        ("{}", &one_read, "(2,5,f)"),
+        ("{}", many_read, "(2,5,f)"),
+        ("{}", "SELECT vtq.send('Q', '1', delay => '7 min')", "(0,7,f)"),
+        ("{}", "SELECT vtq.send('Q', '1', delay => '7 min', group_key => 'g')", "(0,7,f)"),
+        ("{}", lane, "(1,,f)"),
+        ("{}", &format!("{lane}; SELECT vtq.read('Q', '5 min')"), "(0,5,t)"),
+        ("{}", &format!("{three}; SELECT vtq.pause('Q')"), "(0,,t)"),
+        (r#"{"max_in_flight": 1}"#, &one_read, "(0,5,t)"),
+        (r#"{"max_in_flight": 2}"#, &one_read, "(1,5,f)"),
+        (r#"{"rate": {"limit": 1, "interval": "9 min"}}"#, &one_read, "(0,9,t)"),
+        ("{}", "ALTER TABLE vtq.Q RENAME TO away", "(1,,f)"),
+    ];
+    for (number, (options, statements, expected)) in cases.into_iter().enumerate() {
+        let queue = format!("q{number}");
+        s.run(&format!("SELECT vtq.create_queue('{queue}', '{options}')")).await;
+        s.run(&statements.replace('Q', &queue)).await;
+
+        let check = format!(
+            "SELECT (ready_ct, ceil(extract(epoch FROM due_in) / 60), is_blocked)::text FROM vtq._check_queues('{{{queue}}}', NULL, '{{}}')"
+        );
+
+        assert_eq!(s.value::<String>(&check).await, expected, "{options} {statements}");
+    }
+}

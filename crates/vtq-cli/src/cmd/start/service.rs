@@ -100,6 +100,8 @@ impl<'a> Service<'a> {
                 prepared = prepare => prepared?,
                 () = shutdown.begun() => return Ok(Stopped::default()),
             }
+            // The worker has its own connections.
+            vtq.close_idle_connections(Duration::ZERO);
             let ended = worker.run(shutdown.begun()).await;
             handlers.close().await;
             traces.end().await;

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use crate::error::Result;
 use crate::worker::fetch::fetcher::Fetcher;
-use crate::worker::fetch::sleep;
 
 /// The worker waits for a message that is due within this time.
 const DUE_WITHIN: Duration = Duration::from_millis(100);
@@ -20,34 +19,27 @@ pub(super) async fn run(mut fetcher: Fetcher<'_>) -> Result<()> {
         // A finished attempt may make another message due, so the last round must begin when nothing is running.
         let may_be_last = shared.deliveries().is_idle();
         if may_be_last {
-            // Read all queues in this round. Otherwise each has its own poll time, and they are seldom due together.
-            fetcher.rewind();
+            fetcher.distrust();
             shared.queues.is_stale.store(true, Ordering::SeqCst);
         }
-        let round = fetcher.round().await;
+        let found = fetcher.round().await;
         if let Some(error) = fetcher.permanent_error.take() {
             return Err(error);
         }
+        // One empty round is not enough: its sweep may have unblocked other messages.
+        let is_empty = may_be_last && found == Some(0) && fetcher.planner.all_have_room();
+        let is_nothing_due = !fetcher.planner.has_message_by(Instant::now() + DUE_WITHIN);
         match empty_since {
-            _ if !may_be_last || round.found > 0 || !round.is_drained => empty_since = None,
+            _ if !is_empty => empty_since = None,
             None => empty_since = Some(Instant::now()),
-            Some(since) if since.elapsed() >= LONGEST_WAIT || is_nothing_due(&mut fetcher).await => {
+            Some(since) if since.elapsed() >= LONGEST_WAIT || is_nothing_due => {
                 break;
             }
             Some(_) => {}
         }
-        if !sleep::update_announcement(&mut fetcher, round.all_have_room).await {
-            fetcher.wait_after(round).await;
+        if !(is_empty && is_nothing_due) {
+            fetcher.wait_for_round().await;
         }
     }
     Ok(())
-}
-
-/// Asks the database whether a message is due. An empty round does not prove that none is. Its sweep may have unblocked
-/// other messages, another session may have been reading a limited queue, and one read admits messages from only some
-/// lanes.
-async fn is_nothing_due(fetcher: &mut Fetcher<'_>) -> bool {
-    let outlook = sleep::announce(fetcher, Duration::ZERO).await;
-    let quiet_due_in = fetcher.next_quiet_message_in();
-    outlook.is_some_and(|outlook| outlook.due_in.into_iter().chain(quiet_due_in).all(|due| due > DUE_WITHIN))
 }

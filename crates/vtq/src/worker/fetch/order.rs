@@ -18,8 +18,9 @@ impl ReadOrder {
         self.0.sort_by_key(|&queue| shared.queues[queue].source.rank);
     }
 
-    /// Passes the turn to the queue after the one at `position`, which has filled the pool.
-    pub(super) fn pass_turn(&mut self, shared: &Shared, position: usize) {
+    /// Passes the turn to the queue after this one, which has filled the pool.
+    pub(super) fn pass_turn(&mut self, shared: &Shared, queue: usize) {
+        let Some(position) = self.0.iter().position(|&other| other == queue) else { return };
         let rank_of = |queue: &usize| shared.queues[*queue].source.rank;
         let rank = rank_of(&self.0[position]);
         let start = self.0.partition_point(|queue| rank_of(queue) < rank);

@@ -160,7 +160,7 @@ impl Lookback {
     }
 
     /// Makes the next read begin shortly before the position, or further back.
-    pub(super) fn step_back(&mut self) {
+    fn step_back(&mut self) {
         self.recent_due = None;
     }
 

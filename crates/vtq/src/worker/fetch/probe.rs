@@ -33,21 +33,17 @@ pub(super) struct Prober<'a> {
     shared: &'a Shared,
     queue: usize,
     served: &'a ServedQueue,
-    is_first_read: bool,
     /// Whether the database may show this worker's breaker as open.
     is_published: bool,
 }
 
 impl<'a> Prober<'a> {
     pub(super) fn new(shared: &'a Shared, queue: usize) -> Self {
-        Self { shared, queue, served: &shared.queues[queue], is_first_read: true, is_published: false }
+        Self { shared, queue, served: &shared.queues[queue], is_published: false }
     }
 
     /// Returns the limit for a read with free capacity for `room` messages.
     pub(super) async fn allowance(&mut self, client: &CachingClient, room: usize) -> Result<Allowance> {
-        if std::mem::take(&mut self.is_first_read) {
-            self.join_other_workers();
-        }
         let permit = lock(&self.served.breaker).permit(Instant::now());
         let allowance = match permit {
             None => Allowance::Unlimited,
@@ -70,7 +66,7 @@ impl<'a> Prober<'a> {
 
     /// Opens the breaker if it is open in another worker. Otherwise each worker that an autoscaler or a deployment
     /// starts during an outage would use one attempt of every waiting message.
-    fn join_other_workers(&self) {
+    pub(super) fn join_other_workers(&self) {
         let is_open_elsewhere = lock(&self.served.setting).is_breaker_open;
         if is_open_elsewhere && self.served.has_breaker(&self.shared.settings) {
             let now = Instant::now();

@@ -9,11 +9,9 @@ use crate::queue::settle;
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::fetch::accept::accept;
-use crate::worker::fetch::pace::Polling;
-use crate::worker::fetch::plan::Plan;
-use crate::worker::fetch::position::ReadFrom;
+use crate::worker::fetch::planner::{Read, ReadReport};
+use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom};
 use crate::worker::fetch::probe::{Allowance, Prober};
-use crate::worker::fetch::quiet::Activity;
 use crate::worker::fetch::sweep::Sweeper;
 use crate::worker::mutex::lock;
 use crate::worker::shared::breaker::Permit;
@@ -25,14 +23,6 @@ use crate::worker::shared::state::Shared;
 const WITHOUT_QUICK_CLAIM: Duration = Duration::from_secs(60);
 /// Half of the duration by which `vtq._renew_lapsed` extends a lease.
 const SLOW_RENEWAL: Duration = Duration::from_secs(5);
-
-/// The result of a read.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Fetched {
-    pub(super) found: usize,
-    /// Whether the queue was read from its start, and had fewer messages than were asked for.
-    pub(super) is_drained: bool,
-}
 
 /// The parameters of a claim.
 struct Request {
@@ -54,10 +44,10 @@ pub(super) struct Reader<'a> {
     shared: &'a Shared,
     queue: usize,
     served: &'a ServedQueue,
-    pub(super) plan: Plan<'a>,
-    pub(super) activity: Activity,
+    cursor: Cursor,
+    lookback: Lookback,
     pub(super) sweeper: Sweeper,
-    prober: Prober<'a>,
+    pub(super) prober: Prober<'a>,
     backoff: QueueBackoff,
     /// The start of an outage or suspension in which leases may have expired. They are renewed before the next claim.
     unavailable_since: Option<Moment>,
@@ -74,8 +64,8 @@ impl<'a> Reader<'a> {
             shared,
             queue,
             served: &shared.queues[queue],
-            plan: Plan::new(shared, queue),
-            activity: Activity::new(shared),
+            cursor: Cursor::default(),
+            lookback: Lookback::default(),
             sweeper: Sweeper::default(),
             prober: Prober::new(shared, queue),
             backoff: QueueBackoff::default(),
@@ -85,10 +75,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// When the next read is due. An error or the circuit breaker can postpone the planned time.
-    pub(super) fn due(&self) -> Instant {
-        let held_until = [self.backoff.retry_at, lock(&self.served.breaker).next_read()];
-        held_until.into_iter().flatten().fold(self.plan.due(), Instant::max)
+    /// When the next read is due after an error, or while the circuit breaker is open.
+    pub(super) fn retry_at(&self) -> Option<Instant> {
+        self.backoff.retry_at.max(lock(&self.served.breaker).next_read())
+    }
+
+    /// Makes the next read begin at the start of the queue.
+    pub(super) fn rewind(&mut self) {
+        self.lookback.rewind();
     }
 
     /// Claims up to `room` messages and queues them for the slots. Returns `None` if nothing was read, because a
@@ -97,11 +91,13 @@ impl<'a> Reader<'a> {
         &mut self,
         session: &mut Session,
         client: &CachingClient,
+        read: Read,
         room: usize,
-        polling: Polling,
-    ) -> Result<Option<Fetched>> {
-        // The statements before the claim may keep failing, for example behind a lock. That is not a stalled worker.
-        *lock(&self.shared.last_claim) = Some(Instant::now());
+    ) -> Result<Option<ReadReport>> {
+        if read.follows_check {
+            self.rewind();
+        }
+        let room = read.limit.map_or(room, |limit| room.min(limit));
         self.renew_lapsed(session, client).await?;
         let Some(request) = self.request(session, client, room).await? else { return Ok(None) };
         let _claiming = self.shared.claiming.lock().await;
@@ -110,12 +106,16 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
-        let Some(mut claimed) = self.claim(session, client, &request).await? else { return Ok(None) };
+        let Some(mut claimed) = self.claim(session, client, &request, read).await? else { return Ok(None) };
         session.worked();
 
         match request.kind {
             ReadKind::Planned(from) => {
-                self.plan.after_read(from, request.qty, &claimed, asked_at.elapsed(), polling)
+                // The upper bound keeps a wrong number in the database from causing an overflow.
+                let readers =
+                    if read.is_in_series { self.shared.workers_of(self.queue).clamp(1, 1000) } else { 1 };
+                let result = self.cursor.advance(&claimed, request.qty);
+                self.lookback.note(from, result, Instant::now(), asked_at.elapsed() * readers);
             }
             ReadKind::Permitted(permit) => self.prober.after_read(permit, claimed.len()),
         }
@@ -131,18 +131,8 @@ impl<'a> Reader<'a> {
         self.backoff.end(self.shared, self.queue);
         let found = claimed.len();
         accept(self.shared, self.queue, claimed, leased_at);
-        let is_drained = request.kind == ReadKind::Planned(ReadFrom::Start) && found < request.qty;
-        self.activity.after_read(self.shared, self.queue, found, is_drained);
-        Ok(Some(Fetched { found, is_drained }))
-    }
-
-    /// Plans a read if the listener or the settler has signalled this queue. Returns whether that made it active.
-    pub(super) fn take_news(&mut self) -> bool {
-        let is_activated = self.plan.take_news() && self.activity.is_quiet();
-        if is_activated {
-            self.activity = Activity::busy();
-        }
-        is_activated
+        let must_look_back = read.is_in_series && self.lookback.is_start_next();
+        Ok(Some(ReadReport { found, is_full: found == request.qty, must_look_back }))
     }
 
     async fn look_up_suspects(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
@@ -193,15 +183,22 @@ impl<'a> Reader<'a> {
         let room = if self.has_suspects { 1 } else { room };
         Ok(match session.bounded("check the circuit breaker", self.prober.allowance(client, room)).await? {
             Allowance::Unlimited => {
-                let (from, positions) = self.plan.start();
+                if self.cursor.set_priorities(&lock(&self.served.setting).priorities) {
+                    self.rewind();
+                }
+                let from = self.lookback.next(Instant::now());
+                let positions = self.cursor.positions(from);
                 Some(Request { positions, qty: room, kind: ReadKind::Planned(from) })
             }
             Allowance::Limited { permit, positions, qty } => {
                 // The breaker's reads skip messages, so the first ordinary read must begin at the start.
-                self.plan.rewind();
+                self.rewind();
                 Some(Request { positions, qty, kind: ReadKind::Permitted(permit) })
             }
-            Allowance::Nothing => None,
+            Allowance::Nothing => {
+                self.backoff.end(self.shared, self.queue);
+                None
+            }
         })
     }
 
@@ -211,11 +208,14 @@ impl<'a> Reader<'a> {
         session: &Session,
         client: &CachingClient,
         request: &Request,
+        read: Read,
     ) -> Result<Option<Vec<Claimed>>> {
         let has_position = matches!(request.kind, ReadKind::Planned(ReadFrom::Position | ReadFrom::Recent));
         // Under a limit, the quick claim would only call the read.
         let is_limited = lock(&self.served.setting).max_in_flight.is_some();
+        // An occasional read would not repay the memory for the plans of a second function.
         let is_quick = has_position
+            && read.is_in_series
             && !is_limited
             && self.lacked_quick_claim.is_none_or(|at| at.elapsed() >= WITHOUT_QUICK_CLAIM);
         let lease = self.shared.visibility_timeout(self.queue);
@@ -227,7 +227,7 @@ impl<'a> Reader<'a> {
             Err(error) if is_quick && error.is_lock_timeout() => {
                 // The claim was rolled back, and other workers may have moved the front past its messages. A read
                 // from the start finds them, and waits for locks.
-                self.plan.rewind();
+                self.rewind();
                 Ok(None)
             }
             Err(error) if is_quick && (error.is_missing_function() || error.is_missing_relation()) => {
@@ -249,19 +249,12 @@ impl<'a> Reader<'a> {
 
     /// Postpones the next read after an error, and returns whether the error is persistent.
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
-        self.plan.make_due();
-        self.activity = Activity::busy();
         // The queue itself may be missing, and may be recreated with all its functions.
         self.lacked_quick_claim = None;
         self.backoff.note(self.shared, self.queue, error)
     }
 
-    pub(super) fn name_if_readable(&self) -> Option<&'a str> {
-        (self.served.is_current() && !self.backoff.is_reported).then(|| self.served.name.as_str())
-    }
-
-    /// How long until a read that failed is tried again.
-    pub(super) fn retry_in(&self) -> Option<Duration> {
-        Some(self.backoff.retry_at?.saturating_duration_since(Instant::now()))
+    pub(super) fn has_failed(&self) -> bool {
+        self.backoff.retry_at.is_some()
     }
 }

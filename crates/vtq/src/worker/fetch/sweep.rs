@@ -7,6 +7,7 @@ use crate::client::CachingClient;
 use crate::error::Result;
 use crate::worker::connection::Session;
 use crate::worker::event::WorkerEvent;
+use crate::worker::fetch::planner::{Read, ReadReport};
 use crate::worker::shared::state::Shared;
 
 /// The most messages that one sweep moves.
@@ -28,9 +29,13 @@ pub(super) struct Sweeper {
 
 impl Sweeper {
     /// Whether to sweep after a read.
-    pub(super) fn is_due(&self, is_drained: bool) -> bool {
-        let longer = if is_drained { LONGER_IF_DRAINED } else { Duration::ZERO };
-        self.due.is_none_or(|due| due + longer <= Instant::now())
+    pub(super) fn is_due(&mut self, read: Read, report: ReadReport) -> bool {
+        let now = Instant::now();
+        let has_backlog = report.is_full && read.is_in_series;
+        let is_first = self.due.is_none();
+        let longer =
+            if has_backlog || is_first && read.follows_check { Duration::ZERO } else { LONGER_IF_DRAINED };
+        *self.due.get_or_insert(now) + longer <= now
     }
 
     pub(super) async fn run(

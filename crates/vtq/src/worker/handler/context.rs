@@ -34,6 +34,8 @@ pub(crate) struct Run {
     pub(crate) vtq: Vtq,
     /// The worker's number in the database.
     pub(crate) worker: i32,
+    /// How many other workers may be tried for a kind that this one lacks.
+    pub(crate) other_workers: u32,
     /// The number of the message's shard, or 0 without shards.
     pub(crate) shard: usize,
     pub(crate) step_requests: StepRequests,

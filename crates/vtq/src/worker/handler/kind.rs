@@ -13,6 +13,8 @@ use crate::worker::log;
 
 /// The delay of a message with an unknown kind doubles from 1 s up to this.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// Before that, it has this delay once for each other worker. Another worker claims the turn within it.
+const HAND_OVER: Duration = Duration::from_millis(100);
 /// How often such a message is deferred, which takes about an hour.
 const MAX_DEFERRALS: u32 = 65;
 
@@ -44,14 +46,24 @@ fn unknown(message: &Message, kind: Option<&str>) -> Outcome {
     if deferrals >= MAX_DEFERRALS {
         return Outcome::Failed(Failure::new(reason).class("UnknownKind"));
     }
-    let delay = Duration::from_secs(2_u64.saturating_pow(deferrals)).min(MAX_DELAY);
-    Outcome::Deferred { delay, reason: Some(reason) }
+    Outcome::Deferred { delay: delay(deferrals, 0), reason: Some(reason) }
+}
+
+fn delay(deferrals: u32, other_workers: u32) -> Duration {
+    let doubled = |count| Duration::from_secs(2_u64.saturating_pow(count)).min(MAX_DELAY);
+    deferrals.checked_sub(other_workers).map_or(HAND_OVER, doubled)
 }
 
 impl Context {
-    /// Takes the error of [`select_kind`]. Suspensions are deferrals too, but must not count toward its limit.
+    /// Takes the error of [`select_kind`], and lets another worker try.
+    /// Suspensions are deferrals too, but must not count toward its limit.
     #[doc(hidden)]
     pub async fn excuse_suspensions(&self, outcome: Outcome) -> Outcome {
+        self.record.output().lacks_handler = true;
+        if let (Outcome::Deferred { reason, .. }, Some(run)) = (&outcome, &self.run) {
+            let deferrals = u32::try_from(self.lease.read_ct - self.record.number).unwrap_or(0);
+            return Outcome::Deferred { delay: delay(deferrals, run.other_workers), reason: reason.clone() };
+        }
         let (Outcome::Failed(failure), Some(run)) = (&outcome, &self.run) else { return outcome };
         let last = async {
             let client = run.vtq.client().await?;

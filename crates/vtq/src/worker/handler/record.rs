@@ -58,6 +58,8 @@ pub(crate) struct Output {
     pub(crate) result: Option<Box<HandlerResult>>,
     pub(crate) progress: Option<Box<ProgressReport>>,
     pub(crate) blame: Option<Blame>,
+    /// Whether this worker has no handler for the message's kind.
+    pub(crate) lacks_handler: bool,
     /// Where a handler in another process was at its timeout.
     pub(crate) stack: Option<String>,
     /// `None` until the handler uses a step.

@@ -58,6 +58,7 @@ pub(crate) async fn execute(
         run: Some(Run {
             vtq: shared.vtq.clone(),
             worker: shared.holder(),
+            other_workers: if shared.settings.is_once { 0 } else { shared.pollers_of(record.queue) - 1 },
             shard: shared.shard.as_ref().map_or(0, |shard| shard.position),
             step_requests: shared.step_requests.clone(),
         }),

@@ -60,7 +60,9 @@ impl Backlog {
         if self.waiting.is_empty() || self.backoff.waits_until().is_some() {
             return;
         }
+        session.close_if_large();
         let Some(client) = session.client().await else { return };
+        session.note_queue(self.queue, true);
         let recorder = Recorder::new(shared, &client, self.queue, self.is_repeat);
         match session.bounded("record outcomes", recorder.record(&self.waiting)).await {
             Ok(()) => {

@@ -59,8 +59,14 @@ pub(super) fn account_for(shared: &Shared, batch: &[Recorded<'_>]) {
 fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delivery: &HeldDelivery) {
     let Ended { queue, lease, attempt, ran, .. } = *ended;
     let served = &shared.queues[queue];
-    if delivery.has_lane || ending == Ending::Retried {
+    served.add(News::Recorded);
+    if delivery.has_lane {
         shared.wake_for(queue, News::Unblocked);
+    } else if ending != Ending::Done || lock(&served.setting).max_in_flight.is_some() {
+        shared.wake_for(queue, News::Notifying);
+    }
+    if matches!(ending, Ending::Retried | Ending::Dead) || delivery.record.output().lacks_handler {
+        shared.wake_for(queue, News::Failed);
     }
     if let Some(waited) = delivery.waited() {
         let ran = ran + delivery.earlier_run;

@@ -5,6 +5,7 @@ pub(super) mod connectivity;
 mod end;
 pub(crate) mod gate;
 pub(crate) mod held;
+pub(crate) mod hint;
 pub(super) mod idle;
 pub(crate) mod keys;
 pub(crate) mod moment;

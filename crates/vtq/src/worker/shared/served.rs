@@ -50,6 +50,8 @@ pub(crate) struct QueueSetting {
     pub(crate) priorities: Vec<i16>,
     /// The number of workers that process the queue.
     pub(crate) workers: u32,
+    /// How many of them have started before this one.
+    pub(crate) older_workers: u32,
     pub(crate) max_in_flight: Option<usize>,
     pub(crate) pause: Option<Pause>,
     /// The queue option `circuit_breaker`.
@@ -84,13 +86,20 @@ impl ServedQueue {
         self.is_current.load(Ordering::Relaxed)
     }
 
-    pub(super) fn add(&self, news: News) {
+    pub(crate) fn add(&self, news: News) {
         self.news.fetch_or(news as u8, Ordering::SeqCst);
     }
 
-    /// Returns whether the queue has this news, and clears it.
-    pub(crate) fn take(&self, news: News) -> bool {
-        self.news.fetch_and(!(news as u8), Ordering::SeqCst) & news as u8 != 0
+    pub(crate) fn take_news(&self) -> impl Iterator<Item = News> {
+        let bits = self.news.swap(0, Ordering::SeqCst);
+        News::ALL.into_iter().filter(move |news| bits & *news as u8 != 0)
+    }
+
+    /// Returns the number of the queue's workers, and this one's position. Different queues prefer different workers.
+    pub(crate) fn workers_and_rank(&self) -> (u32, u32) {
+        let setting = lock(&self.setting);
+        let offset: u32 = self.name.as_str().bytes().map(u32::from).sum();
+        (setting.workers, setting.older_workers.saturating_add(offset) % setting.workers.max(1))
     }
 
     /// Whether the worker's settings and the queue's options both allow the circuit breaker to open.

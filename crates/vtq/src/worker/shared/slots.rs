@@ -197,6 +197,12 @@ impl Slots {
         (next, state.unstarted() <= state.low_water)
     }
 
+    /// How many messages run or wait for a slot.
+    pub(crate) fn load(&self) -> usize {
+        let state = lock(&self.state);
+        state.running + state.waiting.len()
+    }
+
     /// Whether any message waits for a slot.
     pub(crate) fn has_waiting(&self) -> bool {
         !lock(&self.state).waiting.is_empty()

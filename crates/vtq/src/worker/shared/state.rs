@@ -1,6 +1,6 @@
 //! The state that the parts of the engine share.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,7 @@ use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::gate::SuspectGate;
 use crate::worker::shared::held::HeldDeliveries;
+use crate::worker::shared::hint::Heard;
 use crate::worker::shared::keys::Keys;
 use crate::worker::shared::queues::ServedQueues;
 use crate::worker::shared::report::Report;
@@ -32,7 +33,9 @@ use crate::worker::shared::suspend::Suspensions;
 use crate::worker::shared::wake::{News, Wake, WakeReason};
 
 /// With n workers on a queue each of them polls 1/n as often, but at least 1/8.
-const MAX_POLLERS: u32 = 8;
+pub(crate) const MAX_POLLERS: u32 = 8;
+/// How many notifications may wait for the fetcher.
+const MAX_HEARD: usize = 10_000;
 
 /// The engine's shared state.
 #[derive(Debug)]
@@ -87,8 +90,10 @@ pub(crate) struct Shared {
     holder: AtomicI32,
     /// Whether the listener receives notifications; `None` until that is known.
     listening: Mutex<Option<bool>>,
-    /// The number of queue notifications that the listener has received.
-    notified_ct: AtomicU64,
+    /// What the listener has received for each queue, in order.
+    heard: Mutex<Vec<(usize, Heard)>>,
+    /// Whether another worker has started since the last heartbeat.
+    pub(crate) has_new_peer: AtomicBool,
 }
 
 /// All engines of a worker, once it runs: one for each shard.
@@ -160,7 +165,8 @@ impl Shared {
             suspensions: Suspensions::default(),
             holder: AtomicI32::new(0),
             listening: Mutex::default(),
-            notified_ct: AtomicU64::default(),
+            heard: Mutex::default(),
+            has_new_peer: AtomicBool::default(),
         };
         for (name, source) in named {
             shared.queues.set_current(shared.add_queue(name, source, QueueSetting::default()), true);
@@ -253,22 +259,29 @@ impl Shared {
         *lock(&self.listening) == Some(true)
     }
 
-    /// Counts a notification on this channel, and wakes the fetcher.
-    pub(crate) fn notified(&self, channel: &str) {
-        self.notified_ct.fetch_add(1, Ordering::Relaxed);
-        for queue in self.queues.current().filter(|&queue| self.queues[queue].channel == channel) {
-            self.wake_for(queue, News::Notified);
+    /// Passes a notification or a hint to the fetcher.
+    pub(crate) fn hear(&self, queue: usize, heard: Heard) {
+        let mut waiting = lock(&self.heard);
+        if waiting.len() < MAX_HEARD {
+            waiting.push((queue, heard));
+            self.wake.up(WakeReason::HasNews);
+        } else {
+            self.wake.up(WakeReason::Missed);
         }
+    }
+
+    pub(crate) fn has_heard(&self) -> bool {
+        !lock(&self.heard).is_empty()
+    }
+
+    pub(crate) fn take_heard(&self) -> Vec<(usize, Heard)> {
+        std::mem::take(&mut lock(&self.heard))
     }
 
     /// Wakes the fetcher for one queue.
     pub(crate) fn wake_for(&self, queue: usize, news: News) {
         self.queues[queue].add(news);
         self.wake.up(WakeReason::HasNews);
-    }
-
-    pub(crate) fn notified_ct(&self) -> u64 {
-        self.notified_ct.load(Ordering::Relaxed)
     }
 
     /// How this worker detects new messages when it is idle, as stored in `vtq._worker`.
@@ -303,15 +316,10 @@ impl Shared {
         self.workers_of(queue).clamp(1, MAX_POLLERS)
     }
 
-    /// The factor, 1 to 10, by which polls and maintenance of quiet queues slow down, so that 100 queues cost no more
+    /// The factor, 1 to 10, by which the maintenance of quiet queues slows down, so that 100 queues cost no more
     /// than 10.
     pub(crate) fn slowdown(&self) -> f64 {
         self.queues.current_ct().clamp(10, 100) as f64 / 10.0
-    }
-
-    /// Whether the worker has so many queues that it checks the empty ones instead of reading them.
-    pub(crate) fn has_many_queues(&self) -> bool {
-        self.slowdown() > 1.0
     }
 
     /// The prefetch multiplier for a worker pool with these queues.

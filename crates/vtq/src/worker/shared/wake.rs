@@ -7,25 +7,34 @@ use tokio::sync::Notify;
 /// Why the fetcher may have something to do, the most urgent reason first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WakeReason {
-    /// Notifications may have been missed: every queue is to be read from its start.
+    /// Notifications may have been missed: every queue is to be checked.
     Missed = 1,
     /// An attempt has finished, and its slot is free.
     SlotFree = 2,
     /// Outcomes were recorded, which frees capacity in this process and under the queue's `max_in_flight`.
     Recorded = 4,
-    /// Some queues have [`News`]. Only those need to be read.
+    /// Some queues have [`News`], or the listener has heard something.
     HasNews = 8,
 }
 
-/// Why one queue is to be read.
-#[derive(Debug, Clone, Copy)]
+/// What this worker has done in one queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum News {
-    /// A sender has notified.
-    Notified = 1,
+    /// An outcome may have made a message due. It has notified the workers that have asked for that.
+    Notifying = 1,
     /// The queue must be read immediately, for example because a finished message has unblocked its lane.
     Unblocked = 2,
     /// Messages are available before the read position.
     BeforePosition = 4,
+    /// An outcome was recorded.
+    Recorded = 8,
+    /// An attempt has failed, or had no handler.
+    Failed = 16,
+}
+
+impl News {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Notifying, Self::Unblocked, Self::BeforePosition, Self::Recorded, Self::Failed];
 }
 
 use WakeReason::{HasNews, Missed, Recorded, SlotFree};

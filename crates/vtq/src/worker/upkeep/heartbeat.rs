@@ -1,6 +1,7 @@
 //! The worker's row in `vtq._worker`, which shows `vtq status` that it is alive. Each update returns the queues' settings.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::error::Result;
@@ -39,6 +40,7 @@ impl Heartbeat {
     /// Sends a heartbeat if one is due, and stores the queue settings that it returns.
     pub(super) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
         let is_idle = shared.deliveries().len() == 0;
+        self.is_known &= !shared.has_new_peer.swap(false, Ordering::Relaxed);
         let every = match self.last_sent {
             Some(_) if !self.is_known => STARTUP_INTERVAL,
             _ if is_idle => IDLE_INTERVAL,
@@ -115,6 +117,7 @@ pub(crate) async fn send<C: Caller>(
             visibility_timeout,
             priorities,
             workers,
+            older_workers: call::column::<i32>(row, "older_ct", what)?.unsigned_abs(),
             max_in_flight,
             pause,
             has_breaker,

@@ -52,6 +52,7 @@ impl Upkeep {
         self.outcome_errors.tick(shared, session).await;
         progress::flush(shared, session).await;
         stats::flush(shared, session).await;
+        session.close_if_large();
         if shared.is_dormant() {
             session.disconnect();
             shared.vtq.close_idle_connections(KEEP_CONNECTIONS);
