@@ -34,6 +34,10 @@ BEGIN
         paused_until = pause.until,
         pause_reason = pause.reason
     WHERE q.queue = pause.queue;
+    IF NOT was_running AND isfinite(until) THEN
+        -- Workers have set their timers to the previous end of the pause.
+        PERFORM vtq._notify(queue);
+    END IF;
     RETURN was_running;
 END;
 $$;

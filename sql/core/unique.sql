@@ -103,6 +103,10 @@ BEGIN
             IF outcome = 'replaced' AND delay IS NOT NULL AND due > at AND holder.has_turn THEN
                 PERFORM vtq._give_up_turn(queue, ARRAY[msg_id]);
             END IF;
+            IF outcome = 'replaced' AND delay IS NOT NULL AND due < coalesce(holder.arrives_at, nullif(holder.ready_at, 'infinity')) THEN
+                -- Workers have set their timers to the later time.
+                PERFORM vtq._notify(queue);
+            END IF;
             RETURN NEXT;
             RETURN;
         END IF;

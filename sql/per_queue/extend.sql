@@ -15,6 +15,8 @@ DECLARE
     reader integer := holder;
     has_started boolean[] := started;
     lease record;
+    held_ids bigint[];
+    is_shortened boolean;
 BEGIN
     IF cardinality(msg_ids) = cardinality(read_cts) IS NOT TRUE THEN
         PERFORM vtq._check_leases(msg_ids, read_cts);
@@ -27,11 +29,10 @@ BEGIN
         PERFORM vtq._no_queue('QUEUE');
     END IF;
     hidden_until := hidden_until + vtq._lease_duration(visibility_timeout, lease.default_duration);
-    RETURN QUERY
     -- A handler may have recorded its outcome in a transaction that is still open. Its row is locked until that ends, and
     -- the other leases must not wait for it.
     WITH free AS MATERIALIZED (
-        SELECT m.ctid AS tid
+        SELECT m.ctid AS tid, m.vt
         FROM vtq."QUEUE" AS m
         WHERE vtq._is_among_leases(m, lease.msg_ids, lease.read_cts, reader)
         FOR NO KEY UPDATE SKIP LOCKED
@@ -52,9 +53,13 @@ BEGIN
             -- If the lease has expired and no handler has started, the row may be locked by another reader.
             AND (m.vt > clock_timestamp() OR lease.started[width_bucket(m.msg_id, lease.msg_ids)] IS NOT FALSE)
     )
-    SELECT e.msg_id FROM extended AS e
-    UNION ALL
-    SELECT l.msg_id FROM locked AS l
-    ORDER BY msg_id;
+    SELECT ARRAY(SELECT e.msg_id FROM extended AS e UNION ALL SELECT l.msg_id FROM locked AS l ORDER BY msg_id),
+        EXISTS (SELECT FROM free AS f WHERE f.vt > hidden_until)
+    INTO held_ids, is_shortened;
+    IF is_shortened THEN
+        -- Workers have set their timers to the later time.
+        PERFORM vtq._notify('QUEUE');
+    END IF;
+    RETURN QUERY SELECT unnest(held_ids);
 END;
 $body$;

@@ -180,3 +180,19 @@ async fn broken_queue_blocks_no_other_queue() {
     assert!(wasted < 50, "{wasted} errors: the worker does not wait between its tries");
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn message_that_expires_in_a_paused_queue_is_dead_lettered() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.queue.pause(None, None).await.unwrap();
+    let worker =
+        fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(Duration::from_secs(1)));
+    sleeps(&worker).await;
+
+    let send = "SELECT vtq.send('q', '1'); UPDATE vtq.q SET expires_at = now() + '1 s'";
+    fixture.client.batch_execute(send).await.unwrap();
+
+    until("a sweep", async || fixture.dead().await == 1).await;
+    worker.stop().await;
+}

@@ -251,6 +251,11 @@ impl Session {
 
     async fn connect(&self) -> Result<Open> {
         let open = Open::new(&self.shared, self.lock_timeout()).await?;
+        self.confirmed(open).await
+    }
+
+    /// After a lost connection, the next one first waits for the synchronous standby.
+    pub(super) async fn confirmed(&self, open: Open) -> Result<Open> {
         if self.lost_at.is_some() {
             open.confirm(&self.shared).await?;
         }
@@ -325,11 +330,6 @@ impl Session {
         let now = Instant::now();
         let is_large = self.replace_at(now).is_some_and(|at| at <= now);
         self.open.take_if(|_| is_large).is_some()
-    }
-
-    /// Returns whether this session has no connection although none was lost.
-    pub(super) fn is_released(&self) -> bool {
-        self.open.is_none() && self.lost_at.is_none()
     }
 
     /// Runs an operation, connecting first if necessary, and updates the connection's state from the result.

@@ -14,6 +14,8 @@ use crate::worker::connection::{LOCK_TIMEOUT, Open, WeakOpen};
 use crate::worker::shared::state::Shared;
 
 const PATIENCE: Duration = Duration::from_millis(250);
+/// The wait for the fetcher's first connection, and after the server has refused another.
+const LONG_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The right to run statements on the fetcher's connection.
 pub(super) type Loan = OwnedMutexGuard<()>;
@@ -36,21 +38,28 @@ impl Lender {
     }
 
     /// Borrows the connection, unless it is missing, broken or busy.
-    pub(super) async fn borrow(&self) -> Option<(Open, Loan)> {
+    async fn borrow(&self, patience: Duration) -> Option<(Open, Loan)> {
+        let mut offers = self.0.subscribe();
+        let (offered, in_use) =
+            timeout(LONG_PATIENCE, offers.wait_for(Option::is_some)).await.ok()?.ok()?.clone()?;
         let borrowing = async {
-            let (offered, in_use) = self.0.subscribe().wait_for(Option::is_some).await.ok()?.clone()?;
             let loan = in_use.lock_owned().await;
             Some((offered.upgrade()?, loan))
         };
-        let (open, loan) = timeout(PATIENCE, borrowing).await.ok()??;
+        let (open, loan) = timeout(patience, borrowing).await.ok()??;
         (!open.client.is_cut_short() && is_alive(&open.client, Duration::MAX).await).then_some((open, loan))
     }
 
     /// Borrows the connection, or opens a temporary one.
     pub(super) async fn borrow_or_open(&self, shared: &Shared) -> Result<(Open, Option<Loan>)> {
-        match self.borrow().await {
-            Some((open, loan)) => Ok((open, Some(loan))),
-            None => Ok((Open::new(shared, LOCK_TIMEOUT).await?, None)),
+        let lent = |(open, loan)| (open, Some(loan));
+        if let Some(borrowed) = self.borrow(PATIENCE).await {
+            return Ok(lent(borrowed));
+        }
+        match Open::new(shared, LOCK_TIMEOUT).await {
+            Ok(open) => Ok((open, None)),
+            // The role may have a connection limit.
+            Err(error) => self.borrow(LONG_PATIENCE).await.map(lent).ok_or(error),
         }
     }
 }

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use crate::client::CachingClient;
 use crate::error::{Error, ErrorKind, chain};
 use crate::schedule::{Due, due_for};
-use crate::worker::connection::{Part, Session};
+use crate::worker::connection::{Part, RetryDelay, Session, wait_to_connect};
 use crate::worker::event::WorkerEvent;
-use crate::worker::lending::Lender;
+use crate::worker::lending::{Lender, Loan};
 use crate::worker::shared::idle::SHORTEST_IDLE_TIMER;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
@@ -77,12 +77,10 @@ pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
     let mut state = State::default();
     loop {
         let began = Instant::now();
-        // After a lost connection the session opens a new one, which first waits for the synchronous standby.
-        let borrowed = if session.is_released() { lender.borrow().await } else { None };
-        let loan = borrowed.map(|(open, loan)| {
-            session.adopt(open);
-            loan
-        });
+        let Some(loan) = shared.stop.run_until_cancelled(connect(&shared, &lender, &mut session)).await
+        else {
+            return;
+        };
         let Some(wait) = poll(&shared, &mut session, &mut state).await else { return };
         session.disconnect();
         drop(loan);
@@ -92,6 +90,21 @@ pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
             () = shared.schedules_changed.notified() => tokio::time::sleep_until(due_at.min(began + MIN_POLL_INTERVAL)).await,
             () = sleep(&shared, wait, state.next_due_at) => {}
         }
+    }
+}
+
+/// Gives the session a connection for one poll. The other parts of the engine report an outage.
+async fn connect(shared: &Shared, lender: &Lender, session: &mut Session) -> Option<Loan> {
+    let mut retry_delay = RetryDelay::to_connect();
+    loop {
+        let reached = shared.vtq.reached();
+        if let Ok((open, loan)) = lender.borrow_or_open(shared).await
+            && let Ok(open) = session.confirmed(open).await
+        {
+            session.adopt(open);
+            return loan;
+        }
+        wait_to_connect(shared, &mut retry_delay, reached).await;
     }
 }
 

@@ -53,6 +53,7 @@ async fn every_call_that_makes_a_message_due_wakes_a_sleeper() {
         "release('q', '{3}', '{1}')",
         "redrive('q', 4)",
         "run_now('q', 5)",
+        "pause('q'), vtq.pause('q', until => now() + '1 min')",
         "resume('q')",
     ];
 
@@ -233,5 +234,28 @@ async fn check_reports_what_a_read_would_find() {
         );
 
         assert_eq!(s.value::<String>(&check).await, expected, "{options} {statements}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_earlier_due_time_or_a_shorter_lease_wakes_a_sleeper() {
+    let (s, _listener, mut heard) = listening().await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
+    for call in [
+        "extend('q', '{1}', '{1}', 'TIME')",
+        "send('q', '2', unique_key => 'a', on_conflict => 'replace', delay => 'TIME')",
+        "send('q', '3', unique_key => 'b', on_conflict => 'replace', delay => 'TIME', group_key => 'g')",
+    ] {
+        s.run(&format!(
+            "SELECT vtq._worker_sleeps('{{q}}', 'w', '1 h'), vtq.{}",
+            call.replace("TIME", "1 h")
+        ))
+        .await;
+        channels(&s, &mut heard).await;
+
+        for (time, notifications) in [("2 h", 0), ("30 min", 1)] {
+            s.run(&format!("SELECT vtq.{}", call.replace("TIME", time))).await;
+            assert_eq!(channels(&s, &mut heard).await.len(), notifications, "{call} {time}");
+        }
     }
 }

@@ -38,6 +38,8 @@ use crate::worker::shared::state::Shared;
 /// The fetcher's loop. A shutdown interrupts any wait, but never a read, whose leased messages must be registered.
 pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) -> Result<()> {
     let mut fetcher = Fetcher::new(&shared, &lender);
+    // Other tasks wait to borrow this connection.
+    fetcher.connect().await;
     if shared.settings.is_once {
         return once::run(fetcher).await;
     }

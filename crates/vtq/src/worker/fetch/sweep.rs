@@ -32,9 +32,9 @@ impl Sweeper {
     pub(super) fn is_due(&mut self, read: Read, report: ReadReport) -> bool {
         let now = Instant::now();
         let has_backlog = report.is_full && read.is_in_series;
-        let is_first = self.due.is_none();
-        let longer =
-            if has_backlog || is_first && read.follows_check { Duration::ZERO } else { LONGER_IF_DRAINED };
+        // A pause or a limit ends a read before its own sweep.
+        let may_have_expired = read.follows_check && (report.found == 0 || self.due.is_none());
+        let longer = if has_backlog || may_have_expired { Duration::ZERO } else { LONGER_IF_DRAINED };
         *self.due.get_or_insert(now) + longer <= now
     }
 

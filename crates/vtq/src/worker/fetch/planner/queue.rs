@@ -304,7 +304,7 @@ impl QueuePlan {
         }
         let at = last_read + (3 * fruitless_for).min(idle_interval).max(FOLLOW_UP);
         // Later reads wait for a periodic check, so that an idle database can suspend.
-        Some(at).filter(|at| *at <= now + LINGER)
+        Some(at).filter(|at| *at <= now + SAFETY_CHECK / 2)
     }
 
     pub(super) fn take_hint(&mut self, now: Instant) -> Option<Hint> {
