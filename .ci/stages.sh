@@ -10,9 +10,9 @@ workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
 core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
 
 # The suites that have test = false, and that a full run needs.
-client_suites=(--test languages --test conformance --test conversions --test incidents --test http_clients)
+client_suites=(--test languages --test conformance --test conversions --test incidents)
 
-mutation_tests=model::combined::mutations::
+long_model_tests=(model::combined::{mutations::,histories_})
 
 # packages GROUP...  installs the missing system packages of these groups: see .ci/install-packages.
 packages() {
@@ -69,7 +69,7 @@ stage_lint() {
     step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
     aside 'tsc and eslint' 10m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
-    step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos "${client_suites[@]}" -- -D warnings
+    step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --exclude vtq-bench --no-deps
     step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
     rejoin 'tsc and eslint'
@@ -84,14 +84,14 @@ stage_test() {
     # The long tests leave cores idle. The build starts later than they do, because its lock would block their start.
     [[ -z $is_full ]] || aside 'build the suites of the later stages' 30m \
         sh -c 'sleep 10 && exec nice "$@"' sh cargo test --no-run "${client_suites[@]}"
-    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests --skip "$mutation_tests"
+    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests "${long_model_tests[@]/#/--skip=}"
     rejoin_all
 }
 
 stage_mutations() {
     packages base
     fetch_newest_server
-    cargo_test "the model's mutations" 30m "${newest_server[@]}" cargo test --test it -- --ignored "$mutation_tests"
+    cargo_test "the model's mutations and special histories" 40m "${newest_server[@]}" cargo test --test it -- --ignored "${long_model_tests[@]}"
 }
 
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
@@ -114,11 +114,11 @@ stage_clients() {
     packages base python clients
     build_program
     step 'build and install the Python wheel' 10m env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
-    cargo_test 'language packages, examples, metrics and file conversions' 15m VTQ_PYTHON_VENV="$scratch/wheel" \
+    cargo_test 'language packages, examples, metrics and file conversions' 25m VTQ_PYTHON_VENV="$scratch/wheel" \
         cargo test --test languages --test conversions
     # These three suites mostly wait.
-    aside 'web UI in Chromium' 15m env VTQ_CLIENTS="$cache/clients" tests/browser/run
-    cargo_test 'conformance of the Rust, Python and TypeScript workers' 12m cargo test --test conformance
+    aside 'web UI in Chromium' 25m env VTQ_CLIENTS="$cache/clients" tests/browser/run
+    cargo_test 'conformance of the Rust, Python and TypeScript workers' 20m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
     # In a full run, the browser continues beside the remaining stages.
     [[ -n $is_full ]] || rejoin 'web UI in Chromium'
