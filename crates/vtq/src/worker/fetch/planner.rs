@@ -171,6 +171,10 @@ impl Planner {
     }
 
     pub(super) fn after_check(&mut self, queue: usize, finding: Finding, now: Instant) {
+        if self.plan(queue).has_new_message(finding, now) {
+            // Another worker was quicker. This one must keep doing its share of the polls.
+            self.wake(now);
+        }
         let idle_interval = self.idle_interval();
         self.plan(queue).after_check(finding, idle_interval, now);
     }

@@ -53,7 +53,7 @@ impl Context {
         self.record.report(Event::Excused(time));
     }
 
-    /// Takes back time that was excused, because the handler has turned out to use it.
+    /// Counts excused time again, because the handler has turned out to use it.
     pub fn charge(&self, time: Duration) {
         self.record.report(Event::Charged(time));
     }

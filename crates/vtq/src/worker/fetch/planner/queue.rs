@@ -66,7 +66,7 @@ pub(super) struct QueuePlan {
     read_at: Option<Instant>,
     /// When the next message is due, according to the last check or claim.
     due_at: Option<Instant>,
-    /// Whether the last read was full. The worker then keeps reading, whoever has the turn.
+    /// Whether the last read was full. The worker then keeps reading, even without the turn.
     has_backlog: bool,
     /// This worker's part of the messages that another has offered.
     share: Option<usize>,
@@ -264,6 +264,12 @@ impl QueuePlan {
         let reads_anyway = self.status.retry_at.is_some() || self.is_read_due(now);
         let is_useful = (self.status.has_room || self.turn.is_held()) && !reads_anyway;
         self.check_at.filter(|_| is_useful || self.review == Some(Review::Count))
+    }
+
+    /// Returns whether a poll has found a lease or a due time that is earlier than any that was known.
+    pub(super) fn has_new_message(&self, finding: Finding, now: Instant) -> bool {
+        let is_earlier = |due_in: Duration| self.due_at.is_none_or(|known| due_in + LINGER < known - now);
+        !self.is_announced() && finding.due_in.is_some_and(is_earlier)
     }
 
     pub(super) fn after_check(&mut self, finding: Finding, idle_interval: Duration, now: Instant) {

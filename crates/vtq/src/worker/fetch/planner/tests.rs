@@ -81,6 +81,17 @@ fn worker_without_notifications_reads_only_queues_with_jobs() {
 }
 
 #[test]
+fn polling_worker_stays_awake_while_others_get_the_jobs() {
+    let mut fleet = Fleet::new(8, 8, 3);
+    fleet.is_listening = false;
+
+    flow(&mut fleet, 8, 10.0, 20_000);
+
+    // Eight workers that each poll five times per second would make 800 checks.
+    assert!(fleet.costs[0].checks > 780, "{:?}", fleet.costs[0]);
+}
+
+#[test]
 fn queue_is_polled_while_its_senders_do_not_notify() {
     let mut fleet = Fleet::new(1, 1, 4);
     fleet.loss = 1.0;

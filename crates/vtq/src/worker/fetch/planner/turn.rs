@@ -1,6 +1,6 @@
 //! Decides which worker answers a queue's notifications and due times. That worker has the *turn*.
 //!
-//! The turn is no lock, and nobody is elected: the last claim counts, and two holders only cost an empty read. The holder
+//! The turn is no lock, and needs no election: the last claim counts, and two holders only cost an empty read. The holder
 //! repeats its claim soon after each notification. If the others do not hear that, or hear an offer, they all prepare to
 //! claim. The least loaded worker does so first, which stops the rest.
 
