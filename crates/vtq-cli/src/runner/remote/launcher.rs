@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use super::command::HandlerCommand;
 use super::frame::Address;
+use super::overlap::Overlap;
 use super::ports::{Cause, EXIT_WITHIN, Holder};
 use super::probation::STARTUP;
 use super::process::{Crash, End, Kinds, Process, Role};
@@ -43,6 +44,16 @@ pub(super) struct Started {
     writer: Writer,
     kinds: Kinds,
     role: Role,
+}
+
+impl State {
+    /// Returns an address that has ended a normal process, and that another process still holds.
+    pub(super) fn contested_address(&self) -> Option<String> {
+        match &self.overlaps.normal {
+            Overlap::Fails(address) if self.ports.is_held(address) => Some(address.clone()),
+            _ => None,
+        }
+    }
 }
 
 impl Started {

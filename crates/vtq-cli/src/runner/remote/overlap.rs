@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::State;
 use super::process::Role;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,16 +21,6 @@ pub(super) struct Overlaps {
     pub(super) extra: Overlap,
     /// How long after its import the latest conflict has ended a process.
     pub(super) time_to_conflict: Duration,
-}
-
-impl State {
-    /// Returns an address that has ended a normal process, and that another process still holds.
-    pub(super) fn contested_address(&self) -> Option<String> {
-        match &self.overlaps.normal {
-            Overlap::Fails(address) if self.ports.is_held(address) => Some(address.clone()),
-            _ => None,
-        }
-    }
 }
 
 impl Overlaps {
