@@ -76,7 +76,8 @@ def test(release: str, language: str, url: str) -> Report:
 def test_released(release: str, language: str, url: str) -> Report:
     """Tests the release's package. It uses the work tree's dependencies, which are already installed."""
     with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
-        combine(release, Path(tree), [*FROM_RELEASE, f"clients/{language}/src"])
+        # The releases compile their TypeScript in different ways.
+        combine(release, Path(tree), [*FROM_RELEASE, f"clients/{language}/src", "clients/typescript/scripts"])
         package = Path(tree, "clients", language)
         files = [file for file in package.glob(LANGUAGES[language][0]) if ENGINE_TOPICS.match(file.name)]
         return run_all(language, package, url, files)
