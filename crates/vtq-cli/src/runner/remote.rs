@@ -37,6 +37,7 @@ mod probation;
 mod process;
 mod readiness;
 mod reports;
+mod request;
 mod seat;
 mod sharing;
 mod socket;
@@ -94,7 +95,7 @@ struct Inner {
     changed: Notify,
     readiness: watch::Sender<Readiness>,
     /// Set if the worker can start extra processes.
-    isolation: OnceLock<mpsc::UnboundedSender<isolation::Request>>,
+    isolation: OnceLock<mpsc::UnboundedSender<request::Request>>,
 }
 
 #[derive(Debug, Default)]
@@ -264,7 +265,7 @@ impl Remote {
         }
     }
 
-    fn isolation_requests(&self) -> mpsc::UnboundedReceiver<isolation::Request> {
+    fn isolation_requests(&self) -> mpsc::UnboundedReceiver<request::Request> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let _ = self.0.isolation.set(sender);
         receiver

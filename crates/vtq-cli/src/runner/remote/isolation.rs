@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use vtq::worker::ISOLATED_PROCESSES;
 
 use super::launcher::Launcher;
 use super::overlap::Overlap;
-use super::process::{Link, Role};
+use super::process::Role;
+use super::request::Request;
 use super::{Remote, TICK};
 use crate::runner::log::Line;
 
@@ -20,14 +21,6 @@ use crate::runner::log::Line;
 const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
 /// How long a free process waits for the next suspect, which first needs a slot and a statement.
 const LINGER: Duration = Duration::from_secs(1);
-
-/// A suspect that needs an extra process. If the request is dropped, the suspect is released.
-#[derive(Debug)]
-pub(super) struct Request {
-    pub(super) needs_fresh: bool,
-    /// Receives the ID of the process, which gets no other job while the link exists.
-    pub(super) answer: oneshot::Sender<(u64, Arc<Link>)>,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {

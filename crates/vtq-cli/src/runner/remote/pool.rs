@@ -11,9 +11,9 @@ use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_ki
 use vtq::{Context, Failure, Message};
 
 use super::frame::{Limit, Outbound};
-use super::isolation::Request;
 use super::outcome::{Attempt, Origin};
 use super::process::{Call, Company, Crash, End, Link, Process, Reply, Role, Work};
+use super::request::Request;
 use super::sharing::Sharing;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
