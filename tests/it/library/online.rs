@@ -154,6 +154,10 @@ async fn queue_that_is_created_during_the_upgrade_is_upgraded_too() {
 async fn calls_that_began_before_the_upgrade_succeed_after_it() {
     let s = restored(FORMAT_3).await;
     s.run("SELECT vtq.create_queue('q'), vtq.subscribe('q', 'news'), vtq.send_batch('q', '{1,2,3,4,5,6}'); SELECT vtq.read('q', '1 h', 6)").await;
+    // The lock on the queue would block its new columns, so the upgrade adds them first.
+    let (creator, pid) = holding(&s, "SELECT vtq.create_queue('late')").await;
+    let upgrade = Upgrade::start(&s, LIMIT).await;
+    upgrade.is_blocked("install the migrations and functions", pid).await;
     let (holder, _) = holding(&s, "LOCK vtq.q").await;
     // A waiting `fan_out` has written to `vtq._batch`, so migration 14 would wait for it.
     let calls = [
@@ -178,7 +182,7 @@ async fn calls_that_began_before_the_upgrade_succeed_after_it() {
     let waiting = "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
     wait_until(LIMIT, "the calls to wait", async || s.count(waiting).await == calls.len() as i64).await;
 
-    let upgrade = Upgrade::start(&s, LIMIT).await;
+    creator.run("ROLLBACK").await;
     wait_until(LIMIT, "the new functions", async || state(&s).await == SchemaState::Current).await;
     holder.run("COMMIT").await;
 
