@@ -141,7 +141,7 @@ $$;
 --   other arguments, returns, raises   as in vtq.release
 --   writes   vtq.<queue>, vtq.<queue>_attempts
 --   index    primary key
--- Unlike a deferral, this keeps the mark of a suspect, and its slot of an exclusive key.
+-- Unlike a deferral, this keeps the mark of a suspect.
 CREATE OR REPLACE FUNCTION vtq._postpone_suspects(
     queue text, msg_ids bigint[], read_cts integer[], delay interval, holder integer
 )
@@ -164,6 +164,7 @@ BEGIN
             vt = greatest(m.vt, $2)
         WHERE m.msg_id = ANY ($1)
     $sql$, vtq._current_name(queue)) USING released_ids, clock_timestamp() + delay;
+    PERFORM vtq._give_up_turn(vtq._current_name(queue), released_ids);
     RETURN QUERY SELECT unnest(released_ids);
 END;
 $$;
