@@ -80,12 +80,17 @@ stage_test() {
     step 'build the tests' 20m cargo test --no-run
     [[ -z $is_full ]] || rejoin 'downloads for the later stages'
     fetch_newest_server
-    cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
-    # The long tests leave cores idle. The build starts later than they do, because its lock would block their start.
-    [[ -z $is_full ]] || aside 'build the suites of the later stages' 30m \
+    # The tests leave cores idle. The build starts later than they do, because its lock would block their start.
+    [[ -z $is_full ]] || aside 'build the suites of the later stages' 40m \
         sh -c 'sleep 10 && exec nice "$@"' sh cargo test --no-run "${client_suites[@]}"
-    cargo_test 'cargo long-tests' 30m "${newest_server[@]}" cargo long-tests "${long_model_tests[@]/#/--skip=}"
+    cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
     rejoin_all
+}
+
+stage_long() {
+    packages base
+    fetch_newest_server
+    cargo_test 'cargo long-tests' 50m "${newest_server[@]}" cargo long-tests "${long_model_tests[@]/#/--skip=}"
 }
 
 stage_mutations() {
@@ -278,6 +283,10 @@ stage_comparison() {
     step 'build release 0.3.0' 20m bash .ci/build-for-upgrade "$cache" 0.3.0
     step 'ordinary applications on 0.3.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.3.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
+    step 'build release 0.2.0' 20m bash .ci/build-for-upgrade "$cache" 0.2.0
+    step 'programs with steps on workers of three releases' 15m env VTQ_CLIENTS="$cache/clients" \
+        VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
+        clients/python/tests/python tests/comparison/steps.py "$cache/vtq-0.3.0" "$cache/vtq-0.2.0"
 }
 
 stage_release() {
