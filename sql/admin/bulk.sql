@@ -102,7 +102,7 @@ BEGIN
     IF vtq._run_now(queue, ARRAY[msg_id]) = 0 THEN
         RETURN false;
     END IF;
-    PERFORM vtq._end_sleeps(queue, ARRAY[msg_id]);
+    PERFORM vtq._end_sleeps(queue, ARRAY[msg_id]), vtq._end_backoffs(queue, ARRAY[msg_id], true);
     RETURN true;
 END;
 $$;
@@ -134,6 +134,7 @@ DECLARE
     batch record := vtq._lock_batch(queue, '{"is_due": false}' || filter, qty, after_msg_id);
 BEGIN
     due := vtq._run_now(queue, batch.msg_ids);
+    PERFORM vtq._end_backoffs(queue, batch.msg_ids, true);
     IF filter ?| '{msg_id,step}' OR filter ->> 'wait_reason' = 'suspended' THEN
         PERFORM vtq._end_sleeps(queue, batch.msg_ids);
     END IF;

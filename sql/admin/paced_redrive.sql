@@ -401,7 +401,8 @@ END;
 $$;
 
 -- vtq._retry_outcomes: vtq.outcomes for retried dead letters.
--- A suspended job counts as done: it has got past its failure, and may wait for days.
+-- A suspended job counts as done: it has got past its failure, and may wait for days. A failed try of a step counts
+-- as a failure.
 CREATE OR REPLACE FUNCTION vtq._retry_outcomes(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
 LANGUAGE plpgsql
@@ -410,10 +411,18 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     RETURN QUERY
-    SELECT o.msg_id, CASE WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done' ELSE o.outcome END,
-        o.took, o.error_class, o.error_message
+    SELECT o.msg_id,
+        CASE
+            WHEN t.error IS NOT NULL THEN 'failed'
+            WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done'
+            ELSE o.outcome
+        END,
+        o.took, coalesce(t.error ->> 'class', o.error_class), coalesce(t.error ->> 'message', o.error_message)
     FROM vtq.outcomes(queue, msg_ids) WITH ORDINALITY AS o
     LEFT JOIN vtq.wait_reasons(queue, msg_ids) AS w ON w.msg_id = o.msg_id
+    CROSS JOIN LATERAL (
+        SELECT CASE WHEN w.step_kind = 'failure' THEN (SELECT f.error FROM vtq._last_failed_try(queue, o.msg_id) AS f) END
+    ) AS t (error)
     ORDER BY o.ordinality;
 END;
 $$;

@@ -115,7 +115,7 @@ COMMENT ON FUNCTION vtq.redrive_from_step(text, jsonb, text, jsonb, jsonb, text,
     IS 'Like vtq.redrive_with, but the messages lose the given step and all later ones.';
 
 -- vtq._redrive_changed: the work of vtq.redrive_with, vtq.redrive_from_start and vtq.redrive_from_step.
---   restart  null keeps the steps. Otherwise an object, which can have the key from_step
+--   restart  null keeps the steps. Otherwise an object, which can have the key from_step or reopen
 CREATE OR REPLACE FUNCTION vtq._redrive_changed(
     queue text,
     filter jsonb,

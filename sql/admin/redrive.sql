@@ -119,7 +119,8 @@ COMMENT ON FUNCTION vtq.redrive_taken(text, jsonb)
 --   to_queue   the target queue; it exists
 --   qty, filter   as in vtq.redrive_all
 --   change     {"patch": a JSON merge patch} or {"message": a replacement payload}; null keeps the payloads. The key
---              restart has a new vtq._step_run. With the key from_step, only dead letters with that step are moved
+--              restart has a new vtq._step_run. With the key from_step, only dead letters with that step are moved.
+--              The key reopen has the pattern of vtq.redrive_reopening
 --   act, delay   as in vtq._save_for_undo and vtq.redrive
 --   returns  the original ids of those moved, in no order
 --   writes   vtq.<queue>_dlq, vtq.<to_queue>; vtq._<queue>_removed if act is given
@@ -159,12 +160,13 @@ BEGIN
                 SELECT d.msg_id FROM vtq.%1$I AS d
                 WHERE %2$s AND NOT %3$s
                     AND ($5 IS NULL OR vtq._has_step($6, d.msg_id, vtq._step_run(d), $5))
+                    AND ($7 IS NULL OR vtq._has_reopenable_step($6, d.msg_id, vtq._step_run(d), $7))
                 ORDER BY d.dead_lettered_at, d.msg_id
                 LIMIT $4
                 FOR UPDATE SKIP LOCKED
             )
         $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)) INTO ids
-        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty, change ->> 'from_step', queue;
+        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty, change ->> 'from_step', queue, change ->> 'reopen';
         BEGIN
             moved_ids := vtq._redrive(queue, to_queue, vtq._untaken(queue, to_queue, ids), due, change, act, filter);
             -- A user's trigger can discard every row, so the passes are limited.
@@ -342,11 +344,17 @@ DECLARE
     $sql$, CASE WHEN is_patch THEN queue || '/' || act END, queue || '_dlq'), msg_ids, vtq._redrive_origin(queue, to_queue), queue, due, change);
     discarded_ids bigint[] := '{}';
 BEGIN
-    IF change ? 'restart' THEN
+    IF change ? 'reopen' THEN
+        EXECUTE format($sql$
+            SELECT vtq._pass_on_reopened($1, i.new_id, (SELECT vtq._step_run(d) FROM vtq.%I AS d WHERE d.msg_id = i.old_id), $2, $3)
+            FROM unnest($4, $5) AS i (old_id, new_id)
+        $sql$, queue || '_dlq') USING to_queue, (change ->> 'restart')::bigint, change ->> 'reopen', moved.old_ids, moved.new_ids;
+    ELSIF change ? 'restart' THEN
         discarded_ids := vtq._restart(
             queue, moved.old_ids, to_queue, moved.new_ids, (change ->> 'restart')::bigint, change ->> 'from_step'
         );
     END IF;
+    PERFORM vtq._reset_tries(to_queue, moved.new_ids);
     PERFORM vtq._save_for_undo(
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );

@@ -68,6 +68,19 @@ AS $$
     )
 $$;
 
+-- vtq._is_from_old_worker: whether an error is that of a worker of release 0.2.0 that has loaded a saved failure.
+-- That worker cannot be changed, and its error has no code. So this is the only way to leave the job to a newer one.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_from_old_worker(error text)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT strpos(error, '" has the kind failure, so it cannot be used as the kind checkpoint') > 0 $$;
+
+-- vtq._old_worker_reason: the reason of the deferral that replaces such an error.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._old_worker_reason()
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT 'this worker of release 0.2.0 cannot read the saved failure of a step' $$;
+
 -- vtq._max_step_bytes: the limit for the values of one message's steps.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._max_step_bytes()
@@ -193,7 +206,7 @@ BEGIN
     FOR pair IN
         SELECT i.* FROM unnest(old_ids, new_ids) AS i (old_id, new_id) JOIN unnest(owner_ids) AS o (id) ON o.id = i.old_id WHERE i.new_id IS NOT NULL
     LOOP
-        DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = pair.new_id;
+        PERFORM vtq._vacate_ids(queue, ARRAY[pair.new_id]);
         UPDATE vtq._writable_step AS s
         SET queue = queue, msg_id = pair.new_id, parked_ct = CASE WHEN s.parked_ct IS NOT NULL THEN -1 END
         WHERE s.queue = from_queue AND s.msg_id = pair.old_id AND s.run = coalesce(only_run, s.run);
@@ -201,6 +214,25 @@ BEGIN
     PERFORM vtq._mark_pending(s.batch_id, queue) FROM vtq._readable_step AS s
     WHERE s.queue = queue AND s.msg_id = ANY (new_ids) AND s.kind = 'children' AND s.batch_id IS NOT NULL AND s.value IS NULL;
     PERFORM vtq._resume_all(queue, new_ids);
+END;
+$$;
+
+-- vtq._vacate_ids: removes the steps of earlier messages from IDs that other messages have just got.
+--   writes   vtq._step
+--   index    _step_pk
+-- The result of a child belongs to its parent, so it stays. With a name, its row no longer stands for the ID.
+CREATE OR REPLACE FUNCTION vtq._vacate_ids(queue text, msg_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run <> 0;
+    UPDATE vtq._writable_step AS s SET name = s.batch_id || '/' || s.place
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '';
 END;
 $$;
 

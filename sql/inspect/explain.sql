@@ -192,7 +192,10 @@ AS $$
     CROSS JOIN LATERAL (
         SELECT jsonb_build_object(
             'name', s.name, 'kind', s.kind, 'state', s.state, 'error', s.error, 'created_at', vtq._iso(s.created_at),
-            'ended_at', vtq._iso(s.ended_at), 'due_at', vtq._iso(s.due_at), 'is_waiting', w.is_waiting, 'batch_id', s.batch_id
+            'ended_at', vtq._iso(s.ended_at), 'due_at', vtq._iso(s.due_at), 'is_waiting', w.is_waiting, 'batch_id', s.batch_id,
+            'failed_tries', CASE WHEN s.kind = 'failure' THEN s.value -> 'failed_tries' END,
+            'attempts', CASE WHEN s.kind = 'failure' THEN s.value -> 'attempts' END,
+            'stays_after_retry', CASE WHEN s.kind = 'failure' AND s.state = 'failed' THEN NOT vtq._is_reset_by_retry(s.value) END
         )
     ) AS j (step)
     WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3
@@ -210,6 +213,7 @@ SET search_path = pg_catalog
 AS $$
     SELECT format(CASE step ->> 'kind'
             WHEN 'sleep' THEN 'sleeping in step "%s"'
+            WHEN 'failure' THEN 'waiting to try step "%s" again'
             WHEN 'signal' THEN 'waiting for the signal "%s"'
             WHEN 'children' THEN 'waiting for the child jobs of step "%s"'
             ELSE 'waiting in step "%s" for the first of several steps to end'
@@ -217,6 +221,7 @@ AS $$
         || format('; %s at %s, in %s', CASE
             WHEN due_at >= deadline THEN 'the message expires'
             WHEN step ->> 'kind' = 'sleep' THEN 'the sleep ends'
+            WHEN step ->> 'kind' = 'failure' THEN 'the next try is due'
             ELSE 'the wait times out'
         END, vtq._iso(due_at), vtq._span(due_at - at))
 $$;

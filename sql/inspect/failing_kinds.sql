@@ -10,7 +10,7 @@
 -- The period is the last 5 minutes. For a rare kind, it extends back to the last success, up to an hour. A kind is failing
 -- if more attempts failed than succeeded in it, and at least 5 failures belong to two or more messages that are still
 -- queued or dead-lettered. It has recovered once 5 attempts have succeeded after the last minute with a failure.
--- A message that is suspended on a step has got past its failures. No kind is returned if the whole queue is failing.
+-- A message that sleeps or waits has got past its failures. No kind is returned if the whole queue is failing.
 CREATE OR REPLACE FUNCTION vtq.failing_kinds(queue text)
 RETURNS TABLE (
     kind text,
@@ -50,11 +50,11 @@ BEGIN
             SELECT a.msg_id, a.ended_at, coalesce(a.error_class, a.error_code, a.outcome) AS class,
                 vtq._error_line(a.error_class, a.error_message, a.error_code, a.outcome) AS error,
                 coalesce(
-                    (SELECT m.headers ->> 'vtq_kind' FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id AND NOT vtq._is_suspended(m, %1$L, $3)),
+                    (SELECT m.headers ->> 'vtq_kind' FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id AND NOT vtq._has_recovered(m, %1$L, $3)),
                     (SELECT d.headers ->> 'vtq_kind' FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
                 ) AS kind
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $2 ORDER BY r.ended_at DESC LIMIT 5000) AS a
-            WHERE vtq._is_failed_attempt(a.outcome)
+            WHERE vtq._is_failed_attempt(a.outcome) OR vtq._is_failed_try(a.outcome, coalesce(a.error_class, a.error_message))
         )
         SELECT s.kind, s.since, s.failed_ct, s.done_ct, l.msg_id, l.class, l.error
         FROM jsonb_to_recordset($1) AS s (kind text, from_at timestamptz, since timestamptz, failed_ct bigint, done_ct bigint)

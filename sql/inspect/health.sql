@@ -233,6 +233,12 @@ AS $$
     SELECT $1 IN ('failed', 'panicked', 'timed_out', 'permanent', 'undecodable', 'abandoned', 'never_started')
 $$;
 
+-- vtq._is_failed_try: whether a row of the attempts table is a delivery in which a step with attempts has failed.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_failed_try(outcome text, error text)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT outcome = 'deferred' AND error IS NOT NULL $$;
+
 -- vtq._error_line: the class and the beginning of the text of an attempt's error, or else its code or outcome.
 CREATE OR REPLACE FUNCTION vtq._error_line(class text, message text, code text, outcome text)
 RETURNS text
@@ -297,7 +303,7 @@ $$;
 -- vtq._recent_failures: compares a queue's latest failed attempts with its successes in the same period.
 --   queue, setting   the queue name and its catalogue row
 --   from_at          the start of the period. If over 200 attempts have failed since then, it starts at the 200th latest
---   returns  failed_ct: failed attempts of messages that are dead-lettered, or still queued and not suspended · done_ct:
+--   returns  failed_ct: failed attempts of messages that are dead-lettered, or still queued without having recovered · done_ct:
 --            successes · since: when the failures began · last_error: the class and text of the latest one
 --   index    _<queue>_attempts_age, primary keys
 -- SQL workers report no statistics, so successes come from the archive. Without a readable archive, they are estimated
@@ -332,11 +338,11 @@ BEGIN
             (array_agg(vtq._error_line(f.error_class, f.error_message, f.error_code, f.outcome) ORDER BY f.ended_at DESC))[1] AS error
         FROM (
             SELECT a.*, coalesce(
-                (SELECT NOT vtq._is_suspended(m, %1$L, $3) FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id),
+                (SELECT NOT vtq._has_recovered(m, %1$L, $3) FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id),
                 (SELECT true FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
             ) AS is_unresolved
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $1 ORDER BY r.ended_at DESC LIMIT 5000) AS a
-            WHERE vtq._is_failed_attempt(a.outcome)
+            WHERE vtq._is_failed_attempt(a.outcome) OR vtq._is_failed_try(a.outcome, coalesce(a.error_class, a.error_message))
             LIMIT $2
         ) AS f
     $sql$, queue, queue || '_dlq', queue || '_attempts') INTO latest USING from_at, max_rows, clock_timestamp();

@@ -71,9 +71,7 @@ BEGIN
     INTO queues, children
     FROM jsonb_array_elements(children) AS c (child);
     ids := ARRAY(SELECT e.msg_id FROM vtq.enqueue(children) AS e);
-    -- An earlier message may have had the same ID.
-    DELETE FROM vtq._writable_step AS s WHERE s.queue = ANY (ARRAY(SELECT DISTINCT unnest(queues))) AND s.msg_id = ANY (ids) AND s.run = 0
-        AND (s.queue, s.msg_id) IN (SELECT * FROM unnest(queues, ids));
+    PERFORM vtq._vacate_ids(c.queue, array_agg(c.msg_id)) FROM unnest(queues, ids) AS c (queue, msg_id) GROUP BY c.queue;
     INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, batch_id, place)
     SELECT c.queue, c.msg_id, 0, '', 'child', 'open', batch_id, c.place FROM unnest(queues, ids) WITH ORDINALITY AS c (queue, msg_id, place);
     UPDATE vtq._writable_step AS s SET batch_id = batch_id, place = 0, child_ct = cardinality(ids)
@@ -180,7 +178,8 @@ $$;
 --   results  the value of the step, which it has if all children have succeeded since
 --   final    the failures that the handler has gone past, which later retries of the children do not change
 --   returns  an object. results: an element for each child, null unless it has succeeded. All are null beyond the limit
---            for steps · failures: the index from 0, the queue, the msg_id as text and the error of each of the others
+--            for steps · failures: the index from 0, the queue, the msg_id as text and the error of each of the others ·
+--            is_too_large: true beyond that limit, and otherwise missing
 --   index    _step_children
 CREATE OR REPLACE FUNCTION vtq._outcomes_of_children(batch_id bigint, child_ct integer, results jsonb, final text[])
 RETURNS jsonb
@@ -210,7 +209,7 @@ AS $$
             jsonb_build_object('index', c.place - 1, 'queue', c.queue, 'msg_id', c.msg_id::text, 'error', c.error)
             ORDER BY c.place
         ) FILTER (WHERE NOT c.has_succeeded AND $3 IS NULL), '[]')
-    )
+    ) || CASE WHEN $3 IS NULL AND max(c.bytes) > vtq._max_step_bytes() THEN '{"is_too_large": true}' ELSE '{}' END::jsonb
     FROM child AS c
     LEFT JOIN (SELECT DISTINCT (e::jsonb ->> 'index')::integer + 1 FROM unnest($4) AS e) AS f (place) USING (place)
 $$;

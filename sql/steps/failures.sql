@@ -5,7 +5,8 @@
 
 -- vtq._save_failure: records that the handler has continued after a step raised an error.
 --   failure  an object with the keys class, message and code. The library can add what it needs to rebuild the error.
---            For child jobs it has the key failures, as the handler has loaded it. The column among keeps that list
+--            For child jobs it has the key failures, as the handler has loaded it. The column among keeps that list.
+--            For a step with attempts, whose failure is already saved, it has only the key is_passed
 --   writes   vtq._step
 --   raises   22023
 -- The row has its own kind, because a library of release 0.2.0 would take any checkpoint for a success.
@@ -19,10 +20,15 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     size CONSTANT integer := octet_length(failure::text);
-    summary CONSTANT text := left(concat_ws(': ', failure ->> 'class', nullif(failure ->> 'message', '')), 1000);
+    summary CONSTANT text := vtq._failure_summary(failure);
 BEGIN
     IF jsonb_typeof(failure) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'the failure of step "%" must be a JSON object', name USING ERRCODE = '22023';
+    END IF;
+    IF failure ? 'is_passed' THEN
+        UPDATE vtq._writable_step AS s SET value = s.value || '{"is_passed": true}'
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'failure' AND s.state = 'failed';
+        RETURN;
     END IF;
     IF jsonb_typeof(failure -> 'failures') = 'array' THEN
         UPDATE vtq._writable_step AS s
@@ -38,7 +44,8 @@ BEGIN
     IF FOUND OR vtq._check_step(queue, msg_id, run, name, 'checkpoint', size) = 'done' THEN
         RETURN;
     END IF;
-    UPDATE vtq._writable_step AS s SET value = failure, bytes = size, error = summary, ended_at = clock_timestamp()
+    UPDATE vtq._writable_step AS s
+    SET state = 'failed', value = failure, bytes = size, error = summary, ended_at = clock_timestamp(), due_at = NULL
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'failure';
     IF NOT FOUND THEN
         INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state, value, bytes, error, ended_at)
@@ -48,11 +55,22 @@ BEGIN
 END;
 $$;
 
+-- vtq._failure_summary: the class and the beginning of the message of a failure.
+CREATE OR REPLACE FUNCTION vtq._failure_summary(failure jsonb)
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT left(concat_ws(': ', failure ->> 'class', nullif(failure ->> 'message', '')), 1000)
+$$;
+
 -- vtq._reopen_steps: prepares the steps of a leased message for a retry, because their errors have ended its attempt.
 --   names    the steps
 --   is_permanent   whether the handler has asked for a dead letter
 --   writes   vtq._step
 -- An ordinary failure asks for a retry, so a failed function runs again. A permanent one leaves that failure saved.
+-- The final failure of a step with attempts stays too, which matters if the handler has lost that option in a rollback.
 -- A signal is named if its value cannot be decoded. It keeps the value, because the handler may be at fault.
 CREATE OR REPLACE FUNCTION vtq._reopen_steps(
     queue text,
@@ -78,7 +96,7 @@ BEGIN
     run := vtq._lock_for_outcome(queue, msg_id, read_ct, holder);
     DELETE FROM vtq._writable_step AS s
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (names)
-        AND s.kind = 'failure' AND NOT is_permanent;
+        AND s.kind = 'failure' AND NOT s.value ? 'attempts' AND NOT is_permanent;
     UPDATE vtq._writable_step AS s SET error = 'its value cannot be decoded', ended_at = clock_timestamp()
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (names)
         AND s.kind = 'signal' AND s.state = 'done' AND is_permanent
@@ -101,15 +119,28 @@ AS $$
 DECLARE
     run CONSTANT bigint := vtq._lock_for_outcome(queue, msg_id, read_ct, holder);
 BEGIN
-    UPDATE vtq._writable_step AS s
-    SET state = CASE WHEN s.value IS NULL THEN 'open' ELSE 'done' END,
-        ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END, error = NULL, due_at = NULL,
-        among = CASE WHEN s.kind <> 'children' THEN s.among END
+    PERFORM vtq._reopen_wait(queue, msg_id, run, name) FROM vtq._readable_step AS s
     WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name
         AND s.state IN ('timed_out', 'failed') AND s.kind <> 'failure'
         AND (s.kind <> 'children' OR s.batch_id IS NOT NULL)
         AND NOT (s.due_at IS NOT NULL AND vtq._has_gone_on(queue, msg_id, run, name));
 END;
+$$;
+
+-- vtq._reopen_wait: reopens a wait of a locked message, or completes it if its children have succeeded since it ended.
+--   writes   vtq._step
+CREATE OR REPLACE FUNCTION vtq._reopen_wait(queue text, msg_id bigint, run bigint, name text)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    UPDATE vtq._writable_step AS s
+    SET state = CASE WHEN s.value IS NULL THEN 'open' ELSE 'done' END,
+        ended_at = CASE WHEN s.value IS NOT NULL THEN s.ended_at END, error = NULL, due_at = NULL,
+        among = CASE WHEN s.kind <> 'children' THEN s.among END
+    WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4
 $$;
 
 -- vtq._lock_for_outcome: locks a leased message whose delivery is about to end.

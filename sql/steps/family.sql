@@ -63,6 +63,22 @@ BEGIN
 END;
 $$;
 
+-- vtq._cancel_late_children: cancels the unfinished descendants of a step that has timed out.
+--   writes   as vtq._cancel_descendants
+CREATE OR REPLACE FUNCTION vtq._cancel_late_children(queue text, msg_id bigint, run bigint, name text)
+RETURNS void
+LANGUAGE sql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT vtq._cancel_descendants(ARRAY(
+        SELECT s.batch_id FROM vtq._readable_step AS s
+        WHERE s.queue = $1 AND s.msg_id = $2 AND s.run = $3 AND s.name = $4
+            AND s.state = 'timed_out' AND s.value IS NULL AND s.batch_id IS NOT NULL
+    ), NULL)
+$$;
+
 -- vtq._cancel_descendants: cancels batches of children, and all that those children have started.
 --   act      as in vtq.cancel_all
 --   writes   as vtq.batch_cancel

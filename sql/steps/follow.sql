@@ -37,7 +37,7 @@ AS $$
         WHEN bool_or((
             length(s.name) BETWEEN 1 AND 200
             AND s.kind IN ('checkpoint', 'failure', 'sleep', 'signal', 'children', 'any')
-            AND (s.kind <> 'failure' OR s.state = 'failed' AND jsonb_typeof(s.value) = 'object')
+            AND (s.kind <> 'failure' OR s.state = 'failed' AND jsonb_typeof(s.value) = 'object' OR s.state = 'open' AND s.value ? 'attempts')
             AND s.state IN ('open', 'done', 'timed_out', 'failed') AND (s.kind <> 'checkpoint' OR s.state = 'done') AND s.created_at IS NOT NULL
         ) IS NOT TRUE) OR count(DISTINCT s.name) < count(*) THEN 'has a step without a distinct name, a valid kind and state, or created_at'
         -- The handler's steps and the signals that it has not awaited can each reach the limits.
@@ -66,7 +66,7 @@ BEGIN
     FOREACH letter IN ARRAY letters LOOP
         CONTINUE WHEN NOT letter ? 'steps';
         m := jsonb_populate_record(NULL::vtq._message, letter - '{message,history,steps}'::text[]);
-        DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = m.msg_id;
+        PERFORM vtq._vacate_ids(queue, ARRAY[m.msg_id]);
         INSERT INTO vtq._insertable_step (
             queue, msg_id, run, name, kind, state, value, bytes, error, created_at, ended_at, due_at, among, parked_ct
         )

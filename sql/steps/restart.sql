@@ -83,6 +83,7 @@ BEGIN
     FOR letter IN EXECUTE format($sql$
         SELECT d.msg_id, vtq._step_run(d) AS run FROM vtq.%I AS d WHERE d.msg_id = ANY ($1)
     $sql$, queue || '_dlq') USING msg_ids LOOP
+        PERFORM vtq._undo_reopened_children(queue, letter.msg_id, letter.run);
         -- A step that is older than its run was kept by the retry.
         UPDATE vtq._writable_step AS s SET run = letter.run
         WHERE s.queue = queue AND s.msg_id = letter.msg_id AND s.run > letter.run

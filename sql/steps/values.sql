@@ -2,7 +2,7 @@
 --
 --   kind        written by                       value
 --   checkpoint  the handler                      what it has saved
---   failure     the handler                      the error of a checkpoint's function; see failures.sql
+--   failure     the handler                      the error of a checkpoint's function; see failures.sql and tries.sql
 --   sleep       the database clock               null
 --   signal      any transaction                  what it has sent
 --   children    the finisher of their batch      their results, in order
@@ -14,7 +14,7 @@
 --   queue, msg_id   the message
 --   returns  kind: checkpoint, failure, sleep, signal, children or any · state: open, done, timed_out or failed ·
 --            error: why it has timed out or failed, or why a signal can be sent again ·
---            due_at: its timeout, or the end of a sleep · is_waiting: whether the message is suspended
+--            due_at: its timeout, the end of a sleep, or its next try · is_waiting: whether the message is suspended
 --            until this step ends · batch_id: of its children
 --   index    primary keys
 --   raises   VT001
@@ -74,7 +74,13 @@ DECLARE
 BEGIN
     queue := vtq._current_name(queue);
     run := vtq._lock_for_step(queue, msg_id, read_ct, holder);
-    RETURN CASE WHEN run IS NOT NULL THEN vtq._load_steps(queue, msg_id, run) END;
+    IF run IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT coalesce(jsonb_object_agg(s.key, s.value - '{ended_at,digest}'::text[]), '{}')
+        FROM jsonb_each(vtq._load_steps(queue, msg_id, run)) AS s
+    );
 END;
 $$;
 
@@ -148,7 +154,7 @@ BEGIN
 END;
 $$;
 
--- vtq._load_steps: the work of vtq.step_load.
+-- vtq._load_steps: the work of vtq.step_load. For the libraries, it adds the keys digest and ended_at, in microseconds.
 -- A step that an open transaction is writing does not time out.
 CREATE OR REPLACE FUNCTION vtq._load_steps(queue text, msg_id bigint, run bigint)
 RETURNS jsonb
@@ -171,15 +177,16 @@ BEGIN
                 WHEN s.kind = 'children' AND s.state = 'failed'
                     THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value, nullif(s.among, '{}'))
                 ELSE '{}'
-            END), '{}'),
+            END || jsonb_build_object('ended_at', vtq._position_at(s.ended_at), 'digest', s.digest)), '{}'),
             bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind IN ('any', 'children')))
         INTO steps, has_open
-        FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
+        FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND NOT vtq._awaits_try(s);
         EXIT WHEN pass = 2 OR has_open IS NOT TRUE;
         PERFORM vtq._derive_children(queue, msg_id, run);
         FOR open IN
             SELECT s.name, s.kind, s.among, s.due_at FROM vtq._writable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open' AND (s.due_at <= at OR s.kind = 'any')
+                AND NOT vtq._awaits_try(s)
             ORDER BY s.kind = 'any'
             FOR UPDATE SKIP LOCKED
         LOOP
@@ -237,7 +244,7 @@ BEGIN
             -- The handler has tried a failed step again.
             UPDATE vtq._writable_step AS s
             SET kind = 'checkpoint', state = 'done', value = value, bytes = size, error = NULL,
-                ended_at = clock_timestamp()
+                ended_at = clock_timestamp(), due_at = NULL
             WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'failure';
         END IF;
         IF FOUND THEN

@@ -97,9 +97,10 @@ AS $$
 DECLARE
     m record;
     member text;
+    is_new boolean;
 BEGIN
     PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
-    IF kind IN ('sleep', 'signal', 'children', 'any') IS NOT TRUE THEN
+    IF kind IN ('sleep', 'signal', 'children', 'any', 'failure') IS NOT TRUE THEN
         RAISE EXCEPTION 'kind % is not known: it must be sleep, signal, children or any', coalesce('"' || left(kind, 80) || '"', 'null')
             USING ERRCODE = '22023';
     ELSIF (kind = 'any') <> (cardinality(among) > 0 IS TRUE) OR name = ANY (among) THEN
@@ -118,7 +119,10 @@ BEGIN
         RETURN;
     END IF;
 
-    IF vtq._check_step(queue, msg_id, m.run, name, kind, 0) IS NULL AND kind = 'children' THEN
+    is_new := vtq._check_step(queue, msg_id, m.run, name, kind, 0) IS NULL;
+    IF is_new AND kind = 'failure' THEN
+        RAISE EXCEPTION 'step "%" of message %/% has no failed try to repeat', name, queue, msg_id USING ERRCODE = '22023';
+    ELSIF is_new AND kind = 'children' THEN
         RAISE EXCEPTION 'step "%" of message %/% has no children: start them first', name, queue, msg_id USING ERRCODE = '22023';
     END IF;
     INSERT INTO vtq._insertable_step (queue, msg_id, run, name, kind, state) VALUES (queue, msg_id, m.run, name, kind, 'open') ON CONFLICT DO NOTHING;
@@ -160,6 +164,19 @@ BEGIN
         wait := greatest(due - clock_timestamp(), '0');
         due := NULL;
     END IF;
+END;
+$$;
+
+-- vtq._bounded_wait: a library's wait as an interval. A time in the past is now, and an endless wait is the longest one.
+CREATE OR REPLACE FUNCTION vtq._bounded_wait(seconds numeric)
+RETURNS interval
+LANGUAGE plpgsql
+STABLE
+STRICT
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN vtq._interval(least(greatest(seconds, 0), 36500::numeric * 86400));
 END;
 $$;
 

@@ -3,7 +3,8 @@
 -- vtq._answer_steps: loads or saves steps, or starts children, for several leased messages.
 --   queue, msg_ids, read_cts, holder   the leases
 --   types    for each lease: a type of request from docs/internals/protocol.md
---   names, contents   for each lease: the step, and the text of its value or its children
+--   names, contents   for each lease: the step, and the text of its value or its children. Children with a digest are
+--            an object with those two keys
 --   returns  for each lease, the key steps of a reply frame as text; null if the lease is stale. After 1 MiB of loaded
 --            steps, further loads get the empty string, and the worker repeats them
 --   writes   as vtq.step_load, vtq.step_save and vtq.step_start
@@ -49,7 +50,7 @@ BEGIN
             value := coalesce(vtq._save_step(queue, msg_ids[i], lease.run, names[i], value), value);
             replies[i] := jsonb_build_object(names[i], vtq._step_json('checkpoint', 'done', to_jsonb(value::text), NULL));
             CONTINUE;
-        ELSIF types[i] IN ('fail', 'check', 'committed', 'discard') THEN
+        ELSIF types[i] IN ('fail', 'check', 'committed', 'cancel', 'discard') THEN
             CASE types[i]
                 WHEN 'fail' THEN
                     PERFORM vtq._save_failure(queue, msg_ids[i], lease.run, names[i], contents[i]::jsonb);
@@ -57,6 +58,8 @@ BEGIN
                     PERFORM vtq._check_step(queue, msg_ids[i], lease.run, names[i], contents[i], 0);
                 WHEN 'committed' THEN
                     PERFORM vtq._check_committed(names[i], contents[i]::jsonb);
+                WHEN 'cancel' THEN
+                    PERFORM vtq._cancel_late_children(queue, msg_ids[i], lease.run, names[i]);
                 ELSE
                     DELETE FROM vtq._writable_step AS s
                     WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i]
@@ -65,8 +68,16 @@ BEGIN
             steps := '{}';
         ELSIF types[i] = 'verify' THEN
             steps := vtq._verify_checkpoints(queue, msg_ids[i], lease.run, contents[i]::jsonb);
+        ELSIF types[i] = 'try' THEN
+            steps := vtq._begin_try(queue, msg_ids[i], lease.run, names[i], contents[i]::jsonb);
+        ELSIF types[i] = 'tried' THEN
+            steps := vtq._end_try(queue, msg_ids[i], read_cts[i], lease.run, names[i], contents[i]::jsonb);
         ELSIF types[i] = 'start' THEN
-            CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], contents[i]::jsonb, holder) = 'stale';
+            value := contents[i];
+            CONTINUE WHEN vtq.step_start(queue, msg_ids[i], read_cts[i], names[i], coalesce(value -> 'children', value), holder) = 'stale';
+            UPDATE vtq._writable_step AS s SET digest = value ->> 'digest'
+            WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i]
+                AND s.digest IS NULL AND value ->> 'digest' IS NOT NULL;
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i];
         ELSIF loaded_bytes > 1048576 THEN
@@ -92,7 +103,8 @@ $$;
 --   deliveries   up to 32, as in vtq._fail_many, each with the key step. For the `verb` suspend, the keys kind, timeout (in
 --                seconds) and among are as in vtq.suspend. For dead_letter, the step is reopened as in
 --                vtq.step_give_up.
---                The kind release only defers the message, between two steps.
+--                The kind release only defers the message, between two steps. The kind failure waits for the next try
+--                of a step with attempts.
 --                A suspension can have failures, an object with the JSON text for vtq._save_failure under each name.
 --                The other deliveries can have reopen, the names for vtq._reopen_steps
 --   queue, holder, returns, raises   as in vtq._fail_many
@@ -103,10 +115,8 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    longest CONSTANT numeric := 36500::numeric * 86400;
     d record;
     run bigint;
-    seconds numeric;
     parked record;
     change jsonb;
     prepared jsonb[];
@@ -137,12 +147,16 @@ BEGIN
                     prepared[d.n] := d.delivery || change;
                     CONTINUE;
                 END IF;
-                -- A time in the past ends the step now, and an endless wait gets the longest timeout.
-                seconds := CASE WHEN d.timeout IS NOT NULL THEN least(greatest(d.timeout, 0), longest) END;
                 parked := vtq._park(
-                    queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._interval(seconds), d.among
+                    queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._bounded_wait(d.timeout), d.among
                 );
                 change := jsonb_build_object('verb', 'defer', 'wait', extract(epoch FROM parked.wait), 'reason', parked.reason);
+                IF d.kind = 'failure' THEN
+                    change := change || coalesce((
+                        SELECT jsonb_build_object('reason', t.reason, 'error', t.error)
+                        FROM vtq._last_failed_try(queue, d.msg_id) AS t WHERE t.read_ct = d.read_ct
+                    ), '{}');
+                END IF;
                 dues[d.n] := parked.due;
             EXCEPTION WHEN data_exception THEN
                 change := jsonb_build_object(

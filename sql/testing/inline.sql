@@ -72,7 +72,8 @@ COMMENT ON FUNCTION vtq.inline_read(jsonb, boolean)
 
 -- vtq.inline_settle: records the outcome of a job that vtq.inline_read has returned.
 --   job      its frame, or at least its keys queue, msg_id, read_ct, wants_result and timeout
---   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout. A sleep is skipped
+--   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout. Sleeps, and the
+--            backoffs of steps, are skipped
 --   returns  {"outcome", "error"}, as in an outcome frame
 --   writes   as vtq.ack, vtq.fail, vtq.defer, vtq.suspend and vtq.dead_letter
 --   raises   VT001, VT004, 22023
@@ -123,6 +124,7 @@ BEGIN
             outcome := (vtq.defer(queue, id, lease, coalesce(wait, interval '30 seconds'), result ->> 'reason')).outcome;
             error := CASE WHEN outcome = 'dead' THEN '{"class": "expired", "message": "the job was deferred past its deadline"}' END;
         WHEN 'suspend' THEN
+            PERFORM vtq._end_backoffs(vtq._current_name(queue), ARRAY[id], false);
             result := result || jsonb_build_object('verb', 'suspend', 'msg_id', id, 'read_ct', lease)
                 || CASE WHEN result ->> 'kind' = 'sleep' THEN '{"timeout": 0}' ELSE '{}' END::jsonb;
             SELECT s.outcome INTO outcome FROM vtq._suspend_many(queue, jsonb_build_array(result), NULL) AS s;
@@ -164,15 +166,19 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
+    content text := coalesce(request ->> 'value', request ->> 'children');
     steps text;
 BEGIN
+    IF request ? 'digest' THEN
+        content := jsonb_build_object('digest', request -> 'digest', 'children', content::jsonb);
+    END IF;
     steps := (vtq._answer_steps(
         job ->> 'queue', ARRAY[(job ->> 'msg_id')::bigint], ARRAY[(job ->> 'read_ct')::integer], NULL,
-        ARRAY[request ->> 'type'], ARRAY[request ->> 'name'], ARRAY[coalesce(request ->> 'value', request ->> 'children')]
+        ARRAY[request ->> 'type'], ARRAY[request ->> 'name'], ARRAY[content]
     ))[1];
     RETURN CASE
         WHEN steps IS NULL THEN '{"type": "reply", "error": {"class": "lease_lost", "message": "this attempt no longer has its lease"}}'
-        ELSE jsonb_build_object('type', 'reply', 'steps', steps::jsonb)
+        ELSE jsonb_build_object('type', 'reply', 'steps', steps::jsonb, 'has_tries', true)
     END;
 EXCEPTION WHEN OTHERS THEN
     RETURN jsonb_build_object('type', 'reply', 'error', jsonb_build_object(
@@ -265,7 +271,10 @@ AS $$
 BEGIN
     EXECUTE format($sql$
         SELECT m.msg_id, vtq._due_at(m) FROM vtq.%I AS m
-        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND NOT vtq._is_suspended(m, $3, $4)
+        WHERE vtq._due_at(m) > $1 AND vtq._inline_kind(m.headers, $2) IS NOT NULL AND CASE
+            WHEN vtq._is_suspended(m, $3, $4) THEN (SELECT w.step_kind = 'failure' FROM vtq.wait_reasons($3, ARRAY[m.msg_id]) AS w)
+            ELSE true
+        END
         ORDER BY 2, 1
         LIMIT 1
     $sql$, queue) INTO msg_id, due_at USING read_at, kinds, queue, clock_timestamp();

@@ -1,13 +1,15 @@
-//! A thousand jobs with steps run while workers are killed, the server restarts, and an operator moves and retries them.
+//! Jobs with steps run while workers are killed, connections break, the server restarts, and an operator moves and retries them.
 
 use std::time::Duration;
 
+use vtq::{Capsule, Context, Failure, Vtq, Worker, handler_fn};
 use vtq_dev::StopMode;
 use vtq_tests::wait_until;
 
 use crate::batches::{count, run};
 use crate::child::Child;
 use crate::harness::{Dice, Stage, short_lease};
+use crate::proxy::Proxy;
 
 const ROUNDS: u64 = 20;
 const JOBS_PER_ROUND: u64 = 50;
@@ -136,4 +138,47 @@ async fn every_job_ends_no_signal_is_lost_and_no_saved_step_runs_again() {
     let repeated_ct = count(&client, "effect WHERE step = 'charge'").await - 1000;
     eprintln!("steps: {moved_ct} jobs moved, {retried_ct} retried, {repeated_ct} unsaved steps repeated");
     assert!(moved_ct > 0 && retried_ct > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn step_whose_commit_gets_no_reply_has_not_failed() {
+    let stage = Stage::new("the reply to a step's COMMIT is lost", short_lease(60)).await;
+    let client = vtq_tests::connect(&stage.cluster.url()).await;
+    let setup = "CREATE TABLE shipment (action text);
+        CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER hold AFTER INSERT ON shipment INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION hold();
+        SELECT pg_advisory_lock(7), vtq.create_queue('orders'), vtq.send('orders', '1')";
+    client.batch_execute(setup).await.unwrap();
+    async fn record(context: &Context, action: &'static str) -> Result<u64, Failure> {
+        let statement = "INSERT INTO shipment VALUES ($1)";
+        context
+            .step_in_transaction(action, async move |tx| Ok(tx.execute(statement, &[&action]).await?))
+            .await
+    }
+    let handler = handler_fn(|_, context: Context| async move {
+        if record(&context, "ship").await.is_err() {
+            record(&context, "refund").await?;
+        }
+        Ok::<_, Failure>(())
+    });
+    let proxy = Proxy::start(stage.cluster.port()).await;
+    let vtq = Vtq::connect(&proxy.url(&stage.cluster)).await.unwrap();
+    let has_rows = async |sql: &str| !client.query(sql, &[]).await.unwrap().is_empty();
+    let fault = async {
+        let (limit, waiting) =
+            (Duration::from_secs(60), "SELECT FROM pg_locks WHERE objid = 7 AND NOT granted");
+        wait_until(limit, "the COMMIT", async || has_rows(waiting).await).await;
+        proxy.cut();
+        client.batch_execute("SELECT pg_advisory_unlock(7)").await.unwrap();
+        wait_until(limit, "the end of the job", async || has_rows("SELECT FROM vtq.orders_archive").await)
+            .await;
+    };
+
+    let worker = Worker::builder(&vtq).capsule(Capsule::new(["orders"], handler)).build().unwrap();
+    tokio::select! {
+        stopped = worker.run(std::future::pending()) => panic!("{stopped:?}"),
+        () = fault => {}
+    }
+
+    assert_eq!(client.query("SELECT FROM shipment", &[]).await.unwrap().len(), 1);
 }

@@ -65,6 +65,22 @@ pub(crate) struct Report {
     pub(crate) reopen: Vec<String>,
     /// Whether a step has returned this failure. It then takes precedence over the suspension of a concurrent wait.
     pub(crate) is_from_step: bool,
+    pub(crate) failed_step: Option<FailedStep>,
+}
+
+/// The last error of a step with [attempts](crate::steps::StepOptions::attempts). It is the same in every delivery.
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[non_exhaustive]
+pub struct FailedStep {
+    /// The name of the step.
+    pub step: String,
+    /// The [class](Failure::class) of its function's error.
+    pub error_class: Option<String>,
+    /// The message of that error, up to 4000 characters.
+    #[debug(skip)]
+    pub message: String,
+    /// The [code](Failure::code) of that error.
+    pub code: Option<String>,
 }
 
 /// What should happen to the message after a failure.
@@ -104,6 +120,7 @@ impl Failure {
             step: None,
             reopen: Vec::new(),
             is_from_step: false,
+            failed_step: None,
         }))
     }
 
@@ -194,6 +211,11 @@ impl Failure {
     /// if its feature is enabled.
     pub fn error_code(&self) -> Option<&str> {
         self.0.error.code.as_deref()
+    }
+
+    /// Returns the step and its last error, if this is the final failure of a step with attempts.
+    pub fn failed_step(&self) -> Option<&FailedStep> {
+        self.0.failed_step.as_ref()
     }
 
     /// Names the step that has timed out or failed, so that a retry of the dead letter waits for it again.

@@ -224,6 +224,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_OUTCOME_ERRORS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 16,
+        name: "record_children_digests",
+        files: files!("migrations/0016_record_children_digests"),
+        is_there: install::HAS_CHILDREN_DIGESTS,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -331,6 +338,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/doctor/queue",
     "inspect/doctor/replication",
     "inspect/doctor/schema",
+    "inspect/doctor/steps",
     "inspect/doctor/work",
     "inspect/explain",
     "inspect/failing_kinds",
@@ -359,8 +367,10 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "steps/failures",
     "steps/family",
     "steps/follow",
+    "steps/reopen",
     "steps/restart",
     "steps/signals",
+    "steps/tries",
     "steps/values",
     "steps/waits",
     "steps/worker",

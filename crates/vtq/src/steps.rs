@@ -30,12 +30,11 @@
 //!
 //! The methods are on [`Context`]. [`Queue::signal`] sends a signal, and [`Queue::steps`] lists a job's steps.
 
-use std::time::Duration;
-
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use sha2::{Digest, Sha256};
 
 use crate::error::Result;
 use crate::failure::Failure;
@@ -50,15 +49,14 @@ use crate::sql::call;
 use crate::sql::wire::RawJson;
 use crate::worker::Context;
 
+pub use crate::failure::FailedStep;
 pub use crate::queue::step::{ChildFailure, SignalOutcome};
 #[doc(hidden)]
 pub use crate::queue::step::{StepRequest, Suspension};
 #[doc(hidden)]
 pub use crate::worker::StepRefusal;
-pub use crate::worker::{CHILD_FAILED, TIMED_OUT};
-
-/// The default of `vtq.suspend`.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
+#[doc(inline)]
+pub use crate::worker::{CHILD_FAILED, CallOptions, OnTimeout, STEP_FAILED, StepOptions, TIMED_OUT};
 
 /// A step of a queued message or a dead letter.
 #[derive(derive_more::Debug, Clone, Serialize)]
@@ -79,7 +77,7 @@ pub struct Step {
     pub created_at: DateTime<Utc>,
     /// When it stopped being open.
     pub ended_at: Option<DateTime<Utc>>,
-    /// Its timeout, or the end of a sleep.
+    /// Its timeout, the end of a sleep, or its next try.
     pub due_at: Option<DateTime<Utc>>,
     /// Whether the message is suspended until this step ends.
     pub is_waiting: bool,
@@ -153,8 +151,21 @@ impl Context {
     /// # Errors
     /// As those methods.
     pub async fn call<J: Job, T: DeserializeOwned>(&self, name: &str, jobs: &[J]) -> Result<Vec<T>, Failure> {
+        self.call_with(name, jobs, &CallOptions::new()).await
+    }
+
+    /// Like [`call`](Self::call), with a timeout that can cancel the children.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_with<J: Job, T: DeserializeOwned>(
+        &self,
+        name: &str,
+        jobs: &[J],
+        options: &CallOptions,
+    ) -> Result<Vec<T>, Failure> {
         self.start(name, jobs, &SendOptions::new()).await?;
-        self.wait(name, DEFAULT_TIMEOUT).await
+        self.wait_for(name, "signal", options.timeout, None, options.on_timeout).await
     }
 
     /// Sends up to 10000 jobs as children, unless an earlier delivery has sent them under this name.
@@ -163,6 +174,15 @@ impl Context {
     /// As [`step`](Self::step). Children cannot have a unique key, a batch, or the group of their parent.
     pub async fn start<J: Job>(&self, name: &str, jobs: &[J], options: &SendOptions) -> Result<(), Failure> {
         let children = standalone(&QueueName::new(J::QUEUE)?, &outgoing(jobs)?, &with_kind::<J>(options))?;
-        self.start_children(name, children).await
+        self.start_children(name, children, digest(jobs)).await
     }
+}
+
+/// Identifies a list of children by their kind and payloads. Returns `None` for an empty list.
+fn digest<J: Job>(jobs: &[J]) -> Option<String> {
+    jobs.first()?;
+    let mut list = serde_json::to_value((J::QUEUE, J::KIND, jobs)).ok()?;
+    // The order of a `HashMap` differs in each delivery.
+    list.sort_all_objects();
+    Some(u64::from_be_bytes(*Sha256::digest(list.to_string()).first_chunk()?).to_string())
 }

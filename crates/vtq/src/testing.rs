@@ -73,6 +73,7 @@ use serde_json::{Map, Value};
 use crate::admin::queues;
 use crate::client::Vtq;
 use crate::error::{Error, Result};
+use crate::failure::Failure;
 use crate::job::Job;
 use crate::message::Message;
 use crate::message::payload;
@@ -142,23 +143,44 @@ impl Delivery {
     /// If the value cannot be serialized to JSON.
     pub fn step(self, name: &str, value: &(impl Serialize + ?Sized)) -> Self {
         let value = serde_json::to_string(value).expect("the value can be written as JSON");
-        self.context().steps(|steps| steps.known.insert(name.to_owned(), Stored::done(None, value)));
-        self
+        self.supply(name, Stored::done(None, value))
     }
 
     /// Makes the wait for this [step](crate::steps) time out.
     pub fn timed_out(self, name: &str) -> Self {
         let step = Stored { state: "timed_out".to_owned(), ..Stored::done(None, "null".to_owned()) };
-        self.context().steps(|steps| steps.known.insert(name.to_owned(), step));
+        self.supply(name, step)
+    }
+
+    fn supply(self, name: &str, step: Stored) -> Self {
+        self.context().steps(|steps| {
+            steps.known.insert(name.to_owned(), step.clone());
+            steps.memory.steps.insert(name.to_owned(), step);
+        });
         self
+    }
+
+    /// Ends the delivery with what its handler has returned, as a worker would. Call it before [`replay`](Self::replay),
+    /// so that a step whose error has failed the attempt runs again.
+    ///
+    /// # Errors
+    /// The handler's failure, or an error of a step that ends the delivery even if the handler has handled it.
+    pub fn finish(&self, returned: Result<(), Failure>) -> Result<(), Failure> {
+        self.context().steps(|steps| {
+            steps.errors.fatal.clone().map_or(returned, Err).inspect_err(|failure| {
+                if !failure.is_permanent() {
+                    steps.memory.reopen(&failure.0.reopen);
+                }
+            })
+        })
     }
 
     /// Returns the next delivery of the same job. It has the steps that this one has saved, and shows what runs again.
     pub fn replay(&self) -> Self {
         let mut next = Self { record: AttemptRecord::default(), ..self.clone() };
         next.message.lease.read_ct += 1;
-        let known = self.context().steps(|steps| steps.known.clone());
-        next.context().steps(|steps| steps.known = known);
+        let memory = self.context().steps(|steps| steps.memory.clone());
+        next.context().steps(|steps| steps.memory = memory);
         next
     }
 

@@ -63,7 +63,7 @@ BEGIN
             SELECT q.position, p.position, p.part, q.queue
             FROM unnest(known) WITH ORDINALITY AS q (queue, position)
             CROSS JOIN unnest(
-                '{tables,ids,health,overlaps,dead_letters,unfinished,visibility,storage,settings}'::text[]
+                '{tables,ids,health,overlaps,dead_letters,unfinished,steps,visibility,storage,settings}'::text[]
             ) WITH ORDINALITY AS p (part, position)
         ) AS s
         CROSS JOIN LATERAL vtq._doctor_check(s.part, known, s.queue)

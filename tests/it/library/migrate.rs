@@ -155,6 +155,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (13, "separate_tables"),
             (14, "follow_jobs"),
             (15, "record_outcome_errors"),
+            (16, "record_children_digests"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -234,6 +235,7 @@ async fn second_migration_changes_nothing() {
         "separate_tables",
         "follow_jobs",
         "record_outcome_errors",
+        "record_children_digests",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

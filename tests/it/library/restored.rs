@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 15] = [
+const ALL: [(i32, &str); 16] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -44,6 +44,7 @@ const ALL: [(i32, &str); 15] = [
     (13, "separate_tables"),
     (14, "follow_jobs"),
     (15, "record_outcome_errors"),
+    (16, "record_children_digests"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

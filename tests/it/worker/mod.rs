@@ -32,6 +32,7 @@ mod sessions;
 mod shutdown;
 mod signal;
 mod stats;
+mod step_failures;
 mod steps;
 mod stuck;
 mod suspension;

@@ -371,29 +371,46 @@ async fn deferral_of_a_step_stays_if_it_is_caught_and_is_repeated_if_it_is_retur
 }
 
 #[tokio::test]
-async fn stopping_worker_releases_a_job_between_two_steps() {
-    static STARTED: tokio::sync::Notify = tokio::sync::Notify::const_new();
+async fn stopping_worker_releases_a_job_only_if_its_next_step_may_not_end_in_time() {
+    const SHORT: Duration = Duration::from_secs(12);
+    let (has_time, lacks_time, in_transaction) = tokio::join!(
+        stop_during_first_step(DAY, false),
+        stop_during_first_step(SHORT, false),
+        stop_during_first_step(SHORT, true)
+    );
+
+    assert_eq!([has_time, lacks_time, in_transaction], ["done", "first after 0 attempts", "done"]);
+}
+
+/// Stops a worker during the first of two steps, which then takes four more seconds. Returns what is left of the job.
+async fn stop_during_first_step(drain_timeout: Duration, has_transaction: bool) -> String {
     let f = fixture().await;
-    let handler = typed(|(): (), context: Context| async move {
-        let until_stopping = async {
-            STARTED.notify_one();
-            while !context.is_stopping() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-            value(1).await
-        };
-        context.step("first", || until_stopping).await?;
-        context.step("second", || value(2)).await.map(drop)
+    let started = Arc::new(tokio::sync::Notify::new());
+    let notifier = started.clone();
+    let handler = typed(move |(): (), context: Context| {
+        let notifier = notifier.clone();
+        async move {
+            let _transaction = if has_transaction { Some(context.transaction().await?) } else { None };
+            let until_stopping = async {
+                notifier.notify_one();
+                while !context.is_stopping() {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+                tokio::time::sleep(Duration::from_secs(4)).await;
+                value(1).await
+            };
+            context.step("first", || until_stopping).await?;
+            context.step("second", || value(2)).await.map(drop)
+        }
     });
-    let worker = f.start(handler, |builder| builder.drain_timeout(DAY));
-    let id = send(&f, &()).await;
-    STARTED.notified().await;
+    let worker = f.start(handler, |builder| builder.drain_timeout(drain_timeout));
+    send(&f, &()).await;
+    started.notified().await;
 
     worker.stop().await;
 
-    let names: Vec<_> = f.queue.steps(id).await.unwrap().into_iter().map(|step| step.name).collect();
-    assert_eq!(names, ["first"]);
-    assert_eq!(f.text("SELECT (read_ct - refunded_ct)::text FROM vtq.q").await, "0");
+    let left = "format('%s after %s attempts', name, read_ct - refunded_ct)";
+    f.text(&format!("SELECT coalesce(string_agg({left}, ', '), 'done') FROM vtq.q, vtq.steps('q', 1)")).await
 }
 
 #[tokio::test]

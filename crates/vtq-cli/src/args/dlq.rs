@@ -159,6 +159,11 @@ pub(crate) struct RetryArgs {
     /// Forget this step and all later ones, so that the handlers repeat that work
     #[arg(long, value_name = "NAME", conflicts_with = "from_start")]
     pub(crate) from_step: Option<String>,
+    /// Run the saved failures and failed waits that match this pattern again, and keep all successful steps
+    ///
+    /// A `*` matches any text. Compensations, such as refunds, are not undone.
+    #[arg(long, value_name = "PATTERN", conflicts_with_all = ["from_start", "from_step", "with_ancestors"])]
+    pub(crate) reopen: Option<String>,
     /// Also retry the dead ancestors that wait for these child jobs
     #[arg(long, conflicts_with_all = ["delay", "patch", "body", "to", "from_start", "from_step"])]
     pub(crate) with_ancestors: bool,
@@ -212,6 +217,12 @@ pub(crate) struct RetryAllArgs {
     /// Dead letters without the step are not retried. It cannot be combined with --trial, --rate, --max-failures or --dry-run.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["from_start", "trial", "rate", "max_failures", "dry_run"])]
     pub(crate) from_step: Option<String>,
+    /// Run the saved failures and failed waits that match this pattern again, and keep all successful steps
+    ///
+    /// A `*` matches any text. Compensations, such as refunds, are not undone. Dead letters without such a failure are not
+    /// retried. It cannot be combined with --trial, --rate, --max-failures or --dry-run.
+    #[arg(long, value_name = "PATTERN", conflicts_with_all = ["from_start", "from_step", "trial", "rate", "max_failures", "dry_run"])]
+    pub(crate) reopen: Option<String>,
     #[command(flatten)]
     pub(crate) pace: PaceArgs,
     /// Keep no copy for `vtq undo`

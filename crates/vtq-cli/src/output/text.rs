@@ -34,6 +34,7 @@ pub(crate) fn letters(number: u64) -> String {
 /// Says why a message is not running: `key_rate`, `suspended on signal "approved"`.
 pub(crate) fn wait_reason(reason: &str, step_kind: Option<&str>, step: Option<&str>) -> String {
     step_kind
+        .map(|kind| if kind == "failure" { "the backoff of step" } else { kind })
         .zip(step)
         .map_or_else(|| reason.to_owned(), |(kind, step)| format!("{reason} on {kind} \"{step}\""))
 }

@@ -24,5 +24,9 @@ pub(crate) fn print(output: Output, steps: Option<&Value>) -> anyhow::Result<()>
         ]);
     }
     output.line("")?;
-    output.table(table)
+    output.table(table)?;
+    if steps.iter().any(|step| step["stays_after_retry"] == true) {
+        output.remark("the handler has continued after a failed step, so a retry keeps that failure: see `vtq dlq retry --reopen`");
+    }
+    Ok(())
 }

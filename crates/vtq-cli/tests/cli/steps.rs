@@ -233,3 +233,19 @@ async fn signal_can_name_its_job_by_unique_key() {
     assert!(cli.run(&["signal", "orders", "approved", "--unique-key", "8"]).nothing().contains("unique key"));
     assert!(cli.run(&["signal", "orders/1", "approved", "--unique-key", "8"]).failed().contains("not both"));
 }
+
+#[tokio::test]
+async fn retry_reopens_a_saved_failure_with_a_warning() {
+    let cli = timed_out().await;
+    cli.sql("SELECT vtq._save_failure('orders', 1, vtq._step_run(d), 'ship', '{}') FROM vtq.orders_dlq AS d")
+        .await;
+
+    for command in [["retry", "orders/1"], ["retry-all", "orders"]] {
+        let remarks = cli.run(&["dlq", command[0], command[1], "--reopen", "s*"]).stderr();
+
+        assert!(remarks.contains("are not undone"), "{remarks}");
+        assert_eq!(cli.sql(STEPS).await, "log in done, approved open");
+        cli.run(&["undo", remarks.split_once("vtq undo ").unwrap().1]).done();
+        assert_eq!(cli.sql(STEPS).await, "log in done, approved open, ship failed");
+    }
+}

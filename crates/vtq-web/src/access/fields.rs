@@ -47,7 +47,7 @@ const PUBLIC: &[&str] = &[
     "source_queue", "superseded_by", "version", "worker", "worker_id",
     // States and outcomes.
     "error_class", "error_code", "is_paused", "is_waiting", "last_error_class", "outcome", "partially_paused", "state", "where",
-    "step_kind", "wait_reason",
+    "stays_after_retry", "step_kind", "wait_reason",
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
     "operation", "operation.act", "operation.began_at", "operation.is_alone", "operation.kept_until", "operation.role",
     "operation.sent_to", "operation.verb",
@@ -55,7 +55,7 @@ const PUBLIC: &[&str] = &[
     // Counts.
     "ahead", "attempt", "dead", "delayed", "died", "done_last_minute", "error_attempt", "expired", "heartbeat_age_s",
     "in_flight", "letters", "max_attempts", "oldest_ready_s", "percent", "priority", "read_ct", "ready", "redrives",
-    "retrying", "sent", "skipped", "waiting",
+    "failed_tries", "retrying", "sent", "skipped", "waiting",
     // Times.
     "archived_at", "at", "dead_lettered_at", "ended_at", "enqueued_at", "error_recorded_at", "expires_at", "first_dead_at",
     "first_enqueued_at", "heartbeat_at", "last_claim_at", "last_dead_at", "last_tick_at", "next_at", "opened_at",

@@ -165,11 +165,14 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
             )
         }
         ("live", _) if data.waits_for().is_some() => {
-            // Running it now would only suspend it again, unless that ends a sleep.
-            let mut all = data.facts["steps"].as_array().into_iter().flatten();
-            let is_asleep = all.any(|step| step["kind"] == "sleep" && step["is_waiting"] == true);
+            // Running it now would only suspend it again, unless that ends a sleep or a backoff.
+            let label = match data.waits_for() {
+                Some("sleep") => Some("End the sleep"),
+                Some("failure") => Some("Retry the step now"),
+                _ => None,
+            };
             (
-                html! { @if is_asleep { (button(&format!("run?read_ct={}", data.facts["read_ct"]), "End the sleep", true, "retry")) } (cancel) },
+                html! { @if let Some(label) = label { (button(&format!("run?read_ct={}", data.facts["read_ct"]), label, true, "retry")) } (cancel) },
                 "A cancellation includes its unfinished child jobs. You can undo it for 24 hours.",
             )
         }
@@ -282,6 +285,7 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
         "gone" => format!("{name} was not found."),
         _ => match data.waits_for().unwrap_or(data.text("state")) {
             "sleep" => format!("{name} is sleeping."),
+            "failure" => format!("{name} is waiting to try a step again."),
             "signal" => format!("{name} is waiting for a signal."),
             "children" => format!("{name} is waiting for its child jobs."),
             "any" => format!("{name} is waiting for one of several steps."),
@@ -474,6 +478,7 @@ fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
         let text = html! {
             "Delivery " (attempt.read_ct) " " (outcome(&attempt.outcome))
             @if let Some(took) = took { " after " (duration(took)) }
+            @if let Some(why) = data.error_text(attempt.reason.as_deref()).filter(|_| attempt.outcome == "deferred" && summary.is_some()) { ", because " (why) }
             @if is_same { ": " span { "the same error" } }
             @else if let Some(error) = &summary { ": " (error) @if let Some(kind) = kind.filter(|kind| kind != error) { " " span { "(" (kind) ")" } } }
             @else if let Some(why) = data.error_text(attempt.reason.as_deref()) { ": " (why) }

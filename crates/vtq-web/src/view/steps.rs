@@ -62,7 +62,9 @@ pub(super) fn retry_form(name: &str, steps: &[Value], visitor: &Visitor) -> Mark
     html! {
         @if visitor.rights.may_act && !names.is_empty() {
             form.inline.release method="post" action=(format!("/q/{name}/restart")) {
-                select name="step" aria-label="The first step to repeat" {
+                select name="step" aria-label="The first step to repeat" required {
+                    // With a preselected step, one click could repeat a charge.
+                    option value="" { "Choose a step" }
                     @for step in names { option value=(step) { (error_text::cut(step, 60)) } }
                 }
                 button.btn.quiet { "Retry from this step" }
@@ -79,6 +81,7 @@ fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
     let has_failed = matches!(state, "timed_out" | "failed");
     let status = match (state, kind, step["is_waiting"] == true) {
         ("open", "sleep", true) => "sleeping",
+        ("open", "failure", _) => "waiting for its next try",
         ("open", _, true) => "waiting",
         ("timed_out", ..) => "timed out",
         _ => state,
@@ -93,7 +96,9 @@ fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
                 " " span { (status) }
                 @if let Some(took) = took.filter(|took| took.as_secs() > 0) { span { " after " (duration(took)) } }
                 @if let Some(at) = time("due_at").filter(|_| state == "open") { span { " until " (clock.when(at)) } }
-                @if let Some(error) = step["error"].as_str().filter(|_| state == "failed") { ": " (error_text::cut(error, 300)) }
+                @if let Some(error) = step["error"].as_str().filter(|_| state == "failed" || kind == "failure") { ": " (error_text::cut(error, 300)) }
+                @else if let Some(tries @ 1..) = step["failed_tries"].as_u64() { ": try " (tries) " of " (step["attempts"]) " failed" }
+                @if step["stays_after_retry"] == true { " · " span { "a retry keeps this failure" } }
                 @if let Some(id) = step["batch_id"].as_i64() { " · " a href=(format!("/batches/{id}")) { "batch " (id) } }
             }
             span.w { (kind) }

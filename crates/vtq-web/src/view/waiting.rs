@@ -52,6 +52,7 @@ pub(super) fn status(
 fn words<'a>(reason: &'a str, step_kind: Option<&str>) -> &'a str {
     match (reason, step_kind) {
         ("suspended", Some("sleep")) => "sleeping",
+        ("suspended", Some("failure")) => "retrying a step",
         ("suspended", Some("signal")) => "waiting for a signal",
         ("suspended", Some("children")) => "waiting for child jobs",
         ("suspended", Some("any")) => "waiting for one of several steps",

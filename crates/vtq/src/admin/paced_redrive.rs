@@ -265,9 +265,9 @@ impl Queue {
     /// # SQL
     /// `vtq.redrive_start`
     pub async fn redrive_start(&self, filter: &RedriveFilter, plan: &RedrivePlan) -> Result<u64> {
-        if plan.options.is_from_start || plan.options.from_step.is_some() {
+        if plan.options.restart.is_some() {
             return Err(Error::invalid(
-                "from_start or from_step is not allowed in a trial or a paced redrive: use redrive_with",
+                "reopen, from_start or from_step is not allowed in a trial or a paced redrive: use redrive_with",
             ));
         }
         let began_at = match plan.options.undo {

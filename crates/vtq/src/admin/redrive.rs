@@ -27,11 +27,18 @@ pub struct RedriveOptions {
     body: Option<Body>,
     pub(super) to: Option<QueueName>,
     pub(super) delay: Option<Duration>,
-    pub(super) is_from_start: bool,
     #[debug(skip)]
-    pub(super) from_step: Option<String>,
+    pub(super) restart: Option<Restart>,
     #[debug(skip)]
     pub(super) undo: Option<Undo>,
+}
+
+/// The steps that a retry discards.
+#[derive(Clone)]
+pub(super) enum Restart {
+    FromStart,
+    FromStep(String),
+    Reopen(String),
 }
 
 #[derive(Clone)]
@@ -88,14 +95,22 @@ impl RedriveOptions {
     /// Retries the messages without their [steps](crate::steps), so their handlers repeat all work. Earlier signals are
     /// forgotten too, and unfinished children are cancelled. [`Queue::redrive_start`] rejects this option.
     pub fn from_start(mut self) -> Self {
-        (self.is_from_start, self.from_step) = (true, None);
+        self.restart = Some(Restart::FromStart);
         self
     }
 
     /// Like [`from_start`](Self::from_start), but it discards only this step and all later ones. Dead letters without
     /// the step are not retried.
     pub fn from_step(mut self, name: impl Into<String>) -> Self {
-        (self.is_from_start, self.from_step) = (false, Some(name.into()));
+        self.restart = Some(Restart::FromStep(name.into()));
+        self
+    }
+
+    /// Reopens the saved failures and failed waits that match a pattern, in which `*` is any text. Every successful step
+    /// stays, so compensations are not undone. Dead letters without such a failure are not retried.
+    /// [`Queue::redrive_start`] rejects this option.
+    pub fn reopen(mut self, pattern: impl Into<String>) -> Self {
+        self.restart = Some(Restart::Reopen(pattern.into()));
         self
     }
 
@@ -190,19 +205,26 @@ impl Queue {
     /// the originals.
     ///
     /// # SQL
-    /// `vtq.redrive_with`, `vtq.redrive_from_start`, `vtq.redrive_from_step`
+    /// `vtq.redrive_with`, `vtq.redrive_from_start`, `vtq.redrive_from_step`, `vtq.redrive_reopening`
     pub async fn redrive_with(
         &self,
         qty: u16,
         filter: &RedriveFilter,
         options: &RedriveOptions,
     ) -> Result<Redriven> {
-        let statement = match options.is_from_start {
-            _ if options.from_step.is_some() => {
-                "SELECT msg_ids, taken FROM vtq.redrive_from_step($1, $2, $8, $3, $4, $5, $6, $9, $7)"
+        let (statement, step) = match &options.restart {
+            None => ("SELECT msg_ids, taken FROM vtq.redrive_with($1, $2, $3, $4, $5, $6, $8, $7)", None),
+            Some(Restart::FromStart) => {
+                ("SELECT msg_ids, taken FROM vtq.redrive_from_start($1, $2, $3, $4, $5, $6, $8, $7)", None)
             }
-            true => "SELECT msg_ids, taken FROM vtq.redrive_from_start($1, $2, $3, $4, $5, $6, $8, $7)",
-            false => "SELECT msg_ids, taken FROM vtq.redrive_with($1, $2, $3, $4, $5, $6, $8, $7)",
+            Some(Restart::FromStep(name)) => (
+                "SELECT msg_ids, taken FROM vtq.redrive_from_step($1, $2, $8, $3, $4, $5, $6, $9, $7)",
+                Some(name.as_str()),
+            ),
+            Some(Restart::Reopen(pattern)) => (
+                "SELECT msg_ids, taken FROM vtq.redrive_reopening($1, $2, $8, $3, $4, $5, $6, $9, $7)",
+                Some(pattern.as_str()),
+            ),
         };
         let (patch, message) = options.encode_body()?;
         let params: Params<'_> = &[
@@ -213,9 +235,9 @@ impl Queue {
             &options.to.as_ref().map(QueueName::as_str),
             &options.delay.map(Interval),
             &options.undo.unwrap_or(Undo::Alone).act(),
-            &options.from_step.as_deref(),
+            &step,
         ];
-        let params = &params[..params.len() - usize::from(options.from_step.is_none())];
+        let params = &params[..params.len() - usize::from(step.is_none())];
         self.query("retry dead letters of", statement, params).in_turn(qty).await
     }
 

@@ -28,6 +28,9 @@ pub fn step_advice(error_class: &str) -> Option<&'static str> {
         "ChildFailed" => {
             "A retry needs the results of the same child jobs, so retry their dead letters first. If they cannot succeed, retry with --from-step."
         }
+        "StepFailed" => {
+            "A retry gives the failed step new attempts, unless the handler has continued after its failure. In that case, only --reopen runs it again."
+        }
         "InvalidStep" => {
             "A retry keeps the saved steps, and fails in the same way until the handler is fixed. If a signal is the cause, send it again. If another saved value is, retry with --from-step."
         }

@@ -7,6 +7,7 @@ use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::ops::Deref;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -69,6 +70,8 @@ struct Shared {
     /// Limits the number of concurrent handler transactions. The rest of the pool stays free for other calls, including
     /// the calls of these handlers, which would otherwise deadlock.
     transactions: Arc<Semaphore>,
+    /// How many of those permits have been issued.
+    transaction_ct: AtomicU64,
     /// The state of `results::wait`. Its type is erased, because that module depends on this one.
     waiters: OnceLock<Box<dyn Any + Send + Sync>>,
 }
@@ -117,7 +120,16 @@ impl Vtq {
         let pool = pool(connector, options.pool_size.unwrap_or(DEFAULT_SIZE), options.pool_timeout);
         let rest = |size: usize| (size - (size / 2).min(DEFAULT_SIZE)).min(Semaphore::MAX_PERMITS);
         let transactions = Arc::new(Semaphore::new(options.pool_size.map_or(MAX_FOR_HANDLERS, rest)));
-        let shared = Shared { options, dialer, pool, names, reached, transactions, waiters: OnceLock::new() };
+        let shared = Shared {
+            options,
+            dialer,
+            pool,
+            names,
+            reached,
+            transactions,
+            transaction_ct: AtomicU64::new(0),
+            waiters: OnceLock::new(),
+        };
         Self { shared: Arc::new(shared), list: None, quota: None }
     }
 
@@ -298,12 +310,25 @@ impl Vtq {
     pub(super) async fn client_for_handler(&self) -> Result<(CachingClient, OwnedSemaphorePermit)> {
         let Shared { options, pool, transactions, .. } = &*self.shared;
         let turn = transactions.clone().acquire_owned().await.expect("the semaphore is never closed");
+        self.shared.transaction_ct.fetch_add(1, Ordering::Relaxed);
         let size = DEFAULT_SIZE + MAX_FOR_HANDLERS;
         if options.pool_size.is_none() && pool.status().max_size < size {
             pool.resize(size);
         }
         let taken = pool.timeout_get(&Timeouts { wait: None, ..pool.timeouts() }).await;
         Ok((self.taken(taken, pool)?, turn))
+    }
+
+    /// Completes when no handler has begun a transaction for the pool timeout, and returns that time.
+    pub(crate) async fn until_transactions_stall(&self) -> Duration {
+        let limit = self.shared.options.pool_timeout;
+        loop {
+            let before = self.shared.transaction_ct.load(Ordering::Relaxed);
+            tokio::time::sleep(limit).await;
+            if self.shared.transaction_ct.load(Ordering::Relaxed) == before {
+                return limit;
+            }
+        }
     }
 
     /// Completes when this handle next opens a connection, so that a task waiting to reconnect can retry immediately.

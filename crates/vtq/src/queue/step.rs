@@ -1,8 +1,10 @@
 //! The statements for steps and signals.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -39,6 +41,16 @@ pub struct Suspension {
     #[serde(default)]
     #[debug(skip)]
     pub failures: BTreeMap<String, String>,
+    /// For the kind `failure`: when the step's next try is due.
+    #[serde(skip)]
+    pub(crate) due_at: Option<i64>,
+}
+
+impl Suspension {
+    pub(crate) fn new(step: &str, kind: &str) -> Self {
+        let (timeout, among, failures, due_at) = Default::default();
+        Self { step: step.to_owned(), kind: kind.to_owned(), timeout, among, failures, due_at }
+    }
 }
 
 /// A request of a handler. Values and children are JSON text.
@@ -56,6 +68,23 @@ pub enum StepRequest {
         name: String,
         #[debug(skip)]
         children: String,
+        /// Identifies the list of children. A load returns it.
+        digest: Option<String>,
+    },
+    /// A step with attempts is about to call its function. `value` has its options.
+    Try {
+        name: String,
+        value: String,
+    },
+    /// A try of such a step has not succeeded.
+    Tried {
+        name: String,
+        #[debug(skip)]
+        value: String,
+    },
+    /// Cancels the unfinished children of a step that has timed out.
+    Cancel {
+        name: String,
     },
     /// The handler continues after this step has raised the error in `value`.
     Fail {
@@ -90,13 +119,30 @@ impl StepRequest {
         match self {
             Self::Load => ("load", None, None),
             Self::Save { name, value } => ("save", Some(name), Some(value)),
-            Self::Start { name, children } => ("start", Some(name), Some(children)),
+            Self::Start { name, children, .. } => ("start", Some(name), Some(children)),
+            Self::Try { name, value } => ("try", Some(name), Some(value)),
+            Self::Tried { name, value } => ("tried", Some(name), Some(value)),
+            Self::Cancel { name } => ("cancel", Some(name), None),
             Self::Fail { name, value } => ("fail", Some(name), Some(value)),
             Self::Check { name, value } => ("check", Some(name), Some(value)),
             Self::Committed { name, value } => ("committed", Some(name), Some(value)),
             Self::Verify { name, value } => ("verify", Some(name), Some(value)),
             Self::Discard { name } => ("discard", Some(name), None),
         }
+    }
+
+    fn content(&self) -> Option<Cow<'_, str>> {
+        match self {
+            Self::Start { children, digest: Some(digest), .. } => {
+                Some(format!(r#"{{"digest":{},"children":{children}}}"#, Value::from(digest.as_str())).into())
+            }
+            _ => self.arguments().2.map(Cow::from),
+        }
+    }
+
+    pub(crate) fn is_failed_try(&self) -> bool {
+        let Self::Tried { value, .. } = self else { return false };
+        serde_json::from_str::<Value>(value).is_ok_and(|report| report["outcome"] != "defer")
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -118,6 +164,13 @@ pub(crate) struct Stored {
     /// The children that have not succeeded. `value` then has the results of the others.
     #[debug(skip)]
     pub(crate) failures: Option<Box<RawValue>>,
+    /// Whether those results exceed the limit for steps, and are missing.
+    #[serde(default)]
+    pub(crate) is_too_large: bool,
+    /// As in [`StepRequest::Start`].
+    pub(crate) digest: Option<String>,
+    /// When the next try of a step with attempts is due, unless that is now.
+    pub(crate) due_at: Option<i64>,
 }
 
 /// A child job that has not succeeded.
@@ -142,7 +195,21 @@ fn id_from_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Opt
 
 impl Stored {
     pub(crate) fn done(kind: Option<&str>, value: String) -> Self {
-        Self { kind: kind.map(str::to_owned), state: "done".to_owned(), value, error: None, failures: None }
+        let (error, failures, is_too_large, digest, due_at) = Default::default();
+        Self {
+            kind: kind.map(str::to_owned),
+            state: "done".to_owned(),
+            value,
+            error,
+            failures,
+            is_too_large,
+            digest,
+            due_at,
+        }
+    }
+
+    pub(crate) fn is_failure(&self) -> bool {
+        self.kind.as_deref() == Some("failure")
     }
 
     pub(crate) fn parse_all(reply: &str) -> Result<HashMap<String, Self>> {
@@ -199,8 +266,10 @@ pub(crate) async fn answer<C: Caller>(
 ) -> Result<Vec<Option<String>>> {
     let (ids, read_cts): (Vec<_>, Vec<_>) =
         requests.iter().map(|(lease, _)| (lease.id, lease.read_ct)).unzip();
-    let (types, names, contents): (Vec<_>, Vec<_>, Vec<_>) =
-        requests.iter().map(|(_, request)| request.arguments()).collect();
+    let (types, names): (Vec<_>, Vec<_>) =
+        requests.iter().map(|(_, request)| request.arguments()).map(|(kind, name, _)| (kind, name)).unzip();
+    let contents: Vec<_> = requests.iter().map(|(_, request)| request.content()).collect();
+    let contents: Vec<_> = contents.iter().map(Option::as_deref).collect();
     let params: Params<'_> = &[&queue.as_str(), &ids, &read_cts, &holder, &types, &names, &contents];
     let what = format!("record a step in queue `{queue}`");
     call::value(client, &what, "SELECT vtq._answer_steps($1, $2, $3, $4, $5, $6, $7)", params).await
@@ -212,6 +281,7 @@ pub(crate) struct Saved {
     pub(crate) is_new: bool,
     /// The stored value, or `None` if the lease is stale.
     pub(crate) value: Option<String>,
+    pub(crate) transaction_id: String,
 }
 
 /// Saves a checkpoint in the caller's transaction.
@@ -222,12 +292,11 @@ pub(crate) async fn save<C: Driver>(
     (name, value): (&str, &str),
     holder: i32,
 ) -> Result<Saved> {
-    const STATEMENT: &str =
-        "SELECT outcome = 'saved', stored::text FROM vtq.step_save($1, $2, $3, $4, $5, $6)";
+    const STATEMENT: &str = "SELECT outcome = 'saved', stored::text, pg_current_xact_id()::text FROM vtq.step_save($1, $2, $3, $4, $5, $6)";
     let params: Params<'_> = &[&queue.as_str(), &lease.id, &lease.read_ct, &name, &Json(value), &holder];
     let what = format!("record a step in queue `{queue}`");
     let row = call::row(client, &what, STATEMENT, params).await?;
-    Ok(Saved { is_new: row.at(0, &what)?, value: row.at(1, &what)? })
+    Ok(Saved { is_new: row.at(0, &what)?, value: row.at(1, &what)?, transaction_id: row.at(2, &what)? })
 }
 
 /// Returns the `read_ct` of the last delivery that has suspended a message.

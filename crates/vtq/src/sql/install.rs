@@ -226,6 +226,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch
 pub(super) const HAS_ENDED_RUNS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch') AND a.attname = 'ending_acts')";
 
+/// Whether migration 16 has run.
+pub(super) const HAS_CHILDREN_DIGESTS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._step') AND a.attname = 'digest')";
+
 /// Whether migration 15 has run.
 pub(super) const HAS_OUTCOME_ERRORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'outcome_errors')";

@@ -94,7 +94,7 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
     let attempts = tokio::spawn(watch::run(shared.clone()));
     let fetched = fetch::run(shared.clone(), lender).await;
 
-    let drained_by = Instant::now() + shared.settings.drain_timeout;
+    let drained_by = Instant::from_std(shared.step_requests.stopped_at()) + shared.settings.drain_timeout;
     drain(&shared).await;
     // Their leases are left to expire, which gives the process time to exit before their keys are free.
     let stuck_ct = shared.deliveries().attempts(|state| state.has_handler() && state.needs_outcome()).len();

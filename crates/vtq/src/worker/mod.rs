@@ -52,11 +52,15 @@ pub(crate) use handler::record::AttemptRecord;
 pub use handler::record::Blame;
 #[doc(hidden)]
 pub use handler::remote::{ISOLATED_PROCESSES, Readiness};
-#[doc(hidden)]
-pub use handler::steps::{CHILD_FAILED, StepRefusal, TIMED_OUT};
 pub use handler::transaction::Transaction;
 pub(crate) use handler::typed;
 pub use handler::{Handler, handler_fn, json};
+#[doc(hidden)]
+pub use handler::{
+    step_errors::{CHILD_FAILED, STEP_FAILED, TIMED_OUT},
+    step_options::{CallOptions, OnTimeout, StepOptions},
+    step_store::StepRefusal,
+};
 pub use health::{Condition, WorkerHealth};
 #[doc(hidden)]
 pub use pattern::QueuePattern;

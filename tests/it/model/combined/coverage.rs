@@ -31,6 +31,10 @@ pub(super) const JOB_STEPS: &str = "
 pub(super) const SITUATIONS: &str =
     "saved_failure locked_child swept_orphan dead_middle_level purged_child undo_across_queues second_move";
 
+/// The further step of the seeds from `FIRST_TRY_SEED`, and what the rules must have met in them.
+pub(super) const TRY_STEPS: &str = "vtq.redrive_reopening";
+pub(super) const TRY_SITUATIONS: &str = "ended_backoff reset_tries kept_failure late_children";
+
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
 
@@ -85,9 +89,10 @@ async fn every_public_function_that_writes_messages_is_a_step_or_an_exception() 
     let rows = client.query(sql, &[]).await.unwrap();
 
     let volatile: BTreeSet<&str> = rows.iter().map(|row| row.get(0)).collect();
-    let lists = [STEPS, COPYING_STEPS, ADMIN_STEPS, JOB_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
-        .into_iter()
-        .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
+    let lists =
+        [STEPS, COPYING_STEPS, ADMIN_STEPS, JOB_STEPS, TRY_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
+            .into_iter()
+            .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
     let listed: BTreeSet<&str> =
         lists.flat_map(str::split_whitespace).filter(|name| !name.contains("._")).collect();
 

@@ -3,6 +3,7 @@
 
 mod family;
 mod steps;
+mod tries;
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
@@ -28,6 +29,9 @@ pub(super) const FIRST_STEP_SEED: u64 = 1 << 42;
 /// From this seed, which only long runs reach, seven of eight histories omit what takes most of the time: they neither drop nor rename
 /// queues, and check the stored state after every tenth commit. The rules still check each call.
 const FIRST_QUICK_SEED: u64 = FIRST_STEP_SEED + 10_000;
+
+/// The seeds from this one also have steps with attempts.
+pub(super) const FIRST_TRY_SEED: u64 = 1 << 43;
 
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
@@ -188,6 +192,7 @@ pub(super) struct Generator {
     has_members: bool,
     has_results: bool,
     has_steps: bool,
+    has_tries: bool,
 }
 
 impl Generator {
@@ -264,7 +269,8 @@ impl Generator {
             commits_per_check: if is_quick { 10 } else { 1 },
         };
         let has_family = has_steps && seed.is_multiple_of(4);
-        setup.has_members |= has_family;
+        let has_late_child = seed >= FIRST_TRY_SEED && seed % 4 == 1;
+        setup.has_members |= has_family || has_late_child;
         let mut generator = Self {
             rng,
             features,
@@ -275,9 +281,12 @@ impl Generator {
             has_members: setup.has_members,
             has_results: setup.has_results,
             has_steps,
+            has_tries: seed >= FIRST_TRY_SEED,
         };
         if has_family {
             generator.beginning = generator.family().into_iter();
+        } else if has_late_child {
+            generator.beginning = generator.late_child().into_iter();
         }
         (generator, setup)
     }
@@ -348,6 +357,13 @@ impl Generator {
         let share = if history.transactions.is_queue_locked() { 0.15 } else { 0.04 };
         if self.has_members && self.rng.random_bool(if self.has_steps { share / 3.0 } else { share }) {
             return Some(Step::Call(session, queue, self.batch_call(&world)));
+        }
+        // The engine's requests take no locks, so the rules know their effect only if they run alone.
+        if self.has_tries
+            && history.transactions.open_ct() + history.transactions.active_ct() == 0
+            && self.rng.random_bool(0.3)
+        {
+            return Some(Step::Call(session, queue, self.next_try(queue, &world)?));
         }
         let mut call = self.call(kind, queue, &world, now).filter(|_| world.entry(queue).exists)?;
         if let Call::Handle { is_engine, ns, .. } = &mut call

@@ -18,6 +18,8 @@ pub(super) const SIGNALS: [Name; 2] = ["signal 1", "signal 2"];
 pub(super) const CHILDREN: [Name; 2] = ["children 1", "children 2"];
 pub(super) const SLEEP: Name = "sleep";
 pub(super) const ANY: Name = "any";
+/// A step with attempts, whose function never succeeds.
+pub(super) const TRIES: Name = "failure";
 
 pub(super) fn kind(name: Name) -> &'static str {
     name.split(' ').next().unwrap()
@@ -63,6 +65,10 @@ pub(super) struct JobStep {
 impl JobStep {
     pub(super) fn end(&mut self, state: StepState, value: Value, now: Span) {
         (self.state, self.value, self.ended_at) = (state, value, Some(now));
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self.state, StepState::Failed | StepState::TimedOut)
     }
 
     /// The batch of its children, unless it has their results.

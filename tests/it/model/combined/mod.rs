@@ -86,6 +86,13 @@ async fn histories_with_steps_follow_the_rules() {
     search_seeds(generator::FIRST_STEP_SEED + 22, STEP_SEEDS, &needed).await;
 }
 
+#[tokio::test]
+#[ignore = "long"]
+async fn histories_with_tries_follow_the_rules() {
+    let needed = format!("{} {}", coverage::TRY_STEPS, coverage::TRY_SITUATIONS);
+    search_seeds(generator::FIRST_TRY_SEED, STEP_SEEDS, &needed).await;
+}
+
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
@@ -120,9 +127,10 @@ async fn search_seeds(first: u64, seed_ct: u64, functions: &str) {
         }
         if seed > seeds.start && seed.is_multiple_of(SEEDS_PER_CLUSTER) {
             eprintln!(
-                "Seeds {}..{seed} have run {} steps.",
+                "Seeds {}..{seed} have run {} steps. These have had no effect yet: {:?}",
                 seeds.start,
-                (seed - seeds.start) * step_ct as u64
+                (seed - seeds.start) * step_ct as u64,
+                coverage::idle_steps(functions, &writers)
             );
             database = Database::start().await;
         }

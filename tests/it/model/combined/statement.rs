@@ -96,7 +96,9 @@ impl Statement {
             Call::Maintain | Call::ExpireSteps => None,
             Call::Import { .. } => None,
             Call::Signal { .. } | Call::SignalByKey { .. } => Some("signal"),
-            Call::Handle { request: Request::Start { .. }, .. } => Some("parent"),
+            Call::Handle { request: Request::Start { .. } | Request::CancelChildren { .. }, .. } => {
+                Some("parent")
+            }
             Call::Handle { .. } | Call::DropSteps => Some("work"),
             Call::Settle { outcome: Outcome::Interrupt, .. } => Some("operate"),
             Call::Read { .. } | Call::Settle { .. } | Call::Sweep => Some("work"),
@@ -351,6 +353,7 @@ impl Statement {
                 let (function, step) = match redrive.restart {
                     None => ("redrive_with", String::new()),
                     Some(Restart::FromStart) => ("redrive_from_start", String::new()),
+                    Some(Restart::Reopen(name)) => ("redrive_reopening", format!(", '{name}'")),
                     Some(Restart::FromStep(name)) => ("redrive_from_step", format!(", '{name}'")),
                 };
                 format!(

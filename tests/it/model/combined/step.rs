@@ -149,6 +149,9 @@ pub(super) enum Request {
     Start { name: Name, children: Vec<(Queue, Item)> },
     Suspend { name: Name, timeout: i64, among: Vec<Name> },
     GiveUp { name: Name },
+    Tried { number: i64 },
+    Pass,
+    CancelChildren { name: Name },
 }
 
 impl Request {
@@ -170,7 +173,9 @@ impl Call {
     pub(super) fn may_use_other_queue(&self) -> bool {
         match self {
             Self::Redrive(redrive) | Self::StartRedrive { redrive, .. } => redrive.to_other_queue,
-            Self::Handle { request, .. } => matches!(request, Request::Start { .. }),
+            Self::Handle { request, .. } => {
+                matches!(request, Request::Start { .. } | Request::CancelChildren { .. })
+            }
             _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. } | Self::Signal { .. }),
         }
     }
@@ -289,6 +294,7 @@ pub(super) struct Redrive {
 pub(super) enum Restart {
     FromStart,
     FromStep(Name),
+    Reopen(Name),
 }
 
 impl Redrive {

@@ -28,6 +28,7 @@ mod security_definer;
 mod session_settings;
 pub(crate) mod shared_tables;
 mod stats;
+mod step_tries;
 mod subtransactions;
 mod suspects;
 mod version;

@@ -6,11 +6,11 @@ use super::races::spawn_blocked;
 use crate::sql::role::Role;
 use crate::sql::session::{Session, buffers};
 
-pub(super) const TWO_CHILDREN: &str =
+pub(in crate::sql) const TWO_CHILDREN: &str =
     r#"'[{"queue": "kids", "payload": 1}, {"queue": "kids", "payload": 2}]'"#;
 
 /// A session whose message `q/1` is in its first delivery, and has the checkpoint `charge`.
-pub(super) async fn running(arguments: &str) -> Session {
+pub(in crate::sql) async fn running(arguments: &str) -> Session {
     let s = Session::with_queue("{}").await;
     s.run(&format!(
         "SELECT vtq.create_queue('kids'), vtq.create_queue('other'), vtq.send('q', '{{}}'{arguments});
@@ -38,7 +38,7 @@ pub(in crate::sql) async fn parent() -> Session {
 }
 
 /// Delivers the next message of a queue, and returns each step's value, or else its state. Null if no message is ready.
-pub(super) async fn resume(s: &Session, queue: &str) -> Value {
+pub(in crate::sql) async fn resume(s: &Session, queue: &str) -> Value {
     s.run(&format!(
         "DROP TABLE IF EXISTS lease; CREATE TEMP TABLE lease AS SELECT * FROM vtq.read('{queue}', '1 min')"
     ))
@@ -57,7 +57,7 @@ pub(super) async fn signal(s: &Session, name: &str) -> String {
 }
 
 /// Completes the ready messages of a queue with ten times their payload.
-pub(super) async fn complete(s: &Session, queue: &str) {
+pub(in crate::sql) async fn complete(s: &Session, queue: &str) {
     s.run(&format!(
         "SELECT vtq.ack_with_result('{queue}', msg_id, read_ct, to_jsonb(message::integer * 10)) FROM vtq.read('{queue}', qty => 10);
         SELECT vtq.batch_finish()"

@@ -7,7 +7,7 @@ use crate::sql::role::Role;
 use crate::sql::session::{Session, buffers};
 
 /// Sends a request of the worker protocol for the running delivery of `q/1`.
-async fn request(s: &Session, request: Value) -> Value {
+pub(in crate::sql) async fn request(s: &Session, request: Value) -> Value {
     s.value(&format!(
         "SELECT vtq.inline_step(jsonb_build_object('queue', 'q', 'msg_id', 1, 'read_ct', read_ct), '{request}') FROM vtq.q WHERE msg_id = 1"
     ))
@@ -15,14 +15,14 @@ async fn request(s: &Session, request: Value) -> Value {
 }
 
 /// Ends that delivery with a result frame.
-async fn settle(s: &Session, result: Value) {
+pub(in crate::sql) async fn settle(s: &Session, result: Value) {
     s.run(&format!(
         "SELECT vtq.inline_settle(jsonb_build_object('queue', 'q', 'msg_id', 1, 'read_ct', read_ct), '{result}') FROM vtq.q WHERE msg_id = 1"
     ))
     .await;
 }
 
-async fn fail(s: &Session, name: &str) {
+pub(in crate::sql) async fn fail(s: &Session, name: &str) {
     let reply = request(s, json!({"type": "fail", "name": name, "value": r#"{"class": "Down"}"#})).await;
     assert_eq!(reply["steps"], json!({}), "{reply}");
 }
@@ -35,7 +35,7 @@ pub(in crate::sql) async fn dead_parent() -> Session {
     s
 }
 
-async fn undo(s: &Session) {
+pub(in crate::sql) async fn undo(s: &Session) {
     s.run("SELECT vtq.undo('q', max(act)) FROM vtq.acts('q') WHERE filter ->> 'batch_id' IS NULL").await;
 }
 

@@ -31,8 +31,11 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let names = name::messages(&args.names.words)?;
     let body = args.body.as_deref().map(file::value).transpose()?;
     let vtq = global.connect().await?;
-    let is_changed =
-        args.patch.patch.is_some() || body.is_some() || args.from_start || args.from_step.is_some();
+    let is_changed = args.patch.patch.is_some()
+        || body.is_some()
+        || args.from_start
+        || args.from_step.is_some()
+        || args.reopen.is_some();
     if args.with_ancestors {
         let with_ancestors = async |queue: &Queue, id| {
             let retried = queue.redrive_with_ancestors(id).await?;
@@ -56,6 +59,7 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let now = vtq.now().await?;
     let mut options =
         changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref()).together(now);
+    options = reopening(output, options, args.reopen.as_deref());
     if let Some(body) = body {
         options = options.message(body);
     }
@@ -97,6 +101,13 @@ fn changed(
     if is_from_start { options.from_start() } else { options }
 }
 
+/// Applies `--reopen`, and warns of its risk.
+fn reopening(output: Output, options: RedriveOptions, pattern: Option<&str>) -> RedriveOptions {
+    let Some(pattern) = pattern else { return options };
+    output.remark("warning: reopened steps run again, but compensations for their failures, such as refunds, are not undone");
+    options.reopen(pattern)
+}
+
 pub(super) async fn all(
     global: &Global,
     output: Output,
@@ -108,10 +119,11 @@ pub(super) async fn all(
     let start = vtq.now().await?;
     let filter = args.filter.until(start)?;
     let options = changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref());
+    let options = reopening(output, options, args.reopen.as_deref());
     let options = if args.no_undo { options.no_undo() } else { options.together(start) };
     // Mention `vtq undo` only when bodies or steps are changed, so that a plain redrive from cron stays silent.
-    let is_changed =
-        args.patch.patch.is_some() || (args.from_start || args.from_step.is_some()) && !args.no_undo;
+    let is_changed = args.patch.patch.is_some()
+        || (args.from_start || args.from_step.is_some() || args.reopen.is_some()) && !args.no_undo;
     let undo = if is_changed && !args.dry_run { Undo::Together(start) } else { Undo::Never };
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =

@@ -19,11 +19,26 @@ struct Reply {
     error: Option<StepRefusal>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stopping: bool,
+    /// Tells a package that the requests `try`, `tried` and `cancel` get a reply.
+    has_tries: bool,
 }
 
 /// Returns whether frames of this type are requests for steps.
 pub(super) fn is_request(kind: &str) -> bool {
-    matches!(kind, "load" | "save" | "start" | "fail" | "check" | "committed" | "verify" | "discard")
+    matches!(
+        kind,
+        "load"
+            | "save"
+            | "start"
+            | "fail"
+            | "check"
+            | "committed"
+            | "verify"
+            | "discard"
+            | "try"
+            | "tried"
+            | "cancel"
+    )
 }
 
 /// Answers a request in the background. `job` is `None` if its attempt has ended.
@@ -42,7 +57,7 @@ pub(super) fn answer(line: &[u8], request: u64, job: Option<Context>, writer: Wr
             Err(error) => (None, Some(error)),
         };
         let stopping = job.is_some_and(|job| job.is_stopping());
-        writer.send(&Reply { r#type: "reply", request, steps, error, stopping });
+        writer.send(&Reply { r#type: "reply", request, steps, error, stopping, has_tries: true });
     });
 }
 

@@ -38,11 +38,17 @@ struct Step {
     blocked_on: Option<Suspension>,
     waker: Waker,
     was_polled: bool,
+    poll_ct: u64,
 }
 
 impl State {
+    fn waits(&self) -> impl Iterator<Item = &Suspension> {
+        self.steps.values().filter_map(|step| step.blocked_on.as_ref())
+    }
+
+    /// The next try of a step comes before any wait, which may depend on that step.
     fn first_wait(&self) -> Option<&Suspension> {
-        self.steps.values().find_map(|step| step.blocked_on.as_ref())
+        self.waits().min_by_key(|wait| wait.due_at.unwrap_or(i64::MAX))
     }
 
     fn running(&mut self) -> impl Iterator<Item = &mut Step> {
@@ -69,7 +75,7 @@ impl GateHandle {
     pub(super) async fn until_blocked(self) -> Suspension {
         let state = &self.0;
         loop {
-            self.until(|state| state.first_wait().is_some()).await;
+            self.until(|state| state.waits().next().is_some()).await;
             // Other branches of the handler may be ready, or about to begin a step.
             yield_now().await;
             let mut wakers = Vec::new();
@@ -90,6 +96,28 @@ impl GateHandle {
                 return wait.clone();
             }
         }
+    }
+
+    /// Returns whether the handler has stopped polling one of its running steps.
+    pub(super) async fn has_step_set_aside(&self) -> bool {
+        let mut probed = Vec::new();
+        for (number, step) in lock(&self.0).steps.iter().filter(|(_, step)| step.blocked_on.is_none()) {
+            probed.push((*number, step.poll_ct, step.waker.clone()));
+        }
+        probed.iter().for_each(|(.., waker)| waker.wake_by_ref());
+        tokio::time::sleep(POLL_LIMIT).await;
+        let state = lock(&self.0);
+        probed
+            .iter()
+            .any(|(number, poll_ct, _)| state.steps.get(number).is_some_and(|step| step.poll_ct == *poll_ct))
+    }
+
+    /// Returns the name of a sleep, if one is pending beside a wait when `next` begins.
+    pub(super) fn sleep_beside_wait(&self, next: &Suspension) -> Option<String> {
+        let state = lock(&self.0);
+        let find =
+            |kinds: &[&str]| state.waits().chain([next]).find(|wait| kinds.contains(&wait.kind.as_str()));
+        find(&["signal", "children", "any"]).and(find(&["sleep"])).map(|sleep| sleep.step.clone())
     }
 
     async fn until(&self, condition: impl Fn(&mut State) -> bool) {
@@ -139,7 +167,8 @@ impl Place<'_> {
         if state.is_closed {
             return false;
         }
-        let step = Step { blocked_on: wait.cloned(), waker: waker.clone(), was_polled: true };
+        let poll_ct = state.steps.get(&self.number).map_or(0, |step| step.poll_ct) + 1;
+        let step = Step { blocked_on: wait.cloned(), waker: waker.clone(), was_polled: true, poll_ct };
         let is_new_wait = state.steps.insert(self.number, step).is_none() && wait.is_some();
         let owner = state.owner.take_if(|_| is_new_wait);
         drop(state);
@@ -152,7 +181,7 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut state = lock(self.state);
         state.steps.remove(&self.number);
-        let has_wait = state.first_wait().is_some();
+        let has_wait = state.waits().next().is_some();
         let owner = state.owner.take_if(|_| has_wait);
         drop(state);
         owner.into_iter().for_each(Waker::wake);

@@ -12,8 +12,13 @@ pub(crate) mod remote;
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 mod sqlx;
 pub(crate) mod step_errors;
+pub(crate) mod step_memory;
+pub(crate) mod step_options;
 pub(crate) mod step_requests;
-pub(crate) mod steps;
+mod step_rules;
+pub(crate) mod step_store;
+pub(crate) mod step_warnings;
+mod steps;
 pub(crate) mod transaction;
 
 use std::fmt;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, WeakShared};
 use tokio::sync::futures::Notified;
@@ -19,6 +19,7 @@ use crate::worker::attempt::{Actions, Attempt, Event, Rules};
 use crate::worker::ending::Ending;
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::handler::step_errors::StepErrors;
+use crate::worker::handler::step_memory::MemoryStore;
 use crate::worker::mutex::lock;
 
 /// The part that an attempt had in the end of its handler process. `sql/core/suspects.sql` has the rules.
@@ -64,6 +65,10 @@ pub(crate) struct Output {
     pub(crate) stack: Option<String>,
     /// `None` until the handler uses a step.
     pub(crate) steps: Option<Box<StepState>>,
+    /// Whether the failures of steps are by default neither saved nor replayed.
+    pub(crate) ignores_step_failures: bool,
+    /// The handler's open transactions, without those of steps.
+    pub(crate) transaction_ct: u32,
     /// Receives the outcome once the database has recorded it.
     pub(crate) on_recorded: Option<oneshot::Sender<(Ending, Outcome)>>,
 }
@@ -81,6 +86,15 @@ pub(crate) struct StepState {
     pub(crate) errors: StepErrors,
     /// The steps whose errors have made the handler defer its job.
     pub(crate) reopen: Box<[String]>,
+    /// Whether the function of any checkpoint has been called.
+    pub(crate) has_called: bool,
+    /// Whether a try of a step with attempts has failed.
+    pub(crate) has_failed_try: bool,
+    pub(crate) longest_checkpoint: Duration,
+    /// A checkpoint that the handler has dropped while its function ran.
+    pub(crate) abandoned: Option<String>,
+    /// Replaces the database in a test.
+    pub(crate) memory: MemoryStore,
 }
 
 impl std::ops::Deref for AttemptRecord {

@@ -9,7 +9,9 @@ use crate::queue::step;
 use crate::sql::sqlx::private::Transaction;
 use crate::sql::sqlx::{Sqlx, SqlxPool, SqlxTransaction};
 use crate::worker::handler::context::Context;
-use crate::worker::handler::steps::encode_for_commit;
+use crate::worker::handler::step_errors::{SaveError, encode};
+use crate::worker::handler::step_options::StepOptions;
+use crate::worker::handler::step_store::database_failure;
 use crate::worker::handler::transaction::acknowledge;
 
 /// sqlx. These methods require the feature `sqlx-0_8` or `sqlx-0_9`, and a connection to the job's database.
@@ -69,31 +71,47 @@ impl Context {
         pool: &P,
         run: impl AsyncFnOnce(&mut P::Connection) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.saved_value(name, async {
-            let mut transaction = pool.vtq_begin().await?;
-            let value = encode_for_commit(name, &run(&mut transaction).await?)?;
-            self.add_committed(name, self.commit_step(transaction, name, value).await)
-        })
-        .await
+        self.saved_once(name, self.run_in_sqlx(name, pool, run)).await
     }
 
-    /// Returns the stored value, or `None` for a stale lease. It commits only if the step is new.
-    async fn commit_step(
+    /// Like [`step_in_sqlx`](Self::step_in_sqlx), with options. Each try has its own transaction.
+    ///
+    /// # Errors
+    /// As [`step_with`](Self::step_with), or the database's error.
+    pub async fn step_in_sqlx_with<T: Serialize + DeserializeOwned, P: SqlxPool>(
+        &self,
+        name: &str,
+        options: &StepOptions,
+        pool: &P,
+        run: impl AsyncFnOnce(&mut P::Connection) -> Result<T, Failure> + Clone,
+    ) -> Result<T, Failure> {
+        self.saved_value(name, options, move || self.run_in_sqlx(name, pool, run.clone())).await
+    }
+
+    async fn run_in_sqlx<T: Serialize + DeserializeOwned, P: SqlxPool>(
+        &self,
+        name: &str,
+        pool: &P,
+        run: impl AsyncFnOnce(&mut P::Connection) -> Result<T, Failure>,
+    ) -> Result<(), SaveError> {
+        let mut transaction = pool.vtq_begin().await.map_err(|error| SaveError::Own(error.into()))?;
+        let value = encode(name, run(&mut transaction).await)?;
+        self.save_in_sqlx(transaction, name, value).await
+    }
+
+    async fn save_in_sqlx(
         &self,
         mut transaction: impl Transaction,
         name: &str,
         value: String,
-    ) -> Result<Option<String>> {
-        let saved = match &self.run {
-            Some(run) => {
-                step::save(&Sqlx::new(&mut transaction), &self.queue, self.lease, (name, &value), run.worker)
-                    .await?
-            }
-            None => step::Saved { is_new: true, value: Some(value) },
+    ) -> Result<(), SaveError> {
+        let Some(run) = &self.run else {
+            transaction.vtq_commit().await.map_err(|error| SaveError::Function(database_failure(error)))?;
+            return self.save(name, value).await;
         };
-        if saved.is_new {
-            transaction.vtq_commit().await?;
-        }
-        Ok(saved.value)
+        let saved =
+            step::save(&Sqlx::new(&mut transaction), &self.queue, self.lease, (name, &value), run.worker)
+                .await;
+        self.commit_step(name, saved, async { transaction.vtq_commit().await }).await
     }
 }

@@ -1,7 +1,8 @@
 //! Sends the step requests of a worker's handlers to the database. Those that wait for a statement share the next one.
 
 use std::collections::hash_map::{Entry, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
@@ -33,6 +34,8 @@ struct Pending {
 pub(crate) struct StepRequests {
     unsent: Arc<Mutex<HashMap<QueueName, Vec<Pending>>>>,
     stop: CancellationToken,
+    stopped_at: Arc<OnceLock<Instant>>,
+    drain_timeout: Duration,
 }
 
 /// Where requests go.
@@ -45,18 +48,30 @@ pub(crate) struct Target {
 
 impl StepRequests {
     /// `stop` is cancelled when the worker begins to stop.
-    pub(crate) fn new(stop: CancellationToken) -> Self {
-        Self { unsent: Arc::default(), stop }
+    pub(crate) fn new(stop: CancellationToken, drain_timeout: Duration) -> Self {
+        Self { unsent: Arc::default(), stop, stopped_at: Arc::default(), drain_timeout }
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop.is_cancelled()
     }
 
+    /// Returns when the worker began to stop. The first call sets that time.
+    pub(crate) fn stopped_at(&self) -> Instant {
+        *self.stopped_at.get_or_init(Instant::now)
+    }
+
+    /// Returns whether a checkpoint of this length would end within the first half of the drain timeout.
+    pub(crate) fn has_time_for(&self, length: Duration) -> bool {
+        !self.is_stopping() || self.stopped_at().elapsed() + length < self.drain_timeout / 2
+    }
+
     pub(crate) async fn send(&self, target: &Target, lease: Lease, request: Arc<StepRequest>) -> Reply {
         // These can wait for other transactions, which must not delay other handlers.
-        if matches!(*request, StepRequest::Start { .. } | StepRequest::Committed { .. })
-            || request.bytes() > MAX_BYTES
+        if matches!(
+            *request,
+            StepRequest::Start { .. } | StepRequest::Committed { .. } | StepRequest::Cancel { .. }
+        ) || request.bytes() > MAX_BYTES
         {
             return target.send_alone(lease, &request).await;
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio_postgres::Client;
 
-use crate::client::HandlerClient;
+use crate::client::{HandlerClient, Vtq};
+use crate::duration::brief;
 use crate::error::{Error, ErrorKind, Result};
 use crate::message::Lease;
 use crate::name::QueueName;
@@ -34,6 +35,8 @@ pub struct Transaction {
     worker: i32,
     #[debug(skip)]
     record: AttemptRecord,
+    /// Whether it counts in the attempt's `transaction_ct`.
+    is_counted: bool,
 }
 
 impl Context {
@@ -45,7 +48,8 @@ impl Context {
     ///
     /// Up to 32 handlers can have a transaction concurrently, or as many as a custom
     /// [`pool_size`](crate::ConnectOptions::pool_size) allows. Further calls wait, so a second transaction in the same
-    /// attempt may wait indefinitely.
+    /// attempt may wait indefinitely. The wait fails after the [`pool_timeout`](crate::ConnectOptions::pool_timeout) only
+    /// if no transaction has begun in that time, and the handler has steps that it does not poll.
     ///
     /// # Examples
     /// ```no_run
@@ -59,20 +63,49 @@ impl Context {
     /// # Errors
     /// Fails if the database is unavailable. Returns [`ErrorKind::Refused`] for a test context, which has no database.
     pub async fn transaction(&self) -> Result<Transaction> {
+        let mut transaction = self.begin().await?;
+        transaction.is_counted = true;
+        self.record.output().transaction_ct += 1;
+        Ok(transaction)
+    }
+
+    pub(super) async fn begin(&self) -> Result<Transaction> {
         let Some(run) = &self.run else {
             return Err(Error::new(
                 ErrorKind::Refused,
                 "cannot begin a transaction: this context was made for a test and has no database",
             ));
         };
-        let client = run.vtq.begin_for_handler().await?;
+        let client = tokio::select! {
+            biased;
+            client = run.vtq.begin_for_handler() => client?,
+            error = self.until_deadlocked(&run.vtq) => return Err(error),
+        };
         Ok(Transaction {
             client: Some(client),
             queue: self.queue.clone(),
             lease: self.lease,
             worker: run.worker,
             record: self.record.clone(),
+            is_counted: false,
         })
+    }
+
+    /// Completes if the pool's connections seem to be held by steps that cannot end while this handler waits for one.
+    async fn until_deadlocked(&self, vtq: &Vtq) -> Error {
+        loop {
+            let waited = vtq.until_transactions_stall().await;
+            if let Some(gate) = &self.gate
+                && gate.has_step_set_aside().await
+            {
+                let message = format!(
+                    "cannot begin a transaction: none of the pool's connections has become free in {}, and this handler \
+                    has steps that it does not poll, as in a buffered stream. Run fewer steps concurrently, or raise `pool_size`",
+                    brief(waited)
+                );
+                return Error::new(ErrorKind::Timeout, message);
+            }
+        }
     }
 }
 
@@ -102,15 +135,8 @@ impl Transaction {
         self.end().await
     }
 
-    /// Saves a checkpoint and commits. Returns its stored value, or `None` for a stale lease. If the step already
-    /// exists, an earlier transaction has made the same writes, so this one is rolled back.
-    pub(super) async fn commit_step(mut self, name: &str, value: &str) -> Result<Option<String>> {
-        let saved =
-            step::save(&self.client().caller(), &self.queue, self.lease, (name, value), self.worker).await?;
-        if saved.is_new {
-            self.end().await?;
-        }
-        Ok(saved.value)
+    pub(super) async fn save_step(&self, name: &str, value: &str) -> Result<step::Saved> {
+        step::save(&self.client().caller(), &self.queue, self.lease, (name, value), self.worker).await
     }
 
     fn client(&self) -> &HandlerClient {
@@ -132,9 +158,14 @@ pub(super) async fn acknowledge(
     worker: i32,
     record: &AttemptRecord,
 ) -> Result<()> {
-    if record.output().steps.as_ref().is_some_and(|steps| steps.suspension.is_some()) {
+    if record
+        .output()
+        .steps
+        .as_ref()
+        .is_some_and(|steps| steps.suspension.is_some() || steps.errors.fatal.is_some())
+    {
         let message = format!(
-            "message {} of queue `{queue}` is suspended, so the transaction is rolled back",
+            "message {} of queue `{queue}` is suspended, or a step has ended its delivery, so the transaction is rolled back",
             lease.id
         );
         return Err(Error::new(ErrorKind::Refused, message));
@@ -174,6 +205,7 @@ impl Deref for Transaction {
 
 impl Drop for Transaction {
     fn drop(&mut self) {
+        self.record.output().transaction_ct -= u32::from(self.is_counted);
         if let Some(client) = self.client.take() {
             client.roll_back(ROLLBACK_LIMIT);
         }

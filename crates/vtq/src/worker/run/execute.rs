@@ -18,6 +18,7 @@ use crate::worker::event::WorkerEvent;
 use crate::worker::handler::context::{Context, Run};
 use crate::worker::handler::outcome::Outcome;
 use crate::worker::handler::record::AttemptRecord;
+use crate::worker::handler::step_warnings::FAILURE_REPLAYED;
 use crate::worker::log;
 use crate::worker::mutex::lock;
 use crate::worker::panic::{self, Panic};
@@ -72,9 +73,12 @@ pub(crate) async fn execute(
     // The call itself may panic, before there is a future to wait for.
     let start = || traced.around(|| span.in_scope(|| handler.start(message, context)));
     let returned = match panic::catch(start) {
-        Ok(future) => supervise(shared, traced.follow(future.instrument(span)), &record, on_stuck).await,
+        Ok(future) => {
+            supervise(shared, traced.follow(future.instrument(span.clone())), &record, on_stuck).await
+        }
         Err(panic) => Returned::Panic(panic),
     };
+    let returned = span.in_scope(|| after_steps(name, &record, returned));
     let steps = record.output().steps.as_ref().map(|steps| (steps.suspension.clone(), steps.reopen.clone()));
     let has_failed_step =
         matches!(&returned, Returned::Outcome(Outcome::Failed(failure)) if failure.0.is_from_step);
@@ -99,6 +103,20 @@ pub(crate) async fn execute(
     let now = Instant::now();
     let ended = Ended { result, has_steps, suspension, reopen, ..Ended::of(&record, &state, outcome, now) };
     shared.report_run(&record, ended, now);
+}
+
+/// Applies an error of a step that the handler may not handle, and warns of a delivery that has only replayed a failure.
+fn after_steps(queue: &QueueName, record: &AttemptRecord, returned: Returned) -> Returned {
+    let output = record.output();
+    let (Some(steps), Returned::Outcome(outcome)) = (&output.steps, &returned) else { return returned };
+    if let Some(failure) = &steps.errors.fatal {
+        return Returned::Outcome(Outcome::Failed(failure.clone()));
+    }
+    let has_progressed = steps.has_called || steps.suspension.is_some() || matches!(outcome, Outcome::Done);
+    if let Some(step) = steps.errors.replayed.as_ref().filter(|_| !has_progressed) {
+        FAILURE_REPLAYED.log(queue, record.kind.as_deref(), step);
+    }
+    returned
 }
 
 fn warn_of_trace_header(shared: &Shared, queue: &QueueName, id: MessageId, header: &'static str) {

@@ -18,7 +18,9 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
         Outcome::Done => on_success(shared, ended.queue),
         // A retry that sleeps or waits has got past its failure, and may not end for days. A first attempt proves nothing,
         // because the work that fails may come after the wait.
-        Outcome::Deferred { .. } if ended.suspension.is_some() && ended.attempt > 1 => {
+        Outcome::Deferred { .. }
+            if ended.attempt > 1 && ended.suspension.as_ref().is_some_and(|wait| wait.kind != "failure") =>
+        {
             on_success(shared, ended.queue)
         }
         // The handler had committed its success before it returned this.

@@ -133,7 +133,7 @@ impl Shared {
             }
             slots.push(pool);
         }
-        let events = settings.events.clone();
+        let (events, drain_timeout) = (settings.events.clone(), settings.drain_timeout);
         let shared = Self {
             vtq,
             worker_id: worker_id().into(),
@@ -150,7 +150,7 @@ impl Shared {
             capsules: slots,
             handlers,
             reports,
-            step_requests: StepRequests::new(stop.clone()),
+            step_requests: StepRequests::new(stop.clone(), drain_timeout),
             wake: Wake::default(),
             schedules_changed: Notify::new(),
             stop,

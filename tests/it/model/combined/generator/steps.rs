@@ -41,6 +41,15 @@ impl Generator {
     }
 
     pub(super) fn restart(&mut self, dead: &Message, world: &World) -> Option<Restart> {
+        // `sql/internals/step_tries.rs` reopens children.
+        let failed =
+            world.steps_of(dead.job).filter(|(name, step)| step.has_failed() && !CHILDREN.contains(name));
+        if self.has_tries
+            && let Some((name, _)) = failed.choose(&mut self.rng)
+            && self.rng.random_bool(0.7)
+        {
+            return Some(Restart::Reopen(name));
+        }
         let step = world.steps_of(dead.job).map(|(name, _)| Restart::FromStep(name)).choose(&mut self.rng);
         self.pick(&[None, Some(Restart::FromStart), step, step])
     }

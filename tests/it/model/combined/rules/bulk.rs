@@ -15,6 +15,7 @@ impl Check<'_> {
             };
             if is_selected && self.changes.queued.contains_key(&message.id) {
                 self.make_due(message.id);
+                self.end_backoff(message)?;
                 let has_ended_sleep = self.written_steps(message.id).contains(&SLEEP);
                 if matches!(selection, Selection::Matching(_)) {
                     // No filter of the model names an ID, a step or suspended jobs.

@@ -27,6 +27,7 @@ mod rows;
 mod send;
 mod settle;
 mod steps;
+mod tries;
 mod undo;
 
 use std::iter;

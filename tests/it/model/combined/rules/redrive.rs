@@ -32,6 +32,7 @@ impl<'a> Check<'a> {
             if let Some(restart) = redrive.restart {
                 self.keep_steps(message, new_id, restart)?;
             }
+            self.reset_tries(message.job);
             if let RedriveFunction::With { operation, .. } = redrive.function {
                 self.save(operation_id(operation), message, Some(new_id));
             }
@@ -50,6 +51,9 @@ impl<'a> Check<'a> {
         let removed = self.retry_removed(redrive)?;
         let has_step = |m: &&Message| match redrive.restart {
             Some(Restart::FromStep(name)) => self.before.steps.contains_key(&(m.job, name)),
+            Some(Restart::Reopen(name)) => {
+                self.before.steps.get(&(m.job, name)).is_some_and(|step| step.has_failed())
+            }
             _ => true,
         };
         let matching: Vec<&Message> =

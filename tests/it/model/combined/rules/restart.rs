@@ -13,6 +13,17 @@ fn taken_at(name: Name, step: &JobStep) -> Span {
 impl Check<'_> {
     /// Passes the steps before `restart` to the new run of a dead letter, which has the ID `id`.
     pub(super) fn keep_steps(&mut self, dead: &Message, id: Id, restart: Restart) -> Verdict {
+        if let Restart::Reopen(failed) = restart {
+            let has_failure = self.before.steps.get(&(dead.job, failed)).is_some_and(JobStep::has_failed);
+            ensure!(has_failure, "{id} was retried without the failure to reopen");
+            let job = self.after.messages[&id].job;
+            for (name, _) in self.before.steps_of(dead.job).filter(|(name, _)| *name != failed) {
+                self.pass_step(name, dead.job, job);
+            }
+            if self.before.steps[&(dead.job, failed)].value["is_passed"] == true {
+                self.reopen_passed(&self.after.messages[&id].clone());
+            }
+        }
         let Restart::FromStep(from) = restart else { return Ok(()) };
         let first = self.before.steps.get(&(dead.job, from));
         let first = first.ok_or_else(|| format!("{id} was retried from a step that it does not have"))?;

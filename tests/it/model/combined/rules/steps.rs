@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::super::change::Row;
-use super::super::jobs::{ANY, JobStep, Name, SLEEP, Shown, StepState, kind};
+use super::super::jobs::{ANY, JobStep, Name, SLEEP, Shown, StepState, TRIES, kind};
 use super::super::step::Request;
 use super::super::world::{Id, Message, Span, World};
 use super::{Check, Verdict};
@@ -42,6 +42,19 @@ impl<'a> Check<'a> {
                 Request::Save { name, value } => self.save_step(message, name, *value, &reply)?,
                 Request::Fail { name, value } => self.save_failure(message, name, *value),
                 Request::Reopen { .. } => {}
+                Request::Tried { number } => self.end_try(message, *number),
+                Request::Pass => self.pass_failure(message),
+                Request::CancelChildren { name } => {
+                    let step = self
+                        .before
+                        .steps
+                        .get(&(message.job, *name))
+                        .filter(|step| step.state == StepState::TimedOut);
+                    if let Some(batch) = step.and_then(JobStep::unfinished_batch) {
+                        self.situations.push("late_children");
+                        self.cancel_descendants(vec![batch], None)?;
+                    }
+                }
                 Request::Start { name, children } => self.start(message, name, children, &reply)?,
                 Request::Suspend { name, timeout, among } => {
                     self.suspend(message, name, *timeout, among, &reply["outcome"])?;
@@ -100,7 +113,8 @@ impl<'a> Check<'a> {
         }
         // A load fails the steps whose children have ended while the job was away.
         self.check_ended_children()?;
-        let mut steps: Vec<_> = self.before.steps_of(job).collect();
+        let is_loaded = |(name, step): &(Name, &JobStep)| (*name, step.state) != (TRIES, StepState::Open);
+        let mut steps: Vec<_> = self.before.steps_of(job).filter(is_loaded).collect();
         steps.retain(|(name, step)| self.after.steps[&(job, *name)].state == step.state);
         steps.sort_by_key(|(name, _)| *name == ANY);
         for (name, step) in steps {
@@ -133,7 +147,11 @@ impl<'a> Check<'a> {
             self.step_mut(message, name).end(state, value, now);
         }
         let shows = |world: &World| {
-            world.steps_of(job).map(|(name, step)| (name.to_owned(), step.shown())).eq(loaded.clone())
+            world
+                .steps_of(job)
+                .filter(is_loaded)
+                .map(|(name, step)| (name.to_owned(), step.shown()))
+                .eq(loaded.clone())
         };
         ensure!(self.may_see(shows), "the load of {id} returned the wrong steps");
         let failed =
@@ -142,7 +160,11 @@ impl<'a> Check<'a> {
             if kind(name) == "children" {
                 self.check_outcomes(id, &step, &reply[name])?;
             } else {
-                ensure!(reply[name]["value"] == step.value, "the load of {id} returned the wrong failure");
+                let is_equal = |key: &&str| reply[name]["value"][key] == step.value[key];
+                ensure!(
+                    ["code", "failed_tries", "is_passed"].iter().all(is_equal),
+                    "the load of {id} returned the wrong failure"
+                );
             }
         }
         Ok(())
@@ -245,7 +267,7 @@ impl<'a> Check<'a> {
         let has_failed = |world: &World| {
             // Neither a saved failure nor a step of imported children is reopened.
             let step = world.steps.get(&(message.job, name)).filter(|step| match kind(name) {
-                "checkpoint" => false,
+                "checkpoint" | "failure" => false,
                 "children" => !step.children.is_empty(),
                 _ => true,
             });

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::jobs::{CHILDREN, kind};
+use super::super::jobs::{CHILDREN, TRIES, kind};
 use super::super::step::{Call, Request};
 use super::super::world::{Id, Lane, Message, Queue, World};
 use super::{Statement, hours, join};
@@ -16,8 +16,9 @@ impl Request {
                 world.entry(*queue).exists
                     && !ancestors.any(|m| m.is_in_group() && *queue == m.id.0 && item.lane == m.lane)
             }),
-            Self::Suspend { name, among, .. } => (among.iter().chain([name]))
-                .all(|name| !CHILDREN.contains(name) || world.steps.contains_key(&(message.job, *name))),
+            Self::Suspend { name, among, .. } => (among.iter().chain([name])).all(|name| {
+                !CHILDREN.contains(name) && *name != TRIES || world.steps.contains_key(&(message.job, *name))
+            }),
             _ => true,
         }
     }
@@ -50,6 +51,12 @@ impl Statement {
             Request::Save { name, value } if is_engine => self.answer_sql("save", name, &json!(value)),
             Request::Save { name, value } => format!("vtq.step_save({lease}, '{name}', '{value}')"),
             Request::Fail { name, value } => self.answer_sql("fail", name, &json!({"code": value})),
+            Request::Tried { number } => {
+                let report = json!({"number": number, "attempts": 2, "outcome": "retry", "delay": 3600, "failure": {}});
+                self.answer_sql("tried", TRIES, &report)
+            }
+            Request::Pass => self.answer_sql("fail", TRIES, &json!({"is_passed": true})),
+            Request::CancelChildren { name } => self.answer_sql("cancel", name, &Value::Null),
             Request::Reopen { name } => format!("vtq._reopen_steps({lease}, NULL, '{{{name}}}', false)"),
             Request::Start { name, children } => {
                 let children = children.iter().map(|(queue, item)| {
