@@ -3,13 +3,12 @@
 import asyncio
 import json
 import os
-import signal
 import sys
 import time
-from functools import partial
 from pathlib import Path
 
 import psycopg
+import step_programs
 
 import vtq
 import vtq.testing
@@ -152,62 +151,7 @@ def act(ctx, action, name, seconds):
             raise vtq.PermanentError("no such order")
 
 
-@app.job(queue=QUEUE)
-def program(ctx: vtq.Context, body: list, log: Path) -> list:
-    """See crates/vtq-cli/tests/conformance/programs.rs."""
-    trace = []
-    interpret(ctx, body, log, trace)
-    return trace
-
-
-def interpret(ctx, body, log, trace):
-    for node in body:
-        name = node["name"]
-        match node["do"]:
-            case "try":
-                try:
-                    interpret(ctx, node["body"], log, trace)
-                except (Flaky, vtq.StepTimeout, vtq.ChildFailed) as error:
-                    trace.append(getattr(error, "code", None) or type(error).__name__)
-                    interpret(ctx, node["except"], log, trace)
-            case "step":
-                ctx.step(name, partial(effect, log, name, node["fails"]))
-            case "sleep":
-                ctx.sleep(name, 0)
-            case "wait":
-                ctx.wait(name, 0)
-            case "call":
-                ctx.call(name, [script.prepare(actions) for actions in node["children"]])
-            case "disturb" if is_first(log, name):
-                disturb(ctx, node["how"])
-        if node["do"] != "disturb":
-            trace.append(name)
-
-
-def is_first(log, name):
-    is_new = name not in log.read_text().split()
-    with log.open("a") as file:
-        file.write(f"{name}\n")
-    return is_new
-
-
-def effect(log, name, fails):
-    if is_first(log, name) and fails:
-        error = Flaky("the carrier is down")
-        error.code = f"failed.{name}"
-        raise error
-
-
-def disturb(ctx, how):
-    if how == "fail":
-        raise OSError("the attempt fails between two steps")
-    if how == "crash":
-        os._exit(70)
-    if how == "shutdown":
-        os.kill(os.getpid(), signal.SIGTERM)
-        return
-    with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as conn:
-        conn.execute("SELECT vtq.interrupt(%s, %s)", [ctx.queue, ctx.msg_id])
+program = step_programs.define(app)
 
 
 def take_key(ctx, key_file):
@@ -257,5 +201,7 @@ match sys.argv[1:]:
     case ["inline"]:
         with psycopg.connect(os.environ["DATABASE_URL"]) as conn, conn.transaction():
             vtq.testing.run_jobs(conn, app, skip_delays=True)
+    case ["memory", cases]:
+        step_programs.run_in_memory(program, cases)
     case _:
-        sys.exit("usage: conformance.py migrate | send KIND PAYLOAD commit|rollback | work | inline")
+        sys.exit("usage: conformance.py migrate | send KIND PAYLOAD commit|rollback | work | inline | memory FILE")

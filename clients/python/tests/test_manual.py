@@ -70,7 +70,9 @@ def run_page(url, tmp_path, monkeypatch):
         program["conn"].close()
 
 
-@pytest.mark.parametrize("page", [page for page in PROGRAMS if page not in ("python", "retries", "steps")])
+@pytest.mark.parametrize(
+    "page", [page for page in PROGRAMS if page not in ("python", "retries", "waits", "child-jobs")]
+)
 def test_a_page_prints_what_it_shows(run_page, capsys, page):
     run_page(page)
 
@@ -89,10 +91,19 @@ def test_the_page_about_retries_retries_and_completes_in_a_transaction(run_page,
         pytest.raises(outcome, page["check"], status)
 
 
-def test_the_page_about_steps_runs(run_page, db, capsys):
-    page = run_page("steps")
-    assert capsys.readouterr().out == blocks("steps", "text output")[0]
-    page["chain"].enqueue(db), page["graph"].enqueue(db), page["deliver"].enqueue(db, 8)
+def test_the_page_about_child_jobs_runs(run_page, db, capsys):
+    page = run_page("child-jobs")
+    assert capsys.readouterr().out == blocks("child-jobs", "text output")[0]
+
+    page["graph"].enqueue(db)
+    vtq.testing.run_jobs(db, page["app"])
+
+    assert capsys.readouterr().out == "graph: publish(resize(fetch()), scan(fetch()))\n"
+
+
+def test_the_page_about_waits_runs(run_page, db, capsys):
+    page = run_page("waits")
+    assert capsys.readouterr().out == blocks("waits", "text output")[0]
     late = page["review"].enqueue(db)
 
     vtq.testing.run_jobs(db, page["app"])
@@ -102,10 +113,7 @@ def test_the_page_about_steps_runs(run_page, db, capsys):
     page["review"].signal(db, late, "approved", "late")
     vtq.testing.run_jobs(db, page["app"])
 
-    output = capsys.readouterr().out
-    assert "chain: ['resize(fetch())']" in output and "Please approve\nreview: late" in output
-    assert output.count("Refunded payment 8") == output.count("Sorry: the carrier is down") == 1
-    assert "graph: publish(resize(fetch()), scan(fetch()))" in output
+    assert capsys.readouterr().out == "Please approve\nreview: late\n"
 
 
 @pytest.mark.parametrize("page", ["README", "python"])

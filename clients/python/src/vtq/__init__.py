@@ -30,6 +30,7 @@ from ._errors import (
     ResultError,
     RetryAfter,
     StepError,
+    StepFailed,
     StepTimeout,
     Suspended,
 )
@@ -76,6 +77,7 @@ __all__ = [
     "Schedule",
     "SendOptions",
     "StepError",
+    "StepFailed",
     "StepTimeout",
     "Summary",
     "Suspended",

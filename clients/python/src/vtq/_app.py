@@ -12,6 +12,7 @@ from ._middleware import MiddlewareFunction
 from ._options import Duration, SendOptions
 from ._registry import Registry
 from ._schedules import Schedule
+from ._step_options import check_save_failure
 from ._worker import Summary, Worker, WorkerOptions, log_failure
 
 Function = TypeVar("Function", bound=MiddlewareFunction)
@@ -85,6 +86,7 @@ class App(Registry):
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
+        save_failure: bool = True,
         **options: Unpack[SendOptions],
     ) -> JobDecorator: ...
 
@@ -97,14 +99,16 @@ class App(Registry):
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
+        save_failure: bool = True,
         **options: Unpack[SendOptions],
     ) -> Any:
         """Defines a job. `kind` defaults to the function's name, and `options` apply to each of its messages.
 
         `queue` may be a pattern, such as `tenant_*`, or a list. The first of a list is the default, and `Job.in_queue`
-        selects another. `subscribe` has the patterns of the topics that the job receives.
+        selects another. `subscribe` has the patterns of the topics that the job receives. `save_failure` is the default
+        for that option of `Context.step`.
         """
-        define = self._definer(Job, queue, kind, schedule, subscribe, options)
+        define = self._definer(Job, queue, kind, schedule, subscribe, save_failure, options)
         return define if function is None else define(function)
 
     @overload
@@ -119,6 +123,7 @@ class App(Registry):
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
+        save_failure: bool = True,
         **options: Unpack[SendOptions],
     ) -> DeclareDecorator: ...
 
@@ -131,6 +136,7 @@ class App(Registry):
         kind: str | None = None,
         schedule: str | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
+        save_failure: bool = True,
         **options: Unpack[SendOptions],
     ) -> Any:
         """Like `job`, for a stub that has the job's parameters and return type, and is never called.
@@ -138,7 +144,7 @@ class App(Registry):
         Attach the handler with `DeclaredJob.handler`. A worker that serves the job's queue does not start without it.
         mypy requires a stub that returns a value to have a body, such as `raise NotImplementedError`.
         """
-        define = self._definer(DeclaredJob, queue, kind, schedule, subscribe, options)
+        define = self._definer(DeclaredJob, queue, kind, schedule, subscribe, save_failure, options)
         return define if stub is None else define(stub)
 
     def middleware(self, function: Function) -> Function:
@@ -223,8 +229,11 @@ class App(Registry):
         kind: str | None,
         schedule: str | Schedule | None,
         subscribe: str | Sequence[str],
+        save_failure: bool,
         options: SendOptions,
     ) -> Callable[[Callable[..., Any]], AnyJob]:
+        check_save_failure(save_failure)
+
         def define(function: Callable[..., Any]) -> AnyJob:
             if not callable(function):
                 raise TypeError(f"job takes a function or named options, such as kind={function!r}")
@@ -240,6 +249,7 @@ class App(Registry):
             topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
             job = self._jobs[queues[0], name] = job_class(self, function, queues[0], name, cron, topics, options)
             job._queues = queues
+            job._saves_failure = save_failure
             self._jobs |= {(other, name): job._also_in(other) for other in queues[1:]}
             return job
 

@@ -1,7 +1,7 @@
 """One attempt of a job, from its payload to its result frame and its hooks. Workers and `run_jobs` share this code."""
 
 import json
-from asyncio import CancelledError
+from asyncio import CancelledError, current_task
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,6 +13,7 @@ from ._hooks import Failure, Hooks, Wait
 from ._job import AnyJob
 from ._log import logger
 from ._middleware import Middleware, RunInThread
+from ._step_callers import AWAITING
 
 UNSTORABLE = ',"result":"\\u0000"'
 """Makes an engine that does not know `result_error` record an invalid result too."""
@@ -39,6 +40,7 @@ async def arun(
     try:
         ctx.raise_if_cancelled()
         on_start(ctx._frame)
+        ctx._task = current_task() if job._is_async else None
         payload = job._decode(ctx)
         is_decoding = False
         with _forks.EndChild():
@@ -47,12 +49,14 @@ async def arun(
     except BaseException as error:  # noqa: BLE001
         if steps := vars(ctx).get("_steps"):
             with suppress(CancelledError):
-                await steps.finish()
+                await steps.finish(AWAITING, error, is_retried=_outcome.is_retried(ctx, error))
         return _suspended(ctx) or failed(ctx, error, is_decoding=is_decoding)
 
 
 def failed(ctx: Context, error: BaseException, *, is_decoding: bool = False) -> str:
-    ctx._error = error
+    ctx._error = error = error if ctx._fatal is None else ctx._fatal
+    if steps := vars(ctx).get("_steps"):
+        steps.warn_if_stuck()
     outcome = _outcome.of_error(ctx, error, is_decoding=is_decoding)
     return json.dumps({"type": "result", "id": ctx._frame["id"], **outcome})
 
@@ -85,7 +89,7 @@ def _suspended(ctx: Context) -> str | None:
 
 def _done(ctx: Context, value: object) -> str:
     # Middleware may have caught the suspension.
-    ctx._raise_if_suspended()
+    ctx._raise_if_ended()
     try:
         result = ctx._result_json(value)
         suffix = "" if result is None else f',"result":{result}'

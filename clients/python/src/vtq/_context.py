@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, fields
 from datetime import datetime
 from functools import cached_property
-from typing import Any, TypeVar, cast, overload
+from typing import Any, TypeVar, Unpack, cast, overload
 
 from . import _drivers, _json
 from ._drivers import Connection
@@ -17,9 +17,14 @@ from ._errors import LeaseLost, Suspended
 from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, TOPIC_HEADER
 from ._options import Duration
 from ._send import Message
-from ._steps import Link, Steps, run
+from ._step_callers import AWAITING, BLOCKING, run
+from ._step_options import OnTimeout, StepOptions, cancels
+from ._step_store import Store
+from ._steps import Steps
 
 T = TypeVar("T")
+
+_UNWIND_SECONDS = 10
 
 _LEASE = (
     "jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, read_ct integer, holder integer, result text)"
@@ -48,8 +53,14 @@ class Context:
 
     _suspension: dict[str, Any] | None = None
     """The keys of the result frame, once a step has suspended the job."""
+    _fatal: Exception | None = None
+    """An error of a step that is the outcome of the delivery, even if the handler has caught it."""
+    _saves_failure = True
+    """The job's default for that option of its steps."""
     _thread_id: int | None = None
     """The thread of a synchronous handler, while it runs."""
+    _task: Task[Any] | None = None
+    """The task of an asynchronous handler, while it runs."""
     _nested_task: Task[Any] | None = None
     """The coroutine that a synchronous handler is running for a Django task."""
 
@@ -58,12 +69,12 @@ class Context:
         frame: dict[str, Any],
         send: Callable[[str], None],
         encode_result: Callable[[Any], str],
-        link: Link | None = None,
+        store: Store | None = None,
     ) -> None:
         self._frame = frame
         self._send = send
         self._encode_result = encode_result
-        self._link = link
+        self._store = store
         self._is_acknowledged = False
         self._cancel_cause: str | None = None
         self._error_code: str | None = None
@@ -146,12 +157,12 @@ class Context:
         self._check_ack(await _drivers.awrite(conn, *self._ack(conn, result)))
 
     @overload
-    def step(self, name: str, fn: Callable[[], object], *, returns: type[T], conn: Connection = None) -> T: ...
+    def step(self, name: str, fn: Callable[[], object], *, returns: type[T], **options: Unpack[StepOptions]) -> T: ...
 
     @overload
-    def step(self, name: str, fn: Callable[[], T], *, returns: object = None, conn: Connection = None) -> T: ...
+    def step(self, name: str, fn: Callable[[], T], *, returns: object = None, **options: Unpack[StepOptions]) -> T: ...
 
-    def step(self, name: str, fn: Callable[[], Any], *, returns: object = None, conn: Connection = None) -> Any:
+    def step(self, name: str, fn: Callable[[], Any], *, returns: object = None, **options: Unpack[StepOptions]) -> Any:
         """Calls `fn` and saves its value, or returns the value that an earlier delivery has saved under this name.
 
         The value is decoded from JSON on the first run too. Its type is `returns`, or else the return annotation of
@@ -159,31 +170,43 @@ class Context:
 
         After a crash, `fn` can run again. With `conn`, the value is saved in that connection's open transaction, so the
         writes of `fn` commit exactly once. Let `LeaseLost` roll it back, and commit before the job sleeps or waits.
-        """
-        return run(self._steps.checkpoint(True, name, fn, returns, conn))
 
-    @overload
-    async def astep(self, name: str, fn: Callable[[], object], *, returns: type[T], conn: Connection = None) -> T: ...
+        With `attempts`, `fn` is called up to that many times without using the job's attempts, and the job is suspended
+        for the `backoff` in between. The handler sees only the final failure, as `StepFailed`.
+
+        Without `attempts`, the error of `fn` is saved once the handler continues, and later deliveries raise it again.
+        With `save_failure=False`, they call `fn` again instead.
+        """
+        return run(self._steps.checkpoint(BLOCKING, name, fn, returns, options))
 
     @overload
     async def astep(
-        self, name: str, fn: Callable[[], Awaitable[T]], *, returns: object = None, conn: Connection = None
+        self, name: str, fn: Callable[[], object], *, returns: type[T], **options: Unpack[StepOptions]
     ) -> T: ...
 
     @overload
-    async def astep(self, name: str, fn: Callable[[], T], *, returns: object = None, conn: Connection = None) -> T: ...
+    async def astep(
+        self, name: str, fn: Callable[[], Awaitable[T]], *, returns: object = None, **options: Unpack[StepOptions]
+    ) -> T: ...
 
-    async def astep(self, name: str, fn: Callable[[], Any], *, returns: object = None, conn: Connection = None) -> Any:
+    @overload
+    async def astep(
+        self, name: str, fn: Callable[[], T], *, returns: object = None, **options: Unpack[StepOptions]
+    ) -> T: ...
+
+    async def astep(
+        self, name: str, fn: Callable[[], Any], *, returns: object = None, **options: Unpack[StepOptions]
+    ) -> Any:
         """Like `step`, in a coroutine. If `fn` returns an awaitable, it is awaited."""
-        return await self._steps.checkpoint(False, name, fn, returns, conn)
+        return await self._steps.checkpoint(AWAITING, name, fn, returns, options)
 
     def sleep(self, name: str, duration: Duration) -> None:
         """Suspends the job for a time, without a slot or an attempt. The handler then runs again from the top."""
-        run(self._steps.wait(True, name, "sleep", duration))
+        run(self._steps.wait(BLOCKING, name, "sleep", duration))
 
     async def asleep(self, name: str, duration: Duration) -> None:
         """Like `sleep`, in a coroutine."""
-        await self._steps.wait(False, name, "sleep", duration)
+        await self._steps.wait(AWAITING, name, "sleep", duration)
 
     @overload
     def wait(self, name: str, timeout: Duration | None = None, *, returns: type[T]) -> T: ...
@@ -196,7 +219,7 @@ class Context:
 
         Raises `StepTimeout` after `timeout`, which defaults to 7 days, and `ChildFailed` if a child has not succeeded.
         """
-        return run(self._steps.wait(True, name, "signal", timeout, returns))
+        return run(self._steps.wait(BLOCKING, name, "signal", timeout, returns))
 
     @overload
     async def await_for(self, name: str, timeout: Duration | None = None, *, returns: type[T]) -> T: ...
@@ -206,52 +229,95 @@ class Context:
 
     async def await_for(self, name: str, timeout: Duration | None = None, *, returns: object = None) -> Any:
         """Like `wait`, in a coroutine."""
-        return await self._steps.wait(False, name, "signal", timeout, returns)
+        return await self._steps.wait(AWAITING, name, "signal", timeout, returns)
 
     def wait_any(self, name: str, among: Iterable[str], timeout: Duration | None = None) -> str:
         """Waits until one of several signals or sets of children has ended, and returns its name.
 
         The choice is saved as the step `name`. `wait` then returns the chosen value immediately.
         """
-        return cast(str, run(self._steps.wait(True, name, "any", timeout, among=among)))
+        return cast(str, run(self._steps.wait(BLOCKING, name, "any", timeout, among=among)))
 
     async def await_any(self, name: str, among: Iterable[str], timeout: Duration | None = None) -> str:
         """Like `wait_any`, in a coroutine."""
-        return cast(str, await self._steps.wait(False, name, "any", timeout, among=among))
+        return cast(str, await self._steps.wait(AWAITING, name, "any", timeout, among=among))
 
     def start(self, name: str, calls: Iterable[Message]) -> None:
         """Enqueues results of `Job.prepare` as children, unless an earlier delivery has done so under this name."""
-        run(self._steps.start(True, name, calls))
+        run(self._steps.start(BLOCKING, name, calls))
 
     async def astart(self, name: str, calls: Iterable[Message]) -> None:
         """Like `start`, in a coroutine."""
-        await self._steps.start(False, name, calls)
+        await self._steps.start(AWAITING, name, calls)
 
     @overload
     def call(
-        self, name: str, calls: Iterable[Message[Coroutine[Any, Any, T]]], timeout: Duration | None = None
+        self,
+        name: str,
+        calls: Iterable[Message[Coroutine[Any, Any, T]]],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
     ) -> list[T]: ...
 
     @overload
-    def call(self, name: str, calls: Iterable[Message[T]], timeout: Duration | None = None) -> list[T]: ...
+    def call(
+        self,
+        name: str,
+        calls: Iterable[Message[T]],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
+    ) -> list[T]: ...
 
-    def call(self, name: str, calls: Iterable[Message], timeout: Duration | None = None) -> Any:
-        """Runs jobs as children, and returns their results in order. This is `start` followed by `wait`."""
+    def call(
+        self,
+        name: str,
+        calls: Iterable[Message],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
+    ) -> Any:
+        """Runs jobs as children, and returns their results in order. This is `start` followed by `wait`.
+
+        With `on_timeout="cancel"`, the unfinished children are cancelled before `StepTimeout` is raised.
+        """
+        cancels_children = cancels(on_timeout)
         self.start(name, calls)
-        return self.wait(name, timeout)
+        return run(self._steps.wait(BLOCKING, name, "signal", timeout, cancels_children=cancels_children))
 
     @overload
     async def acall(
-        self, name: str, calls: Iterable[Message[Coroutine[Any, Any, T]]], timeout: Duration | None = None
+        self,
+        name: str,
+        calls: Iterable[Message[Coroutine[Any, Any, T]]],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
     ) -> list[T]: ...
 
     @overload
-    async def acall(self, name: str, calls: Iterable[Message[T]], timeout: Duration | None = None) -> list[T]: ...
+    async def acall(
+        self,
+        name: str,
+        calls: Iterable[Message[T]],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
+    ) -> list[T]: ...
 
-    async def acall(self, name: str, calls: Iterable[Message], timeout: Duration | None = None) -> Any:
+    async def acall(
+        self,
+        name: str,
+        calls: Iterable[Message],
+        timeout: Duration | None = None,
+        *,
+        on_timeout: OnTimeout = "continue",
+    ) -> Any:
         """Like `call`, in a coroutine."""
+        cancels_children = cancels(on_timeout)
         await self.astart(name, calls)
-        return await self.await_for(name, timeout)
+        return await self._steps.wait(AWAITING, name, "signal", timeout, cancels_children=cancels_children)
 
     @cached_property
     def _steps(self) -> Steps:
@@ -270,7 +336,20 @@ class Context:
         if self._nested_task:
             self._nested_task.cancel(self._cancel_cause)
 
-    def _raise_if_suspended(self) -> None:
+    def _cancel_if_hung(self) -> None:
+        """Cancels a handler that outlasts its suspension. It may be waiting for a task that `Suspended` has ended."""
+
+        def cancel() -> None:
+            if self._task and self._suspension is not None and not self._task.cancelling():
+                self._task.cancel("suspended")
+
+        if (task := self._task) and self._suspension is not None:
+            loop = task.get_loop()
+            loop.call_soon_threadsafe(loop.call_later, _UNWIND_SECONDS, cancel)
+
+    def _raise_if_ended(self) -> None:
+        if self._fatal is not None:
+            raise self._fatal
         if self._suspension is not None:
             raise Suspended(f'the job is suspended on step "{self._suspension["step"]}"')
 
@@ -284,7 +363,7 @@ class Context:
     def _ack(self, conn: Connection, result: object) -> tuple[str, str]:
         if _drivers.is_pool(conn):
             raise TypeError("complete needs the connection that has the transaction, not a pool or an engine")
-        self._raise_if_suspended()
+        self._raise_if_ended()
         text = self._result_json(result)
         return _ACK if text is None else _ACK_WITH_RESULT, json.dumps({**self._lease(), "result": text})
 

@@ -1,7 +1,8 @@
 """The exceptions that handlers raise to select an outcome, and those that the package raises."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from ._options import Duration, seconds, typed
@@ -63,6 +64,30 @@ class InvalidStep(PermanentError):
     """A step breaks a rule, such as a repeated name, or its value cannot be encoded or decoded."""
 
 
+class StepFailed(PermanentError):
+    """The last try of a step with `attempts` has failed. Unless the handler catches this, the job is dead-lettered.
+
+    `error_class`, `message` and `code` describe the function's exception, and `details` has its scalar attributes.
+    They are the same in every delivery.
+    """
+
+    def __init__(
+        self,
+        step: str,
+        error_class: str,
+        message: str,
+        *,
+        code: str | None = None,
+        details: Mapping[str, Any] | None = None,
+    ) -> None:
+        super().__init__(f'step "{step}" failed: {error_class}: {message}'.removesuffix(": "))
+        self.step = step
+        self.error_class = error_class
+        self.message = message
+        self.code = code
+        self.details = dict(details or {})
+
+
 class _WaitError(PermanentError):
     """If it ends the handler, a retry of the dead letter waits for `step` again."""
 
@@ -94,11 +119,17 @@ class ChildFailed(_WaitError):
     """
 
     def __init__(
-        self, message: str, step: str, results: Sequence[Any] = (), failures: Sequence[ChildFailure] = ()
+        self, message: str, step: str, results: Sequence[Any] | None = (), failures: Sequence[ChildFailure] = ()
     ) -> None:
         super().__init__(message, step)
-        self.results = list(results)
+        if results is not None:
+            self.results = list(results)
         self.failures = list(failures)
+
+    @cached_property
+    def results(self) -> list[Any]:
+        """Raises `InvalidStep` if the results exceed the limit for steps."""
+        raise InvalidStep(f'the results of step "{self.step}" exceed the limit of 8 MiB')
 
 
 class StepError(RuntimeError):
@@ -125,6 +156,26 @@ def _is_suspension(error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return all(map(_is_suspension, error.exceptions))
     return isinstance(error, Suspended)
+
+
+def requested_outcome(error: BaseException) -> str | None:
+    # `isinstance` would miss the classes of a second copy of this package.
+    return getattr(type(error), "_vtq_outcome", None)
+
+
+def unwrapped(error: BaseException) -> BaseException:
+    """A task group wraps even a single exception. A saved failure takes precedence, because a retry would repeat it."""
+    while isinstance(error, BaseExceptionGroup):
+        if len(error.exceptions) > 1 and (saved := error.subgroup(is_of_wait) or error.subgroup(StepFailed)):
+            error = saved
+        elif len(error.exceptions) > 1:
+            break
+        error = error.exceptions[0]
+    return error
+
+
+def is_of_wait(error: BaseException) -> bool:
+    return getattr(type(error), "_vtq_reopens_step", False)
 
 
 def code_of(error: BaseException) -> str | None:

@@ -12,12 +12,13 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
-from . import _attempt, _drivers, _hooks, _options, _patterns, _savepoint, _steps
+from . import _attempt, _drivers, _hooks, _options, _patterns, _savepoint, _step_callers
 from ._app import App
 from ._channel import Frame
 from ._context import Context
 from ._drivers import Connection
 from ._job import AnyJob
+from ._step_store import Delivery, Store
 from ._worker import Summary
 
 _READ = """
@@ -39,7 +40,7 @@ FROM (SELECT $1::text) AS a (mark)
 _LEASE_KEYS = ("queue", "msg_id", "read_ct", "wants_result", "timeout")
 
 
-class Run:
+class Run(Store):
     """One call of `arun_jobs`."""
 
     _is_async = True
@@ -90,14 +91,14 @@ class Run:
             self._add_imported_jobs()
         return Summary(counts["done"], counts["retry"], counts["dead"], counts["released"])
 
-    def ask(self, ctx: _steps.Delivery, request: str) -> Frame:
+    def ask(self, ctx: Delivery, request: str) -> Frame:
         return cast(Frame, self._wait_for_step(self.aask(ctx, request)))
 
-    async def aask(self, ctx: _steps.Delivery, request: str) -> Frame:
+    async def aask(self, ctx: Delivery, request: str) -> Frame:
         async with self._step_lock:
             return await self._answer(ctx, request)
 
-    async def _answer(self, ctx: _steps.Delivery, request: str) -> Frame:
+    async def _answer(self, ctx: Delivery, request: str) -> Frame:
         parameter = f'{{"job":{_lease(ctx)},"request":{{{request}}}}}'
         self._step_requests.append(parameter)
         reply: Frame = json.loads(await self._write(_STEP, parameter))
@@ -195,15 +196,15 @@ class SyncRun(Run):
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._thread_lock = threading.Lock()
         try:
-            return _steps.run(self.all_jobs())
+            return _step_callers.run(self.all_jobs())
         finally:
             self._runner.close()
 
-    def ask(self, ctx: _steps.Delivery, request: str) -> Frame:
+    def ask(self, ctx: Delivery, request: str) -> Frame:
         with self._thread_lock:
-            return _steps.run(self._answer(ctx, request))
+            return _step_callers.run(self._answer(ctx, request))
 
-    async def aask(self, ctx: _steps.Delivery, request: str) -> Frame:
+    async def aask(self, ctx: Delivery, request: str) -> Frame:
         return cast(Frame, await self._leave_loop(partial(self.ask, ctx, request)))
 
     async def _write(self, sql: str, parameter: str) -> str:
@@ -237,7 +238,7 @@ class SyncRun(Run):
         return self._runner.run(_hooks.awaited(awaitable), context=contextvars.copy_context())
 
 
-def _lease(ctx: _steps.Delivery) -> str:
+def _lease(ctx: Delivery) -> str:
     return json.dumps({key: ctx._frame[key] for key in _LEASE_KEYS})
 
 

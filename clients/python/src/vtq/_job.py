@@ -62,6 +62,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         self.kind = kind
         self._queues: Sequence[str] = [queue]
         """The queues and patterns that `in_queue` can select."""
+        self._saves_failure = True
         self._app = app
         self._declaration = function
         # At most one. The copies that `using` returns share the list, so they see a handler that is attached later.
@@ -290,6 +291,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _call(self, ctx: Context, payload: Any) -> Any:
         handler = self._handler()
+        ctx._saves_failure = self._saves_failure
         return self._signature().call(handler.function, (ctx,) if handler.takes_context else (), payload)
 
     def _check(self) -> None:

@@ -95,11 +95,12 @@ class Middleware:
 
 
 def _leave_handler(ctx: Context) -> None:
+    ctx._task = None
     ctx._variables = contextvars.copy_context()
     if (steps := vars(ctx).get("_steps")) and (error := sys.exception()):
         steps.note_error(error)
-    # Middleware sees a suspension, even if the handler has caught it or has raised something else.
-    ctx._raise_if_suspended()
+    # Middleware sees a suspension or a fatal error, even if the handler has caught it or has raised something else.
+    ctx._raise_if_ended()
 
 
 def _enter_integrations(stack: ExitStack | AsyncExitStack, ctx: Context) -> None:

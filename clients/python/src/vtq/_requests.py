@@ -6,7 +6,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 
 from ._channel import Channel, Frame
-from ._steps import Delivery
+from ._step_store import Delivery, Store
 
 # A cancelled thread waits this long for a reply, so that a step that has just finished is still saved.
 _PATIENCE_SECONDS = 0.5
@@ -15,7 +15,7 @@ _CLOSED = {"error": {"class": "lease_lost", "message": "the worker has stopped"}
 _Waiter = SimpleQueue[Frame] | asyncio.Future[Frame]
 
 
-class Requests:
+class Requests(Store):
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._numbers = itertools.count(1)

@@ -7,9 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from types import MemberDescriptorType
-from typing import Any
+from typing import Any, cast
 
-from . import _errors
+from . import _errors, _traceback
+
+PASSED = '{"is_passed":true}'
+"""The value of the `fail` request for a final failure, which is already saved."""
 
 _LONGEST = 4000
 _MAX_ATTRIBUTES = 20
@@ -30,6 +33,8 @@ class Raised:
     """Whether the handler has called a step since."""
     is_superseded: bool = False
     """Whether one of those later steps has raised the same object, as a cached error would be."""
+    is_final: bool = False
+    """Whether it is the `StepFailed` of a step with attempts."""
 
 
 def to_reopen(raised: list[Raised], error: BaseException) -> list[str]:
@@ -45,12 +50,33 @@ def to_reopen(raised: list[Raised], error: BaseException) -> list[str]:
                 found.append(cause)
                 seen.add(id(cause))
     current_ones = (one for one in raised if not one.is_superseded and (one.is_passed or not one.is_replayed))
-    return sorted({one.name for one in current_ones if id(one.error) in seen})
+    return sorted({one.name for one in current_ones if id(one.error) in seen and not one.is_final})
 
 
 def describe(error: Exception, tries: int) -> str:
     """Returns the JSON text of a failure. `tries` is the number of calls of the step that have failed."""
     return json.dumps(_record(error, [error]) | {"tries": tries})
+
+
+def describe_try(error: Exception) -> dict[str, Any]:
+    """Returns the keys of a `tried` request that depend on the error."""
+    cause = cast(Exception, _errors.unwrapped(error))
+    outcome = _errors.requested_outcome(cause)
+    return {
+        "outcome": outcome or "retry",
+        "delay": getattr(cause, "delay", None) if outcome in ("retry", "defer") else None,
+        "failure": _record(cause, [cause]) | {"detail": _storable(_traceback.describe(error))},
+    }
+
+
+def final_failure(name: str, record: dict[str, Any]) -> _errors.StepFailed:
+    """Uses only what is saved, so that every delivery gets the same error."""
+    details = record.get("python", {}).get("attributes", {})
+    error_class, message = record.get("class") or "Exception", record.get("message") or ""
+    error = _errors.StepFailed(name, error_class, message, code=record.get("code"), details=details)
+    if detail := record.get("detail"):
+        error.add_note(f"The last try of the step:\n{detail}")
+    return error
 
 
 def tries_of(text: str) -> int:

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import zlib
 from collections.abc import Awaitable, Callable, Coroutine
 from types import FunctionType
 from typing import Any, cast, get_args, get_origin
@@ -46,6 +47,18 @@ def of_function(name: str, fn: Any) -> Codec | None:
     return codec
 
 
+def of_checkpoint(name: str, fn: Any, returns: Any) -> Codec | None:
+    return of_function(name, fn) if returns is None else of_type(name, returns)
+
+
+def digest(messages: list[Message]) -> str:
+    """Identifies a list of children. It omits their headers and options, which can have a trace ID or a time."""
+    checksum = 0
+    for message in messages:
+        checksum = zlib.crc32(f"{message.queue} {message.kind} {message._payload}".encode(errors="replace"), checksum)
+    return str(checksum)
+
+
 def of_children(name: str, messages: list[Message]) -> list[Codec]:
     if any(not isinstance(message, Message) or message._result_codec is None for message in messages):
         raise InvalidStep(f'the children of step "{name}" must be results of Job.prepare in this process')
@@ -67,6 +80,14 @@ def encode(name: str, codec: Codec | None, value: object) -> str:
         f'the value of step "{name}" contains the type {other.__name__}, which plain JSON cannot restore: '
         "pass returns=, or a function with a return annotation. The function has run, and a retry runs it again"
     )
+
+
+def encode_checked(name: str, codec: Codec | None, value: object) -> str:
+    """Also checks that the text can be decoded, so that no unusable value is saved."""
+    text = encode(name, codec, value)
+    if codec is not None:
+        decode(name, codec, text)
+    return text
 
 
 def decode(name: str, codec: Codec | None, text: str) -> Any:

@@ -8,15 +8,15 @@ from datetime import UTC, datetime
 from importlib import import_module
 from typing import Any, Protocol, Unpack
 
-from . import _drivers, _inline
+from . import _drivers, _errors, _inline, _outcome
 from ._app import App
-from ._channel import Frame
 from ._codec import encode_by_value
 from ._context import BatchSummary, Context
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, BATCH_SUMMARY_HEADER, KIND_HEADER, TOPIC_HEADER, UNSET_HEADER
 from ._job import AnyJob, Job
-from ._steps import Steps
+from ._step_callers import AWAITING
+from ._step_memory import MemoryStore
 from ._worker import Summary, Worker, WorkerOptions
 
 __all__ = [
@@ -57,39 +57,12 @@ class _DjangoTask(Protocol):
     def queue_name(self) -> str: ...
 
 
-class _FakeSteps(Steps):
-    """Keeps checkpoints in memory, and skips sleeps."""
-
-    def __init__(self, ctx: Context, values: Mapping[str, object]) -> None:
-        super().__init__(ctx)
-        self._is_loaded = True
-        for name, value in values.items():
-            # Without a kind, it fits every method.
-            self._known[name] = {"state": "done", "value": encode_by_value(value, f"step {name!r}").text}
-
-    async def _save(self, blocks: bool, name: str, text: str, conn: Connection) -> None:
-        self._known[name] = {"kind": "checkpoint", "state": "done", "value": text}
-
-    async def _suspend(self, blocks: bool, suspension: Frame) -> None:
-        await self._go_on(blocks, suspension["step"], self._raised)
-        if suspension["kind"] != "sleep":
-            await super()._suspend(blocks, suspension)
-
-    async def _request(self, blocks: bool, request_type: str, name: str, value: str = "") -> None:
-        if request_type == "fail" and self._known.get(name, {"kind": "failure"}).get("kind") == "failure":
-            self._known[name] = {"kind": "failure", "state": "failed", "value": value}
-
-    async def _ask(self, blocks: bool, request: str) -> None:
-        raise RuntimeError(
-            "cannot start children without a database: pass their results in vtq.testing.context(steps=...), or use run_jobs"
-        )
-
-
 class FakeContext(Context):
     """A context that needs no database. `progress` has the percent and the note of each `report_progress` call."""
 
     def __init__(self, frame: dict[str, Any]) -> None:
-        super().__init__(frame, self._record_progress, json.dumps)
+        self._memory = MemoryStore({})
+        super().__init__(frame, self._record_progress, json.dumps, self._memory)
         self.progress: list[tuple[float | None, str | None]] = []
 
     def complete(self, conn: Connection, result: object = None) -> None:
@@ -101,8 +74,8 @@ class FakeContext(Context):
     def replay(self) -> "FakeContext":
         """Returns the context of the job's next delivery. It has the steps that this one has saved."""
         ctx = FakeContext(self._frame | {"read_ct": self.read_ct + 1})
-        ctx.headers, ctx._steps = self.headers, _FakeSteps(ctx, {})
-        ctx._steps._known.update(self._steps._known)
+        ctx.headers = self.headers
+        ctx._memory.steps.update(self._memory.steps)
         return ctx
 
     def _record_progress(self, line: str) -> None:
@@ -124,17 +97,18 @@ def context(
 ) -> FakeContext:
     """Returns a context that needs no database. Its `complete` method has no effect.
 
-    `steps` has the values of finished steps, such as signals and the lists of children's results. Sleeps are skipped,
-    the waits in `timed_out` raise `vtq.StepTimeout`, and a wait for any other name raises `vtq.Suspended`.
+    `steps` has the values of finished steps, such as signals and the lists of children's results. Sleeps and backoffs are
+    skipped, the waits in `timed_out` raise `vtq.StepTimeout`, and a wait for any other name raises `vtq.Suspended`.
     """
     frame = {"queue": "default", "kind": "test", "msg_id": 1, "shard": 0, "enqueued_at": datetime.now(UTC).isoformat()}
     ctx = FakeContext(frame | {"id": 1, "attempt": attempt, "read_ct": attempt, "max_attempts": max_attempts})
     own = {TOPIC_HEADER: topic, BATCH_HEADER: batch_id, BATCH_SUMMARY_HEADER: batch_summary and asdict(batch_summary)}
     ctx.headers = {**(headers or {}), **{name: value for name, value in own.items() if value is not None}}
     ctx._cancel_cause = "timeout" if cancelled else None
-    ctx._steps = _FakeSteps(ctx, steps or {})
+    for name, value in (steps or {}).items():
+        ctx._memory.steps[name] = {"state": "done", "value": encode_by_value(value, f"step {name!r}").text}
     for name in [timed_out] if isinstance(timed_out, str) else timed_out:
-        ctx._steps._known[name] = {"state": "timed_out", "error": "it timed out"}
+        ctx._memory.steps[name] = {"state": "timed_out", "error": "it timed out"}
     return ctx
 
 
@@ -148,13 +122,24 @@ def run(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     if job._app._middleware.needs_loop(job):
         return asyncio.run(arun(job, *args, **kwargs))
     ctx, payload = _deliver(job, args, kwargs)
-    return _received(job, ctx, job._app._middleware.call(job, ctx, payload))
+    try:
+        value = job._app._middleware.call(job, ctx, payload)
+    except Exception as error:
+        _reopen_steps(ctx, error)
+        raise
+    return _received(job, ctx, value)
 
 
 async def arun(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     """Like `run`, in an asynchronous test."""
     ctx, payload = _deliver(job, args, kwargs)
-    return _received(job, ctx, await job._app._middleware.acall(job, ctx, payload, asyncio.to_thread))
+    try:
+        value = await job._app._middleware.acall(job, ctx, payload, asyncio.to_thread)
+    except Exception as error:
+        await ctx._steps.finish(AWAITING, error, is_retried=_outcome.is_retried(ctx, error))
+        _reopen_steps(ctx, error)
+        raise
+    return _received(job, ctx, value)
 
 
 def enqueued(conn: Connection, job: AnyJob | _DjangoTask) -> list[dict[str, Any]]:
@@ -188,8 +173,8 @@ def run_jobs(
 
     Retries, batches, results, middleware and failure hooks work as in a worker. No engine starts, no schedule fires,
     and the startup and shutdown hooks do not run. With `skip_delays`, delayed jobs and retries run without waiting.
-    It raises `RuntimeError` if jobs are still ready after `limit` attempts. Sleeps are always skipped. A job that waits
-    for a signal stays queued, and continues in the next call after `Job.signal`.
+    It raises `RuntimeError` if jobs are still ready after `limit` attempts. Sleeps and the backoffs of steps are always
+    skipped. A job that waits for a signal stays queued, and continues in the next call after `Job.signal`.
 
     Synchronous handlers run in this thread. After its timeout, a coroutine is cancelled, and a synchronous handler
     fails when it returns. The writes of a failed attempt are rolled back only if a SQL error has aborted the transaction.
@@ -241,6 +226,12 @@ def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tupl
     membership = {BATCH_HEADER: message._options["batch_id"]} if "batch_id" in message._options else {}
     ctx.queue, ctx.kind, ctx.headers = job.queue, job.kind, message._headers | membership | ctx.headers
     return ctx, job._signature().decode(message._payload, message._headers.get(UNSET_HEADER))
+
+
+def _reopen_steps(ctx: Context, error: Exception) -> None:
+    """Does what a worker's result frame does to the saved failures."""
+    if isinstance(ctx, FakeContext) and _errors.requested_outcome(_errors.unwrapped(error)) != "permanent":
+        ctx._memory.reopen(ctx._steps.to_reopen(error))
 
 
 def _received(job: AnyJob, ctx: Context, value: object) -> Any:
