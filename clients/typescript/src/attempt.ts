@@ -1,14 +1,17 @@
 // The context that a worker passes to a handler.
 
 import { bindIfInTransaction } from './binding.js';
+import { nextTurn } from './channel.js';
 import { type Connection, query } from './connection.js';
 import type { BatchSummary, Context } from './context.js';
 import { LeaseLost } from './errors.js';
 import { parse } from './json.js';
+import type { Logger } from './logger.js';
 import { encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCause, type Suspension, TOPIC_HEADER } from './protocol.js';
 import type { Requests } from './requests.js';
+import { StepLog } from './step-log.js';
 import type { StepMethods } from './step-methods.js';
 import { Steps } from './steps.js';
 
@@ -33,6 +36,7 @@ export class Attempt implements Context {
   readonly #send: (line: string) => void;
   readonly #requests: Requests;
   #steps: Steps | undefined;
+  #job: { saveFailure: boolean; logger: Logger | undefined } | undefined;
   #headers: Record<string, unknown> | undefined;
   #controller: AbortController | undefined;
   #isAcked = false;
@@ -105,9 +109,19 @@ export class Attempt implements Context {
     return this.#steps?.suspension;
   }
 
+  /** An error of a step that is the outcome of the delivery, even if the handler has caught it. */
+  get fatal(): { error: unknown } | undefined {
+    return this.#steps?.fatal;
+  }
+
+  /** Call it before the handler, with the settings for its steps. */
+  begin(job: { saveFailure: boolean; logger: Logger | undefined }): void {
+    this.#job = job;
+  }
+
   /** Call it with the error that has ended the handler. */
   finishSteps(error: unknown): Promise<void> | undefined {
-    return this.#steps?.fail(error, this.signal);
+    return this.#steps?.fail(error, this);
   }
 
   stepsToReopen(error: unknown): string[] | undefined {
@@ -124,7 +138,7 @@ export class Attempt implements Context {
   };
 
   readonly complete = async (transaction: Connection, result?: unknown): Promise<void> => {
-    this.#steps?.throwIfSuspended();
+    this.#steps?.throwIfEnded();
     const values = this.#lease();
     const json = this.resultJson(result);
     if (json !== undefined) values.push(json);
@@ -159,7 +173,8 @@ export class Attempt implements Context {
   }
 
   #stepMethods(): StepMethods {
-    this.#steps ??= new Steps({
+    if (this.#steps) return this.#steps.methods;
+    this.#steps = new Steps({
       ask: (request) => this.#requests.ask(this.#frame.id, request),
       saverIn: async (connection) => {
         const run = await bindIfInTransaction(connection);
@@ -168,8 +183,11 @@ export class Attempt implements Context {
           return row;
         };
       },
+      nextTurn: () => new Promise((resolve) => nextTurn(resolve)),
       throwIfCancelled: () => this.#controller?.signal.throwIfAborted(),
     });
+    this.#steps.saveFailure = this.#job?.saveFailure ?? true;
+    this.#steps.log = new StepLog(this.#job?.logger, this);
     return this.#steps.methods;
   }
 

@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { setImmediate } from 'node:timers';
 
 import type { Frame, JobFrame, OutcomeFrame } from './protocol.js';
 

@@ -145,13 +145,17 @@ export class Dispatcher {
       });
       const payload: unknown = decoded instanceof Promise ? await decoded : decoded;
       isDecoded = true;
+      ctx.begin(job);
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));
       const call = (): unknown => job.run(payload, ctx, saveContext);
       const returned = inJobScope(sentry, () => inSendersTrace(tracing, ctx, call));
-      result = resultProperties(ctx, returned === undefined ? undefined : await Promise.resolve(returned), this.reporter);
-    } catch (error) {
-      const finishing = ctx.finishSteps(error);
+      const value = returned === undefined ? undefined : await Promise.resolve(returned);
+      if (ctx.fatal) throw ctx.fatal.error;
+      result = resultProperties(ctx, value, this.reporter);
+    } catch (thrown) {
+      const finishing = ctx.finishSteps(thrown);
       if (finishing) await finishing;
+      const { error } = ctx.fatal ?? { error: thrown };
       // A schema that throws, for example in a database query, has not found the payload invalid.
       const isUndecodable = !isDecoded && error instanceof PayloadError;
       outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error, ctx.stepsToReopen(error));

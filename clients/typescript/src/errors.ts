@@ -71,6 +71,29 @@ export class Suspended extends Error {
   }
 }
 
+/**
+ * The last try of a step with `attempts` has failed. Unless the handler catches this error, the job is dead-lettered.
+ * Its properties describe the function's error, and are the same in every delivery.
+ */
+export class StepFailed extends PermanentError {
+  override name = 'StepFailed';
+  readonly step: string;
+  readonly errorClass: string;
+  readonly errorMessage: string;
+  readonly code: string | undefined;
+  /** The error's scalar properties. */
+  readonly details: Readonly<Record<string, unknown>>;
+
+  constructor(step: string, errorClass: string, errorMessage: string, { code, details = {} }: Partial<Pick<StepFailed, 'code' | 'details'>> = {}) {
+    super(`step ${JSON.stringify(step)} failed: ${errorClass}${errorMessage && `: ${errorMessage}`}`);
+    this.step = step;
+    this.errorClass = errorClass;
+    this.errorMessage = errorMessage;
+    this.code = code;
+    this.details = details;
+  }
+}
+
 /** If this error ends the handler, a retry of the dead letter waits for the step again. */
 export class WaitError extends PermanentError {
   readonly step: string;
@@ -98,7 +121,7 @@ export interface ChildFailure {
 /** A child job has not succeeded. Unless the handler catches this error, the job is dead-lettered. */
 export class ChildFailed extends WaitError {
   override name = 'ChildFailed';
-  /** An element for each child, which is `null` for those in `failures`. */
+  /** An element for each child, which is `null` for those in `failures`. Reading it throws `InvalidStep` if they exceed the limit for steps. */
   results: unknown[] = [];
   failures: ChildFailure[] = [];
 }
@@ -147,7 +170,7 @@ export class EngineError extends Error {
   override name = 'EngineError';
 }
 
-const CLASSES = { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter, StepTimeout, Suspended, WaitError };
+const CLASSES = { AttemptError, ChildFailed, Defer, EngineError, InvalidStep, LeaseLost, PayloadError, PermanentError, ResultError, RetryAfter, StepFailed, StepTimeout, Suspended, WaitError };
 for (const [name, shared] of Object.entries(CLASSES)) shareClass(name, shared);
 
 /** The error of a call that has had to wait, and whose transaction is gone. */

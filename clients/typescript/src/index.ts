@@ -1,7 +1,7 @@
 export { App, type AppOptions } from './app.js';
 export type { BatchSummary, Context } from './context.js';
 export type { MigrateOptions } from './engine.js';
-export { AttemptError, ChildFailed, type ChildFailure, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepTimeout, Suspended } from './errors.js';
+export { AttemptError, ChildFailed, type ChildFailure, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepFailed, StepTimeout, Suspended } from './errors.js';
 export type { Hooks } from './hooks.js';
 export type { Handler, JobOptions, Middleware } from './job.js';
 export type { Logger } from './logger.js';
@@ -9,5 +9,5 @@ export type { QueueOptions } from './options.js';
 export type { RecordedOutcome } from './protocol.js';
 export * from './sender.js';
 export type { DatabaseSettings } from './settings.js';
-export type { StepOptions, StepWaitOptions } from './step-methods.js';
+export type { StepCallOptions, StepOptions, StepWaitOptions } from './step-methods.js';
 export type { Summary, WorkerOptions } from './worker.js';

@@ -7,6 +7,7 @@ import type { App } from './app.js';
 import type { Link } from './channel.js';
 import { type Connection, executorOf, query } from './connection.js';
 import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
+import { withStorableText } from './json.js';
 import { checkOptions } from './options.js';
 import { reportOf } from './outcome.js';
 import { matches } from './patterns.js';
@@ -33,7 +34,7 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How long a handler may ignore its signal before the next job starts. */
 const GRACE_MS = 1000;
 /** A request without an answer would hang its handler, so the type requires all of them. */
-const STEP_REQUESTS: Record<StepRequest['type'], true> = { load: true, save: true, start: true, fail: true, check: true, committed: true, verify: true };
+const STEP_REQUESTS: Record<StepRequest['type'], true> = { load: true, save: true, start: true, fail: true, check: true, committed: true, verify: true, try: true, tried: true, cancel: true };
 const COUNTS: Partial<Record<Settled['outcome'], keyof Summary>> = { done: 'done', retry: 'retried', dead: 'dead', released: 'released' };
 
 const READ = 'SELECT vtq.inline_read($1::text::jsonb, $2::text::boolean) AS frames';
@@ -146,8 +147,8 @@ class Runner implements Link {
   }
 
   async #settle(job: Leased, result: string): Promise<Settled> {
-    // PostgreSQL rejects these characters in JSON, and an error's text can contain them.
-    const storable = result.replace(/\\\\|\\u(?:0000|d[89a-f]\w\w)/g, (escape) => (escape === '\\\\' ? escape : '\uFFFD'));
+    // An error's text can contain any character.
+    const storable = withStorableText(result);
     const [{ settled }] = (await query(this.#connection, SETTLE, [leaseOf(job), storable])) as [{ settled: Settled }];
     return settled;
   }

@@ -31,6 +31,7 @@ import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
 import { describeOptions, type Encoded, send, type Sent } from './send.js';
+import { checkSaveFailure } from './step-options.js';
 import { waitForResult } from './waiting.js';
 
 export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
@@ -55,6 +56,8 @@ export interface JobOptions<Payload = unknown, Decoded = Payload, Queue extends 
   schedule?: string | Schedule<Payload>;
   /** The patterns of the topics that the job receives. */
   subscribe?: string | readonly string[];
+  /** The default for that option of the job's steps. */
+  saveFailure?: boolean;
   /** Called after a worker has dead-lettered the job. It runs at most once, and not if the payload cannot be decoded. */
   onDeadLetter?: (payload: Decoded, error: unknown, ctx: Context) => unknown;
 }
@@ -118,7 +121,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
 
 const DEFAULT_OPTIONS = [...MESSAGE_OPTIONS, ...KEY_OPTIONS, ...UNIQUE_OPTIONS, 'keepResult'];
 const SEND_OPTIONS = [...DEFAULT_OPTIONS, ...TIME_OPTIONS, 'batchId'];
-const JOB_OPTIONS = ['queue', 'schema', 'resultSchema', 'schedule', 'subscribe', 'onDeadLetter', ...DEFAULT_OPTIONS];
+const JOB_OPTIONS = ['queue', 'schema', 'resultSchema', 'schedule', 'subscribe', 'saveFailure', 'onDeadLetter', ...DEFAULT_OPTIONS];
 /** The send options that a schedule or a subscription can store. */
 const STORED_OPTIONS: Record<'schedule' | 'subscribe', readonly string[]> = {
   schedule: [...MESSAGE_OPTIONS, ...KEY_OPTIONS],
@@ -145,6 +148,7 @@ export class Definition implements Job {
   readonly codec: Codec;
   readonly defaults: SendOptions;
   readonly schedule: Schedule | undefined;
+  readonly saveFailure: boolean;
   readonly #topics: readonly string[];
   readonly #schema: StandardSchemaV1 | undefined;
   readonly #options: DefinitionOptions;
@@ -162,7 +166,8 @@ export class Definition implements Job {
     const what = `job ${inspect(kind)}`;
     if (typeof kind !== 'string' || kind === '') throw new TypeError(`${what} needs a kind that is a non-empty string`);
     this.#options = checkOptions(what, options, JOB_OPTIONS);
-    const { queue = 'default', schema, resultSchema, schedule, subscribe, onDeadLetter, ...defaults } = this.#options;
+    const { queue = 'default', schema, resultSchema, schedule, subscribe, saveFailure = true, onDeadLetter, ...defaults } = this.#options;
+    checkSaveFailure(saveFailure);
     if (onDeadLetter !== undefined && typeof onDeadLetter !== 'function') throw new TypeError(`onDeadLetter of ${what} must be a function`);
     if ([schema, resultSchema].some((each) => each && !('~standard' in each))) {
       throw new TypeError(`the schema of ${what} must implement Standard Schema`);
@@ -183,10 +188,15 @@ export class Definition implements Job {
     this.schedule = schedule ? this.#checkSchedule(schedule) : undefined;
     if (subscribe !== undefined) this.#checkStored('subscribe');
     this.#topics = typeof subscribe === 'string' ? [subscribe] : (subscribe ?? []);
+    this.saveFailure = saveFailure;
     this.#schema = schema;
     this.#handler = handler;
     this.#onDeadLetter = onDeadLetter;
     this.#owner = owner;
+  }
+
+  get logger(): Logger | undefined {
+    return this.#owner.logger;
   }
 
   async enqueue(connection: Connection, payload: unknown, options?: SendOptions): Promise<Sent> {

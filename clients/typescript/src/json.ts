@@ -21,13 +21,24 @@ export function stringifyReturned(value: unknown, what: string, allowsBigint: bo
   return write(value, what, { allowsBigint, omitsFunctions: true });
 }
 
-function write(value: unknown, what: string, { allowsBigint, omitsFunctions }: Record<'allowsBigint' | 'omitsFunctions', boolean>): string {
+/** Like `stringifyReturned`, but it replaces unpaired surrogates, which cutting a text can leave. */
+export function stringifyStep(value: unknown, what: string, allowsBigint: boolean): string {
+  return withStorableText(write(value, what, { allowsBigint, omitsFunctions: true, rejected: /\0/ }));
+}
+
+/** Replaces the characters in JSON text that PostgreSQL rejects with U+FFFD. */
+export function withStorableText(json: string): string {
+  return json.replace(/\\\\|\\u(?:0000|d[89a-f]\w\w)/g, (escape) => (escape === '\\\\' ? escape : '\uFFFD'));
+}
+
+function write(value: unknown, what: string, options: { allowsBigint: boolean; omitsFunctions: boolean; rejected?: RegExp }): string {
+  const { allowsBigint, omitsFunctions, rejected = UNSTORABLE } = options;
   let bigints = 0;
   const text = JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
     // `converted` is the result of `toJSON`, if the value has that method.
     const item = converted instanceof Number || converted instanceof String || converted instanceof Boolean ? converted.valueOf() : converted;
     if (omitsFunctions && typeof item === 'function' && item !== value) return undefined;
-    let problem = UNSTORABLE.test(key) ? 'has a key that PostgreSQL cannot store' : problemOf(item, allowsBigint);
+    let problem = rejected.test(key) ? 'has a key that PostgreSQL cannot store' : problemOf(item, allowsBigint, rejected);
     if (item === null && this[key] !== null && isInvalidTime(this[key])) problem = `is an invalid ${classOf(this[key])}, which JSON would replace with null`;
     if (problem) throw new PayloadError(`${what}${key && ` at ${JSON.stringify(key)}`} ${problem}`);
     if (typeof item !== 'bigint') return item;
@@ -38,10 +49,10 @@ function write(value: unknown, what: string, { allowsBigint, omitsFunctions }: R
   return bigints > 0 ? text.replace(MARKED_BIGINT, '$1') : text;
 }
 
-function problemOf(item: unknown, allowsBigint: boolean): string | undefined {
+function problemOf(item: unknown, allowsBigint: boolean, rejected: RegExp): string | undefined {
   switch (typeof item) {
     case 'string':
-      return UNSTORABLE.test(item) ? 'contains a NUL or a lone surrogate, which PostgreSQL cannot store' : undefined;
+      return rejected.test(item) ? 'contains a NUL or a lone surrogate, which PostgreSQL cannot store' : undefined;
     case 'number':
       if (!Number.isFinite(item)) return `is ${item}, which JSON cannot represent`;
       if (Math.abs(item) <= Number.MAX_SAFE_INTEGER) return undefined;

@@ -15,6 +15,11 @@ export function warnOnce(logger: Logger | undefined, fields: { event: string } &
   const key = JSON.stringify(fields);
   if (logged.has(key) || logged.size >= MAX_WARNINGS) return;
   logged.add(key);
+  warn(logger, fields, text);
+}
+
+/** Logs a warning. It does not throw. */
+export function warn(logger: Logger | undefined, fields: { event: string } & Record<string, unknown>, text: string): void {
   try {
     if (logger) return void logger.warn(fields, text);
   } catch {

@@ -2,7 +2,7 @@
 
 import { inspect, types } from 'node:util';
 
-import { requestOf, WaitError } from './errors.js';
+import { requestOf, StepFailed, WaitError } from './errors.js';
 import type { ErrorReport, Outcome } from './protocol.js';
 
 const MAX_STACKS = 10;
@@ -11,8 +11,9 @@ const MAX_CAUSES = 1000;
 
 export function outcomeOf(thrown: unknown, reopen?: string[]): Outcome {
   const isOfWait = (error: unknown): error is WaitError => error instanceof WaitError;
-  // A wait's error takes precedence over other errors, because a retry would repeat it.
-  const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(membersOf(thrown).find(isOfWait)) ?? {};
+  // A saved failure takes precedence over other errors, because a retry would repeat it.
+  const saved = membersOf(thrown).find((error) => isOfWait(error) || error instanceof StepFailed);
+  const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(saved) ?? {};
   const error = reportOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined, reopen };
   return { outcome, retry_after: seconds, error, reopen, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };

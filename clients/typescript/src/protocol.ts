@@ -69,32 +69,52 @@ export interface StoppedFrame {
 export type StepKind = 'checkpoint' | 'sleep' | 'signal' | 'children' | 'any';
 
 export interface StoredStep {
-  kind: StepKind | 'failure';
+  /** A test can supply a step without a kind. */
+  kind: StepKind | 'failure' | undefined;
   state: 'open' | 'done' | 'timed_out' | 'failed' | 'rolled_back';
   /** JSON text. */
   value: string;
   error: string | null;
   /** The children that have not succeeded. `value` then has the results of the others. */
   failures?: { index: number; queue: string | null; msg_id: string | null; error: string }[];
+  /** Whether those results exceed the limit for steps, and are missing. */
+  is_too_large?: boolean;
+  /** As in the request `start`. */
+  digest?: string | null;
+  ended_at?: number | null;
+  /** When the next try of a step with attempts is due, unless that is now. */
+  due_at?: number | null;
+}
+
+/** The value of the request `tried`. */
+export interface TryReport {
+  number: number;
+  attempts: number;
+  backoff?: unknown;
+  outcome: 'retry' | 'permanent' | 'defer';
+  delay?: number;
+  failure: object;
 }
 
 export type StepRequest =
   | { type: 'load' }
-  | { type: 'save' | 'fail' | 'check' | 'committed' | 'verify'; name: string; value: string }
-  | { type: 'start'; name: string; children: string };
+  | { type: 'save' | 'fail' | 'check' | 'committed' | 'verify' | 'try' | 'tried'; name: string; value: string }
+  | { type: 'cancel'; name: string }
+  | { type: 'start'; name: string; digest: string; children: string };
 
 export interface ReplyFrame {
   type: 'reply';
   request: number;
   steps?: Record<string, StoredStep>;
   stopping?: boolean;
+  has_tries?: boolean;
   error?: { class: 'lease_lost' | 'rejected' | 'failed'; message: string };
 }
 
 export interface Suspension {
   outcome: 'suspend';
   step: string;
-  kind: Exclude<StepKind, 'checkpoint'> | 'release';
+  kind: Exclude<StepKind, 'checkpoint'> | 'release' | 'failure';
   failures?: Record<string, string>;
   timeout?: number;
   among?: string[];

@@ -1,8 +1,13 @@
 // The errors that steps have thrown in one delivery, and the form in which a failure is saved.
 
-import { Defer, InvalidStep, PermanentError, RetryAfter } from './errors.js';
+import { Defer, InvalidStep, PermanentError, requestOf, RetryAfter, StepFailed } from './errors.js';
 import { UNSTORABLE } from './json.js';
 import { causesOf, reportOf } from './outcome.js';
+import type { TryReport } from './protocol.js';
+import type { Position } from './step-order.js';
+
+/** The value of the `fail` request for a final failure, which is already saved. */
+export const PASSED = '{"is_passed":true}';
 
 const LONGEST = 4000;
 const MAX_PROPERTIES = 20;
@@ -24,6 +29,8 @@ export interface Thrown {
   isPassed: boolean;
   /** Whether one of those later steps has thrown the same value, as a shared promise would. */
   isSuperseded?: boolean;
+  /** Whether it is the `StepFailed` of a step with attempts. */
+  isFinal?: boolean;
 }
 
 interface Saved {
@@ -31,6 +38,10 @@ interface Saved {
   message?: string;
   code?: string | null;
   tries?: number;
+  /** These three belong to a step with attempts: see `sql/steps/tries.sql`. */
+  detail?: string;
+  failed_tries?: number;
+  is_passed?: boolean;
   javascript?: { base?: string; properties?: object; thrown?: unknown; causes?: Saved[]; members?: Saved[] };
 }
 
@@ -40,13 +51,33 @@ interface Saved {
  */
 export function toReopen(thrown: Thrown[], error: unknown): string[] {
   const causes = causesOf(error);
-  const current = thrown.filter((one) => !one.isSuperseded && (one.isPassed || !one.isReplayed));
+  const current = thrown.filter((one) => !one.isFinal && !one.isSuperseded && (one.isPassed || !one.isReplayed));
   return [...new Set(current.filter((one) => causes.includes(one.error)).map((one) => one.name))];
 }
 
 /** Returns the JSON text of a failure. `tries` is the number of calls of the step that have failed. */
-export function describeFailure(error: unknown, tries: number): string {
-  return JSON.stringify({ ...recordOf(error, { left: MAX_ERRORS }), tries });
+export function describeFailure(error: unknown, tries: number, position?: Position): string {
+  return JSON.stringify({ ...recordOf(error, { left: MAX_ERRORS }), tries, position });
+}
+
+/** Returns the keys of a `tried` request that depend on the error. */
+export function describeTry(error: unknown): Pick<TryReport, 'outcome' | 'delay' | 'failure'> {
+  const { outcome = 'retry', seconds } = requestOf(error) ?? {};
+  const { detail } = reportOf(error);
+  return { outcome, delay: seconds, failure: { ...recordOf(error, { left: MAX_ERRORS }), detail: detail && storable(detail) } };
+}
+
+export function failedTriesOf(text: string): number {
+  return (JSON.parse(text) as Saved).failed_tries ?? 0;
+}
+
+/** Uses only what is saved, so that every delivery gets the same error. */
+export function finalFailure(name: string, text: string): Thrown {
+  const saved = JSON.parse(text) as Saved;
+  const details = Object.fromEntries(Object.entries(saved.javascript?.properties ?? {}).filter(([key]) => !['name', 'vtq'].includes(key)));
+  const error = new StepFailed(name, saved.class ?? 'Error', saved.message ?? '', { code: saved.code ?? undefined, details });
+  if (saved.detail) error.stack = `${error.stack ?? ''}\nThe last try of the step: ${saved.detail}`;
+  return { name, error, report: saved.is_passed ? undefined : PASSED, isReplayed: false, isPassed: false, isFinal: true };
 }
 
 /** `room` limits the causes and members of the whole failure. */

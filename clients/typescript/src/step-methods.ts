@@ -5,6 +5,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import type { Connection } from './connection.js';
 import type { Duration } from './duration.js';
 import type { Message } from './message.js';
+import type { Backoff } from './options.js';
 import type { Json } from './payload.js';
 
 /** A step stores `undefined` as `null`. */
@@ -17,11 +18,28 @@ export interface StepOptions {
    * throws, you must roll back. It throws `LeaseLost` if this attempt no longer has the lease.
    */
   connection?: Connection | undefined;
+  /**
+   * Calls the function up to this many times, without using the job's attempts. The job is suspended between the tries.
+   * The handler sees only the final failure, as `StepFailed`.
+   */
+  attempts?: number | undefined;
+  /** The delay between those tries. Omitted settings come from the job. */
+  backoff?: Backoff | undefined;
+  /**
+   * Without `attempts`, the function's error is saved once the handler continues, and later deliveries throw it again.
+   * With `false`, they call the function again instead. The default is the job's option.
+   */
+  saveFailure?: boolean | undefined;
 }
 
 export interface StepWaitOptions {
   /** The default is 7 days. The wait then throws `StepTimeout`. */
   timeout?: Duration | undefined;
+}
+
+export interface StepCallOptions extends StepWaitOptions {
+  /** With `cancel`, the unfinished children are cancelled before `StepTimeout` is thrown. The default is `continue`. */
+  onTimeout?: 'continue' | 'cancel' | undefined;
 }
 
 /** Each delivery runs the handler from the top, and finished steps return their stored values. A name identifies one step. */
@@ -56,6 +74,6 @@ export interface StepMethods {
   readonly call: <Calls extends readonly Message[] | []>(
     name: string,
     calls: Calls,
-    options?: StepWaitOptions,
+    options?: StepCallOptions,
   ) => Promise<{ -readonly [Place in keyof Calls]: Calls[Place] extends Message<infer Received> ? OrNull<Received> : never }>;
 }

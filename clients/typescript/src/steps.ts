@@ -1,4 +1,4 @@
-// The steps of one delivery. `crates/vtq/src/worker/handler/steps.rs` has the same rules.
+// The rules of the steps in one delivery, which docs/internals/protocol.md explains. The store does all I/O.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
@@ -6,37 +6,43 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
-import { nextTurn } from './channel.js';
-import { type Connection, isConnection, sqlStatesOf } from './connection.js';
-import { type Duration, seconds } from './duration.js';
-import { ChildFailed, InvalidStep, LeaseLost, PayloadError, StepTimeout, Suspended } from './errors.js';
-import { parse, stringifyReturned, UNSTORABLE } from './json.js';
+import { isConnection, sqlStatesOf } from './connection.js';
+import type { Context } from './context.js';
+import type { Duration } from './duration.js';
+import { ChildFailed, InvalidStep, LeaseLost, StepFailed, StepTimeout, Suspended } from './errors.js';
+import { parse } from './json.js';
 import { checkPrepared, encodeAll, type Message, Prepared } from './message.js';
 import { checkOptions } from './options.js';
-import { causesOf } from './outcome.js';
-import { Codec } from './payload.js';
-import type { ReplyFrame, StepKind, StepRequest, StoredStep, Suspension } from './protocol.js';
-import { describe } from './send.js';
-import { describeFailure, rebuildFailure, type Thrown, toReopen, triesOf } from './step-errors.js';
-import type { StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
+import { causesOf, outcomeOf } from './outcome.js';
+import type { Codec } from './payload.js';
+import type { StepKind, StepRequest, StoredStep, Suspension } from './protocol.js';
+import { describe, type Encoded } from './send.js';
+import { describeFailure, describeTry, failedTriesOf, finalFailure, PASSED, rebuildFailure, type Thrown, toReopen, triesOf } from './step-errors.js';
+import type { StepLog } from './step-log.js';
+import type { StepCallOptions, StepMethods, StepOptions, StepWaitOptions } from './step-methods.js';
+import { cancelsChildren, checkName, checkSaveFailure, checkTries, lengthOf, timeoutOf, type Tries } from './step-options.js';
+import { ReplayOrder } from './step-order.js';
+import type { Save, Store, Wait } from './step-store.js';
+import { codecOf, digestOf, encodeValue, permanently } from './step-values.js';
 
 const MAX_STEPS = 1000;
-const LONGEST_WAIT = 36500 * 86400;
-
-/** Calls `vtq.step_save`. */
-type Save = (name: string, value: string) => Promise<{ outcome: string; stored: string; xid: string }>;
-
-/** How the steps of a delivery reach the database. */
-export interface Store {
-  ask(request: StepRequest): Promise<Pick<ReplyFrame, 'steps' | 'error' | 'stopping'>>;
-  /** Binds the save to the connection's current transaction. */
-  saverIn(connection: Connection): Promise<Save>;
-  throwIfCancelled(): void;
-}
 
 interface Typed {
   schema?: StandardSchemaV1 | undefined;
 }
+
+/** One call of `step`. */
+interface Checkpoint extends StepOptions, Typed {
+  name: string;
+  run: () => unknown;
+  codec: Codec;
+}
+
+/** The JSON text of a checkpoint's value, or the suspension that must come first. */
+type Progress = string | Wait;
+
+/** Also gets the results of children that have not all succeeded. */
+type Decode = (text: string, isPartial: boolean) => unknown;
 
 /** The checkpoint whose function is running. On Node.js 20, promises are slower after its first use. */
 let enclosing: AsyncLocalStorage<{ steps: Steps; name: string }> | undefined;
@@ -44,6 +50,11 @@ let enclosing: AsyncLocalStorage<{ steps: Steps; name: string }> | undefined;
 export class Steps {
   /** Once set, this is the outcome of the delivery, unless the handler ends with the error of a step. */
   suspension: Suspension | undefined;
+  /** Once set, this error is the outcome of the delivery, even if the handler catches it. */
+  fatal: { error: unknown } | undefined;
+  /** The job's default for that option of its steps. */
+  saveFailure = true;
+  log: StepLog | undefined;
   readonly methods = {
     step: (name: string, run: () => unknown, options = {}) => quiet(this.#step(name, run, options)),
     sleep: (name: string, duration: Duration) => quiet(this.#sleep(name, duration)),
@@ -70,22 +81,45 @@ export class Steps {
   /** The errors that steps have thrown. */
   readonly #errors = new Set<unknown>();
   #hasFailed = false;
+  /** Set after the handler has failed: the only failures that a remaining branch may still go past. */
+  #reopened: string[] | undefined;
+  /** Of the steps that wait for their next try, the one that is due first. */
+  #nextTry: { step: string; dueAt: number } | undefined;
+  /** The sleeps and waits that have not ended. */
+  readonly #waits: Wait[] = [];
+  readonly #order: ReplayOrder;
+  #hasCalled = false;
+  #storeHasTries = false;
   #loading: Promise<void> | undefined;
 
   constructor(store: Store) {
     this.#store = store;
+    this.#order = new ReplayOrder(store, this.#known);
   }
 
-  throwIfSuspended(): void {
+  get isUsed(): boolean {
+    return this.#loading !== undefined;
+  }
+
+  throwIfEnded(): void {
+    if (this.fatal) throw this.fatal.error;
     if (this.suspension) throw new Suspended(this.suspension.step);
   }
 
   /** Takes the error that has ended the handler, and lets checkpoints finish. The retry would otherwise repeat them. */
-  async fail(error: unknown, signal: AbortSignal): Promise<void> {
+  async fail(error: unknown, { signal, attempt, maxAttempts }: Context): Promise<void> {
     this.#hasFailed = true;
-    // A concurrent wait must not hide the error of a step.
-    if (causesOf(error).some((cause) => this.#errors.has(cause))) this.suspension = undefined;
+    const causes = causesOf(error).filter((cause) => this.#errors.has(cause));
+    // A concurrent wait must not hide the error of a step. But a final failure is saved, so the next delivery throws it
+    // again after the other steps have had their tries.
+    if (causes.some((cause) => this.suspension?.kind !== 'failure' || !(cause instanceof StepFailed))) this.suspension = undefined;
+    const isRetried = outcomeOf(error).outcome === 'retry' && attempt < maxAttempts;
+    // Once the handler has compensated for its final failure, no retry can finish the other branches.
+    const isResettable = this.#thrown.some((one) => one.error === error && one.report === PASSED);
+    if (isRetried || isResettable) this.#reopened = this.toReopen(error);
     if (!signal.aborted) await Promise.race([this.#finished(), once(signal, 'abort')]);
+    const replayed = this.#thrown.find((one) => one.isReplayed);
+    if (replayed && !this.#hasCalled && !this.suspension) this.log?.warn('step_failure_replayed', replayed.name);
   }
 
   /** Takes the error that has ended the handler, and returns the key `reopen` of the result frame. */
@@ -93,37 +127,91 @@ export class Steps {
     return toReopen(this.#thrown, error);
   }
 
-  /** Saves the errors so far, as a suspension would. */
-  reportErrors(): Promise<void> {
-    return this.#report(this.#thrown);
-  }
-
   /** Resolves when no checkpoint is running. */
   async #finished(): Promise<void> {
     do {
       await Promise.allSettled(this.#running);
       // The handler may begin further ones.
-      await new Promise((resolve) => nextTurn(resolve));
+      await this.#store.nextTurn();
     } while (this.#running.size > 0);
   }
 
   async #step(name: string, run: () => unknown, options: StepOptions & Typed): Promise<unknown> {
-    const { connection, schema } = checkOptions('step', options, ['connection', 'schema']);
-    const codec = codecOf(name, schema);
+    const checked = checkOptions('step', options, ['connection', 'schema', 'attempts', 'backoff', 'saveFailure']);
+    const { connection, schema, attempts, backoff, saveFailure = this.saveFailure } = checked;
+    const step = { name, run, codec: codecOf(name, schema), connection, schema, saveFailure };
     if (typeof run !== 'function') throw new TypeError(`step ${JSON.stringify(name)} needs a function`);
     if (connection !== undefined && !isConnection(connection)) throw new TypeError('the option connection must be a transaction of a supported library');
-    const passed = this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
-    const text = await this.#track(this.#checkpoint(name, run, codec, { connection, schema }, passed));
-    if (text === undefined) return this.#suspend({ step: name, kind: 'release' });
-    return permanently(() => codec.decode(text));
+    checkSaveFailure(saveFailure);
+    const hasTries = attempts !== undefined || backoff !== undefined;
+    let text: string;
+    try {
+      const tries = hasTries && checkTries(name, checked);
+      const passed = this.#claim(name, connection && this.#inTransaction.has(name) ? new Set() : this.#used);
+      const progress = await this.#track(tries ? this.#runWithTries(step, tries, passed) : this.#runOnce(step, passed));
+      text = typeof progress === 'string' ? progress : await this.#suspend(progress);
+    } catch (error) {
+      throw hasTries && !(error instanceof StepFailed) ? this.#endDelivery(error) : error;
+    }
+    this.#order.noteSuccess(name);
+    try {
+      return await permanently(() => step.codec.decode(text));
+    } catch (error) {
+      // The function has succeeded, so the handler must not take this error for its failure.
+      throw this.#endDelivery(error);
+    }
   }
 
-  /** Returns the JSON text of a checkpoint, after saving it if there is none. Returns nothing if the job must be released first. */
-  async #checkpoint(name: string, run: () => unknown, codec: Codec, options: StepOptions & Typed, passed: Thrown[]): Promise<string | undefined> {
-    const { connection } = options;
+  /** Runs the tries of a checkpoint that are due. Any error but `StepFailed` is vtq's own. */
+  async #runWithTries(step: Checkpoint, tries: Tries, passed: Thrown[]): Promise<Progress> {
+    const { name } = step;
+    await this.#load();
+    const saved = await this.#stored(name, 'checkpoint');
+    await (saved ? this.#order.turnOf(saved) : this.#askNew({ type: 'try', name, value: JSON.stringify(tries) }));
+    for (;;) {
+      const stored = this.#known.get(name);
+      if (stored?.state === 'done') return stored.value;
+      if (stored?.state === 'failed') {
+        const thrown = finalFailure(name, stored.value);
+        this.#thrown.push(thrown);
+        throw thrown.error;
+      }
+      if (typeof stored?.due_at === 'number') {
+        if (!this.#nextTry || stored.due_at < this.#nextTry.dueAt) this.#nextTry = { step: name, dueAt: stored.due_at };
+        return { step: name, kind: 'failure' };
+      }
+      // A further try is no new step.
+      await this.#report([...passed.filter(({ report }) => !stored || report !== PASSED), ...(await this.#rolledBack(name))]);
+      if (this.#mustRelease(step)) return { step: name, kind: 'release' };
+      await this.#try(step, tries, stored ? failedTriesOf(stored.value) + 1 : 1);
+    }
+  }
+
+  /** Calls the function of a step with attempts, and saves its value or its error. */
+  async #try(step: Checkpoint, tries: Tries, number: number): Promise<void> {
+    const { name, codec, schema } = step;
+    let returned: unknown;
+    try {
+      returned = await this.#callFunction(step);
+    } catch (error) {
+      if (error instanceof InvalidStep || error instanceof LeaseLost) throw error;
+      // A function that fails because its attempt was cancelled uses no try.
+      this.#throwIfStopped();
+      const report = { ...tries, number, ...describeTry(error) };
+      if (report.outcome !== 'defer') this.log?.failedTry(name, number, tries.attempts, error);
+      return this.#ask({ type: 'tried', name, value: JSON.stringify(report) });
+    }
+    await this.#save(name, await encodeValue(codec, returned, schema !== undefined));
+  }
+
+  /** Runs a checkpoint without attempts. */
+  async #runOnce(step: Checkpoint, passed: Thrown[]): Promise<Progress> {
+    const { name, connection, saveFailure } = step;
     const binding = connection && this.#known.get(name)?.kind !== 'checkpoint' ? quiet(this.#store.saverIn(connection)) : undefined;
     await this.#load();
-    const stored = await this.#stored(name, 'checkpoint');
+    const found = await this.#stored(name, 'checkpoint');
+    const stored = saveFailure || found?.state === 'done' ? found : undefined;
+    if (stored) await this.#order.turnOf(stored);
     if (stored?.state === 'done') return stored.value;
     try {
       const tries = (this.#tries.get(name) ?? 0) + 1;
@@ -132,10 +220,11 @@ export class Steps {
       if (stored && tries <= triesOf(stored.value)) throw this.#note(name, rebuildFailure(stored.value), undefined);
       // A repeated transaction is about to save its steps again.
       await this.#report(this.#inTransaction.has(name) ? passed : [...passed, ...(await this.#rolledBack(name))]);
-      // A release would roll back the handler's open transactions.
-      if (this.#isStopping && !connection && this.#inTransaction.size === 0) return undefined;
+      if (this.#mustRelease(step)) return { step: name, kind: 'release' };
       // node-postgres warns if the function's statements queue up behind the binding's statements.
-      return await this.#run(name, run, codec, options, binding && (await binding));
+      const value = await this.#run(step, binding && (await binding));
+      if (stored) this.log?.warn('step_failure_replaced', name);
+      return value;
     } catch (error) {
       // The handler may try the step again.
       this.#used.delete(name);
@@ -144,25 +233,55 @@ export class Steps {
   }
 
   /** Calls the function of a checkpoint, and saves its value. */
-  async #run(name: string, run: () => unknown, codec: Codec, { schema }: Typed, save: Save | undefined): Promise<string> {
+  async #run(step: Checkpoint, save: Save | undefined): Promise<string> {
+    const { name, codec, schema, saveFailure } = step;
     for (const one of this.#thrown) if (one.name === name) one.report = undefined;
     this.#unverified.delete(name);
     let hasRun = false;
     try {
-      const returned = await (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
-      const value = await permanently(() => codec.serialize(returned ?? null, stringifyReturned));
-      if (schema) await permanently(() => codec.decode(value));
+      const value = await encodeValue(codec, await this.#callFunction(step), schema !== undefined);
       hasRun = true;
-      if (save) return await this.#saveIn(save, name, value);
-      await this.#ask({ type: 'save', name, value });
-      return this.#known.get(name)?.value ?? value;
+      if (!save) return await this.#save(name, value);
+      const stored = await this.#saveIn(save, name, value);
+      if (saveFailure) this.#unverified.set(name, this.#thrown.length);
+      return stored;
     } catch (error) {
       // The report would wait for an open transaction that has already saved this step.
-      if (hasRun && this.#inTransaction.has(name)) throw error;
+      if (!saveFailure || (hasRun && this.#inTransaction.has(name))) throw error;
       for (const one of this.#thrown) one.isSuperseded ||= one.isPassed && one.error === error;
-      this.#note(name, error, describeFailure(error, this.#tries.get(name) ?? 1));
+      this.#note(name, error, describeFailure(error, this.#tries.get(name) ?? 1, this.#order.noteFailure()));
       throw error;
     }
+  }
+
+  /** A release would roll back the handler's open transactions. */
+  #mustRelease({ connection }: Checkpoint): boolean {
+    return this.#isStopping && !connection && this.#inTransaction.size === 0;
+  }
+
+  #callFunction({ name, run }: Checkpoint): Promise<unknown> {
+    this.#hasCalled = true;
+    return (enclosing ??= new AsyncLocalStorage()).run({ steps: this, name }, async () => await run());
+  }
+
+  async #save(name: string, value: string): Promise<string> {
+    try {
+      await this.#ask({ type: 'save', name, value });
+    } catch (error) {
+      // The function has had its effect. The handler may still do without a value that is rejected.
+      throw error instanceof InvalidStep ? error : this.#endDelivery(error);
+    }
+    return this.#known.get(name)?.value ?? value;
+  }
+
+  /** Makes an error the outcome of the delivery, and returns it. */
+  #endDelivery(error: unknown): unknown {
+    // After these, no step runs in any case.
+    if (error instanceof Suspended || error instanceof LeaseLost) return error;
+    this.fatal ??= { error };
+    this.#hasFailed = true;
+    this.suspension = undefined;
+    return error;
   }
 
   async #saveIn(save: Save, name: string, value: string): Promise<string> {
@@ -178,7 +297,6 @@ export class Steps {
       throw new LeaseLost(`step ${JSON.stringify(name)} was not saved: this attempt no longer has its lease`);
     }
     this.#inTransaction.set(name, xid);
-    this.#unverified.set(name, this.#thrown.length);
     return stored;
   }
 
@@ -194,7 +312,7 @@ export class Steps {
 
   async #waitAny(name: string, among: unknown, options: StepWaitOptions): Promise<unknown> {
     if (!Array.isArray(among)) throw new TypeError(`among is ${inspect(among, { depth: 0 })}: it must be an array of names`);
-    return this.#waitFor(name, 'any', timeoutOf('waitAny', options), (text) => JSON.parse(text), Array.from(among, checkName));
+    return this.#waitFor(name, 'any', timeoutOf('waitAny', options), (text) => JSON.parse(text), { among: Array.from(among, checkName) });
   }
 
   async #start(name: string, calls: Iterable<Message>): Promise<void> {
@@ -204,34 +322,41 @@ export class Steps {
 
   async #sendChildren(name: string, messages: Message[], passed: Thrown[]): Promise<void> {
     await this.#load();
-    if (await this.#stored(name, 'children')) return;
+    const encode = (): Promise<Encoded[]> => permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
+    const stored = await this.#stored(name, 'children');
+    if (stored?.digest && messages.length > 0 && stored.digest !== (await encode().then(digestOf, () => undefined))) {
+      this.log?.warn('step_children_changed', name);
+    }
+    if (stored) return;
     await this.#report([...passed, ...(await this.#rolledBack(name))]);
-    const children = await permanently(() => encodeAll(messages.map((message) => checkPrepared('a child', message))));
-    await this.#ask({ type: 'start', name, children: `[${children.map(describe).join()}]` });
+    const children = await encode();
+    await this.#ask({ type: 'start', name, digest: digestOf(children), children: `[${children.map(describe).join()}]` });
   }
 
-  async #call(name: string, calls: Iterable<Message>, options: StepWaitOptions): Promise<unknown> {
-    const timeout = timeoutOf('call', options);
+  async #call(name: string, calls: Iterable<Message>, options: StepCallOptions): Promise<unknown> {
+    const timeout = timeoutOf('call', options, 'onTimeout');
+    const cancels = cancelsChildren(options.onTimeout);
     const messages = [...calls];
     await this.#start(name, messages);
     const schemas = messages.map((message) => (message instanceof Prepared ? message.resultSchema : undefined));
-    return this.#waitFor(name, 'signal', timeout, async (text, isPartial) => {
+    const decode: Decode = async (text, isPartial) => {
       // Only a schema may receive a long number as a string.
       const results = (schemas.length > 0 && schemas.every(Boolean) ? parse(text) : codecOf(name).decode(text)) as unknown[];
       for (const [place, result] of results.entries()) {
         if (schemas[place] && !(isPartial && result === null)) results[place] = (await codecOf(name, schemas[place]).decode(JSON.stringify(result))) ?? null;
       }
       return results;
-    });
+    };
+    return this.#waitFor(name, 'signal', timeout, decode, { cancels });
   }
 
-  /** Returns the value of a step that is done, or suspends the delivery. `decode` also gets the results of children that have not all succeeded. */
+  /** Returns the value of a step that is done, or suspends the delivery. */
   async #waitFor(
     name: string,
     asked: Exclude<StepKind, 'checkpoint'>,
     timeout: () => number | undefined,
-    decode: (text: string, isPartial: boolean) => unknown,
-    among?: string[],
+    decode: Decode,
+    { among, cancels }: { among?: string[]; cancels?: boolean } = {},
   ): Promise<unknown> {
     this.#claim(name, asked === 'signal' ? this.#awaited : this.#used);
     await this.#load();
@@ -246,29 +371,45 @@ export class Steps {
         if (stored.kind !== 'signal' || !stored.error) throw this.#note(name, error, '{}');
       }
     } else if (stored && stored.state !== 'open') {
-      const message = `step ${JSON.stringify(name)} cannot continue: ${stored.error ?? stored.state}`;
-      if (stored.state === 'timed_out') throw this.#note(name, new StepTimeout(message, name), '{}');
-      const error = new ChildFailed(message, name);
-      if (stored.failures) {
-        error.failures = stored.failures.map(({ msg_id: msgId, ...others }) => ({ ...others, msgId }));
-        error.results = (await permanently(() => decode(stored.value, true))) as unknown[];
-      }
-      throw this.#note(name, error, JSON.stringify({ failures: stored.failures }));
+      if (cancels && stored.state === 'timed_out') await this.#track(this.#cancelChildren(name));
+      throw this.#note(name, await errorOfWait(name, stored, decode), JSON.stringify({ failures: stored.failures }));
     }
-    const length = timeout();
+    const wait = { step: name, kind: kind(), timeout: timeout(), among };
+    const ended = this.#store.endWait?.({ ...wait, failures: this.#unreported(wait) });
+    if (ended) return decode(ended.value, false);
+    this.#waits.push(wait);
+    const sleep = this.#waits.find((one) => one.kind === 'sleep');
+    if (sleep && this.#waits.some((one) => one.kind !== 'sleep')) this.log?.warn('step_sleep_beside_wait', sleep.step);
     await this.#finished();
-    return this.#suspend({ step: name, kind: kind(), timeout: length, among });
+    return this.#suspend({ ...wait, kind: kind() });
   }
 
-  async #suspend(wait: Omit<Suspension, 'outcome'>): Promise<never> {
+  async #cancelChildren(name: string): Promise<void> {
+    try {
+      await this.#askNew({ type: 'cancel', name });
+    } catch (error) {
+      throw this.#endDelivery(error);
+    }
+  }
+
+  async #suspend(wait: Wait): Promise<never> {
+    // Concurrent steps may still have to commit their transactions.
+    if (wait.kind === 'failure') await this.#finished();
     if (this.#inTransaction.size > 0) {
       await this.#track(this.#ask({ type: 'committed', name: wait.step, value: JSON.stringify(Object.fromEntries(this.#inTransaction)) }));
       await this.#track(this.#rolledBack(wait.step));
     }
     if (wait.kind === 'release' || this.#running.size > 0) await this.#finished();
-    const failures = Object.fromEntries(this.#thrown.flatMap(({ name, report }) => (report ? [[name, report]] : [])));
-    if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', ...wait, failures };
+    // The next try of a step comes before any wait, which may depend on that step.
+    const nextTry = wait.kind === 'release' ? undefined : this.#nextTry;
+    const chosen: Wait = nextTry ? { step: nextTry.step, kind: 'failure' } : { ...wait, failures: this.#unreported(wait) };
+    if (!this.#hasFailed) this.suspension ??= { outcome: 'suspend', ...chosen };
     throw new Suspended(this.suspension?.step ?? wait.step);
+  }
+
+  /** Returns the errors that a suspension makes final. A release is no new step or wait. */
+  #unreported({ kind }: Wait): Record<string, string> {
+    return Object.fromEntries(this.#thrown.flatMap(({ name, report }) => (report && (kind !== 'release' || report !== PASSED) ? [[name, report]] : [])));
   }
 
   /** Reserves a name for this delivery, and returns the unreported errors that the handler has gone past. */
@@ -278,7 +419,7 @@ export class Steps {
       throw new InvalidStep(`step ${JSON.stringify(name)} is inside step ${JSON.stringify(outer.name)}, but steps cannot be nested`);
     }
     checkName(name);
-    this.throwIfSuspended();
+    this.throwIfEnded();
     this.#throwIfStopped();
     if (names.has(name)) throw usedTwice(name);
     names.add(name);
@@ -293,11 +434,14 @@ export class Steps {
 
   /** Makes earlier errors final, before the next step has any effect. */
   async #report(passed: Thrown[]): Promise<void> {
+    const other = passed.find(({ name, report }) => report && this.#reopened?.includes(name) === false);
+    if (other) throw new Suspended(other.name);
     for (const one of passed) {
       if (one.report) await this.#ask({ type: 'fail', name: one.name, value: one.report });
       one.report = undefined;
     }
     this.#throwIfStopped();
+    if (this.fatal) throw this.fatal.error;
   }
 
   /** Returns a failure for each checkpoint whose transaction has rolled back since the last call. A later step's error is its cause. */
@@ -329,10 +473,10 @@ export class Steps {
 
   async #stored(name: string, kind: StepKind): Promise<StoredStep | undefined> {
     const stored = this.#known.get(name);
-    if (stored && (stored.kind === kind || (stored.kind === 'failure' && kind === 'checkpoint'))) return stored;
+    if (stored && ((stored.kind ?? kind) === kind || (stored.kind === 'failure' && kind === 'checkpoint'))) return stored;
     // A signal that the handler has never awaited gives way.
     if (stored && (stored.kind !== 'signal' || this.#awaited.has(name))) {
-      throw new InvalidStep(`step ${JSON.stringify(name)} has the kind ${stored.kind}, so it cannot be used as the kind ${kind}`);
+      throw new InvalidStep(`step ${JSON.stringify(name)} has the kind ${String(stored.kind)}, so it cannot be used as the kind ${kind}`);
     }
     if (stored || this.#known.size + this.#running.size > MAX_STEPS) await this.#ask({ type: 'check', name, value: kind });
     if (stored) this.#known.delete(name);
@@ -350,15 +494,39 @@ export class Steps {
     for (const [name, step] of Object.entries(await this.#reply(request))) this.#known.set(name, step);
   }
 
+  /** Sends a request to which an older engine would never reply. */
+  async #askNew(request: StepRequest & { name: string }): Promise<void> {
+    if (!this.#storeHasTries) throw stepError(`the options of step ${JSON.stringify(request.name)} need the vtq program and schema of release 0.4.0 or later`);
+    await this.#ask(request);
+  }
+
   async #reply(request: StepRequest): Promise<Record<string, StoredStep>> {
-    const { steps = {}, error, stopping = false } = await this.#store.ask(request);
+    const { steps = {}, error, stopping = false, has_tries: hasTries = false } = await this.#store.ask(request);
     this.#isStopping ||= stopping;
+    this.#storeHasTries ||= hasTries;
     this.#isLeaseLost ||= error?.class === 'lease_lost';
     if (error?.class === 'rejected') throw new InvalidStep(error.message);
     if (error?.class === 'lease_lost') throw new LeaseLost(error.message);
     if (error) throw stepError(error.message);
     return steps;
   }
+}
+
+async function errorOfWait(name: string, stored: StoredStep, decode: Decode): Promise<Error> {
+  const message = `step ${JSON.stringify(name)} cannot continue: ${stored.error ?? stored.state}`;
+  if (stored.state === 'timed_out') return new StepTimeout(message, name);
+  const error = new ChildFailed(message, name);
+  if (!stored.failures) return error;
+  error.failures = stored.failures.map(({ msg_id: msgId, ...others }) => ({ ...others, msgId }));
+  if (stored.is_too_large) {
+    const get = (): never => {
+      throw new InvalidStep(`the results of step ${JSON.stringify(name)} exceed the limit of 8 MiB`);
+    };
+    // Loggers read the enumerable properties.
+    return Object.defineProperty(error, 'results', { get, enumerable: false });
+  }
+  error.results = (await permanently(() => decode(stored.value, true))) as unknown[];
+  return error;
 }
 
 function stepError(message: string): Error {
@@ -369,35 +537,6 @@ function stepError(message: string): Error {
 function quiet<Value>(step: Promise<Value>): Promise<Value> {
   step.catch(() => undefined);
   return step;
-}
-
-/** A retry would repeat the step's work, and then fail in the same way. */
-async function permanently<Value>(convert: () => Value): Promise<Awaited<Value>> {
-  try {
-    return await convert();
-  } catch (error) {
-    throw error instanceof PayloadError ? new InvalidStep(error.message) : error;
-  }
-}
-
-function codecOf(name: string, schema?: StandardSchemaV1): Codec {
-  if (schema && !('~standard' in schema)) throw new TypeError(`the schema of step ${JSON.stringify(name)} must implement Standard Schema`);
-  return new Codec(`the value of step ${JSON.stringify(name)}`, schema, 'null');
-}
-
-function timeoutOf(method: string, options: StepWaitOptions, ...others: string[]): () => number | undefined {
-  const { timeout } = checkOptions(method, options, ['timeout', ...others]);
-  return () => (timeout === undefined ? undefined : lengthOf('timeout', timeout));
-}
-
-/** A time in the past is now, and an endless wait gets the longest timeout. */
-export function lengthOf(label: string, duration: Duration): number {
-  return seconds(label, typeof duration === 'number' ? Math.min(Math.max(duration, 0), LONGEST_WAIT) : duration);
-}
-
-function checkName(name: unknown): string {
-  if (typeof name === 'string' && /^.{1,200}$/su.test(name) && !UNSTORABLE.test(name)) return name;
-  throw new InvalidStep(`the name of a step is ${inspect(name, { depth: 0, maxStringLength: 80 })}: it must have 1 to 200 characters, without NUL`);
 }
 
 function usedTwice(name: string): InvalidStep {

@@ -8,12 +8,14 @@ import { type Connection, query } from './connection.js';
 import type { Context } from './context.js';
 import { Definition, type Job } from './job.js';
 import { parse, stringify } from './json.js';
+import { outcomeOf } from './outcome.js';
 import { decodeResult, encodeResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
-import type { StoredStep } from './protocol.js';
+import { StepLog } from './step-log.js';
+import { MemoryStore, needsDatabase } from './step-memory.js';
 import type { StepMethods } from './step-methods.js';
-import { lengthOf, Steps, type Store } from './steps.js';
+import { Steps } from './steps.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
 export { runJobs, type RunJobsOptions } from './inline.js';
@@ -23,11 +25,19 @@ const PAGE = 1000;
 const FIND = `SELECT f.msg_id::text AS id, f.message::text AS payload
 FROM vtq.find($1::text, $2::text::jsonb, ${PAGE}, $3::text::bigint) AS f ORDER BY f.msg_id DESC`;
 
+interface FakeDelivery {
+  store: MemoryStore;
+  steps: Steps;
+}
+
+/** The deliveries of `fakeSteps`, by their method `step`. */
+const deliveries = new WeakMap<object, FakeDelivery>();
+
 /**
  * Runs a handler without a database, and returns its result or throws its error. The payload passes through JSON and
  * the schema, and the middleware runs. `overrides` replaces properties of the context, whose `complete` has no effect.
  * If the job has `keepResult`, the result also passes through JSON.
- * Steps run without being saved, and sleeps are skipped. The methods for waits and children throw, unless you replace them.
+ * Steps run without being saved, and sleeps and backoffs are skipped. Waits and children need `fakeSteps`, or a replacement.
  */
 export async function run<Payload>(
   job: Job<Payload>,
@@ -36,7 +46,10 @@ export async function run<Payload>(
 ): Promise<unknown> {
   if (!(job instanceof Definition)) throw new TypeError('the first argument must be a job that App.job or App.handle has returned');
   const { codec, defaults, kind, queue } = job;
-  const result = await job.run(await codec.decode(await codec.encode(payload)), {
+  const supplied = overrides.step && deliveries.get(overrides.step);
+  const delivery = supplied ?? deliveryOf(new MemoryStore());
+  const { steps } = delivery;
+  const ctx: Context = {
     queue,
     kind,
     msgId: '1',
@@ -54,52 +67,64 @@ export async function run<Payload>(
     // Rejects the arguments that a worker would reject.
     reportProgress: (percent, note) => void progressFrame(1, percent, note),
     isSuspended: false,
-    ...stepsWithoutDatabase(),
+    ...steps.methods,
+    ...(supplied ? {} : { wait: reject, waitAny: reject, start: reject, call: reject }),
     ...overrides,
-  });
+  };
+  Object.defineProperty(ctx, 'isSuspended', { get: () => overrides.isSuspended ?? steps.suspension !== undefined });
+  steps.saveFailure = job.saveFailure;
+  steps.log = new StepLog(job.logger, ctx);
+  const decoded: unknown = await codec.decode(await codec.encode(payload));
+  const result = await deliver(delivery, ctx, () => job.run(decoded, ctx));
   return result !== undefined && defaults.keepResult ? decodeResult(kind, encodeResult(kind, result)) : result;
 }
 
-function stepsWithoutDatabase(): StepMethods {
-  const reject = (name: string): Promise<never> =>
-    Promise.reject(new Error(`step ${JSON.stringify(name)} needs a database: use runJobs, or pass a replacement for its method to run`));
-  return { ...fakeSteps().delivery(), wait: reject, waitAny: reject, start: reject, call: reject };
+function deliveryOf(store: MemoryStore): FakeDelivery {
+  return { store, steps: new Steps(store) };
+}
+
+/** Calls a handler, and ends its steps as a worker would. */
+async function deliver({ store, steps }: FakeDelivery, ctx: Context, handler: () => unknown): Promise<unknown> {
+  try {
+    const result = await handler();
+    if (steps.fatal) throw steps.fatal.error;
+    return result;
+  } catch (thrown) {
+    if (steps.isUsed) await steps.fail(thrown, ctx);
+    const { error } = steps.fatal ?? { error: thrown };
+    if (outcomeOf(error).outcome !== 'permanent') store.reopen(steps.toReopen(error));
+    throw error;
+  }
+}
+
+function reject(name: string): Promise<never> {
+  return Promise.reject(needsDatabase(name));
 }
 
 export interface FakeStepOptions {
   /** The values of signals. */
   signals?: Record<string, unknown>;
+  /** The results of the children of each `call` or `start`. */
+  children?: Record<string, readonly unknown[]>;
   /** The waits that throw `StepTimeout`. */
   timedOut?: readonly string[];
 }
 
 /**
  * Keeps the steps of one job in memory. Pass `delivery()` to `run` as its overrides, and do so again to see what a later
- * delivery repeats. Sleeps are skipped, and a wait for any other name throws `Suspended`.
+ * delivery repeats. Sleeps and backoffs are skipped, and a wait for any other name throws `Suspended`.
  */
-export function fakeSteps({ signals = {}, timedOut = [] }: FakeStepOptions = {}): { delivery(): Pick<StepMethods, 'step' | 'sleep' | 'wait'> } {
-  const stored = new Map<string, StoredStep>();
-  for (const [name, value] of Object.entries(signals)) stored.set(name, { kind: 'signal', state: 'done', value: JSON.stringify(value ?? null), error: null });
-  for (const name of timedOut) stored.set(name, { kind: 'signal', state: 'timed_out', value: 'null', error: 'it timed out' });
-  const save = (name: string, value: string): void => void stored.set(name, { kind: 'checkpoint', state: 'done', value, error: null });
-  const ask: Store['ask'] = (request) => {
-    if (request.type === 'save') save(request.name, request.value);
-    if (request.type === 'fail' && (stored.get(request.name)?.kind ?? 'failure') === 'failure') {
-      stored.set(request.name, { kind: 'failure', state: 'failed', value: request.value, error: null });
-    }
-    return Promise.resolve({ steps: request.type === 'load' ? Object.fromEntries(stored) : {} });
-  };
-  const saveIn: Awaited<ReturnType<Store['saverIn']>> = (name, value) => {
-    save(name, value);
-    return Promise.resolve({ outcome: 'saved', stored: value, xid: '' });
-  };
+export function fakeSteps({ signals = {}, children = {}, timedOut = [] }: FakeStepOptions = {}): { delivery(): Pick<StepMethods, 'step' | 'sleep' | 'wait'> } {
+  const store = new MemoryStore();
+  for (const [name, value] of Object.entries(signals)) store.save(name, 'signal', 'done', JSON.stringify(value ?? null));
+  for (const [name, results] of Object.entries(children)) store.save(name, 'children', 'done', JSON.stringify(results));
+  for (const name of timedOut) store.save(name, undefined, 'timed_out', 'null');
   const delivery = (): Pick<StepMethods, 'step' | 'sleep' | 'wait'> => {
-    const steps = new Steps({ ask, saverIn: () => Promise.resolve(saveIn), throwIfCancelled: () => undefined });
-    const sleep: StepMethods['sleep'] = async (_name, duration) => {
-      lengthOf('duration', duration);
-      await steps.reportErrors();
-    };
-    return { step: steps.methods.step, sleep, wait: steps.methods.wait };
+    const next = deliveryOf(store);
+    // `run` adds the other methods, so that spreading these does not hide a test's own replacements.
+    const { step, sleep, wait } = next.steps.methods;
+    deliveries.set(step, next);
+    return { step, sleep, wait };
   };
   return { delivery };
 }

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Defer, PermanentError, RetryAfter } from 'vtq-postgres';
 
 import { parse, stringify } from '../dist/json.js';
+import { defineProgram, runInMemory } from './step-programs.js';
 
 export const app = new App();
 const jobs = {};
@@ -112,50 +113,7 @@ async function act({ do: verb, name, seconds, among, children }, ctx) {
   });
 }
 
-// See crates/vtq-cli/tests/conformance/programs.rs.
-jobs.program = app.job('program', { queue: 'conformance' }, async ({ body, log }, ctx) => {
-  const trace = [];
-  await interpret(ctx, body, log, trace);
-  return trace;
-});
-
-async function interpret(ctx, body, log, trace) {
-  for (const node of body) {
-    const { do: verb, name } = node;
-    if (verb === 'try') {
-      try {
-        await interpret(ctx, node.body, log, trace);
-      } catch (error) {
-        if (!error.code?.startsWith('failed.') && !['StepTimeout', 'ChildFailed'].includes(error.name)) throw error;
-        trace.push(error.code ?? error.name);
-        await interpret(ctx, node.except, log, trace);
-      }
-    }
-    if (verb === 'step') await ctx.step(name, () => effect(log, name, node.fails));
-    if (verb === 'sleep') await ctx.sleep(name, 0);
-    if (verb === 'wait') await ctx.wait(name, { timeout: 0 });
-    if (verb === 'call') await ctx.call(name, node.children.map((actions) => jobs.script.prepare({ actions })));
-    if (verb !== 'disturb') trace.push(name);
-    else if (isFirst(log, name)) await disturb(ctx, node.how);
-  }
-}
-
-function isFirst(log, name) {
-  const isNew = !readFileSync(log, 'utf8').split('\n').includes(name);
-  writeFileSync(log, `${name}\n`, { flag: 'a' });
-  return isNew;
-}
-
-function effect(log, name, fails) {
-  if (isFirst(log, name) && fails) throw Object.assign(new Flaky('the carrier is down'), { code: `failed.${name}` });
-}
-
-async function disturb(ctx, how) {
-  if (how === 'fail') throw new Error('the attempt fails between two steps');
-  if (how === 'crash') process.exit(70);
-  if (how === 'shutdown') process.kill(process.pid, 'SIGTERM');
-  else await transaction('COMMIT', (client) => client.query('SELECT vtq.interrupt($1, $2)', [ctx.queue, ctx.msgId]));
-}
+jobs.program = defineProgram(app, (ctx) => transaction('COMMIT', (client) => client.query('SELECT vtq.interrupt($1, $2)', [ctx.queue, ctx.msgId])));
 
 function takeKey({ key_file: file }, ctx) {
   if (!file) return;
@@ -190,6 +148,8 @@ if (command === 'migrate') {
   });
 } else if (command === 'work') {
   await app.run({ concurrency: 4, drainTimeout: 60, grace: 1 });
+} else if (command === 'memory') {
+  await runInMemory(jobs.program, process.argv[3]);
 } else if (command === 'inline') {
   const { runJobs } = await import('vtq-postgres/testing');
   await transaction('COMMIT', (client) => runJobs(client, app, { skipDelays: true }));

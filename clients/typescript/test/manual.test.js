@@ -24,18 +24,14 @@ const PROGRAMS = readdirSync(join(root, 'docs/manual'))
 
 /** Code that runs the jobs that a page only defines, and what it prints. */
 const USES = {
-  steps: [
+  waits: [
     `await app.migrate();
-    await deliver.enqueue(pool, 7);
     const client = await pool.connect();
     const { runJobs } = await import('vtq-postgres/testing');
-    console.log((await runJobs(client, app)).dead, 'dead');
-    await chain.enqueue(pool, null);
-    await runJobs(client, app);
     await review.signal(pool, (await review.enqueue(pool, null)).msgId, 'approved', 'ann');
     await runJobs(client, app);
     client.release();`,
-    'Refunded payment 7\nSorry: the carrier is down for order 7\n1 dead\nchain: resize(fetch())\nreview: ann\n',
+    'review: ann\n',
   ],
   retries: [
     `await app.migrate();

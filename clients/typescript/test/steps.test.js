@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { App, ChildFailed, declareJob, Defer, LeaseLost, PermanentError, StepTimeout, Suspended } from 'vtq-postgres';
+import { App, ChildFailed, declareJob, Defer, LeaseLost, PermanentError, StepFailed, StepTimeout, Suspended } from 'vtq-postgres';
 import { drain, fakeSteps, run, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -516,4 +516,169 @@ test('the helper times out a wait and replays a job', async () => {
   await run(job, 0, steps.delivery());
 
   assert.deepEqual(calls, ['ship', 'down', 'StepTimeout', 'refund', 'down', 'StepTimeout']);
+});
+
+/** Returns the function of a step, which fails in its first calls. */
+const flaky = (calls, name, failureCt = 0) => () => {
+  calls.push(name);
+  if (calls.filter((one) => one === name).length <= failureCt) throw Object.assign(new RangeError('no funds'), { code: 'declined', status: 402, response: {} });
+};
+
+function stepLogger(events) {
+  return { debug() {}, info() {}, error() {}, warn: ({ event }, text) => event.startsWith('step_') && events.push(`${event} ${text.split('"')[1]}`) };
+}
+
+test('a final failure is the same in every delivery, and each try is logged', async () => {
+  const [seen, events] = [[], []];
+  const { finish } = await setUp('final', async (ctx) => {
+    const error = await ctx.step('charge', flaky([], 'charge', 9), { attempts: 2 }).catch((thrown) => thrown);
+    if (!(error instanceof StepFailed)) throw error;
+    seen.push([error.step, error.errorClass, error.errorMessage, error.code, error.details]);
+    await ctx.sleep('grace', 0);
+  }, { hooks: { logger: stepLogger(events) } });
+
+  await finish();
+
+  assert.deepEqual(seen, Array(2).fill(['charge', 'RangeError', 'no funds', 'declined', { code: 'declined', status: 402 }]));
+  assert.deepEqual(events, Array(2).fill('step_try_failed charge'));
+});
+
+test('only due steps run, and a wait begins after them', async () => {
+  const calls = [];
+  const { app, msgId } = await setUp('due', (ctx) => Promise.all([
+    ctx.wait('approved'),
+    ctx.step('slow', flaky(calls, 'slow', 1), { attempts: 2, backoff: { base: '4m' } }),
+    ctx.step('fast', flaky(calls, 'fast', 2), { attempts: 3, backoff: { base: '50ms' } }),
+  ]), { hooks: { logger: stepLogger([]) } });
+
+  await whileWorking(app, 1, async () => {
+    await until(async () => (await rows(`SELECT FROM vtq.steps('due', ${msgId}) WHERE name = 'slow' AND is_waiting`)).length > 0);
+    assert.deepEqual(await stepsOf('due', msgId), ['fast done', 'slow open']);
+    await rows(`SELECT vtq.run_now('due', ${msgId})`);
+    await until(async () => (await stepsOf('due', msgId)).join() === 'approved open,fast done,slow done');
+  });
+});
+
+test('a remaining branch makes no failure final if a retry follows', async () => {
+  for (const [maxAttempts, expected] of [[2, ['ship']], [1, ['ship', 'refund']]]) {
+    const calls = [];
+    const job = new App().job('job', (_, ctx) => Promise.all([
+      ctx.step('crm', flaky([], 'crm', 1)),
+      ctx.step('ship', () => sleep(1).then(flaky(calls, 'ship', 1))).catch(() => ctx.step('refund', flaky(calls, 'refund'))),
+    ]));
+
+    await assert.rejects(run(job, null, { maxAttempts }), RangeError);
+
+    assert.deepEqual(calls, expected);
+  }
+});
+
+test('errors of vtq end the delivery even if they are caught', async () => {
+  const calls = [];
+  const ship = {
+    changed: (ctx) => ctx.step('ship', () => 'label', { schema: ctx.readCt === 1 ? z.string() : z.number() }).then(() => ctx.sleep('deployment', 0)),
+    unsaved: (ctx) => ctx.step('unsaved', () => 1),
+    backoff: (ctx) => ctx.step('ship', flaky(calls, 'ship'), { attempts: 2, backoff: { kind: 'soon' } }),
+    connection: (ctx) => ctx.step('ship', flaky(calls, 'ship'), { attempts: 2, connection: pool }),
+  };
+  const handler = (ctx, name) => ship[name](ctx).catch(() => ctx.step('refund', flaky(calls, 'refund'))).catch(() => {});
+  const { finish, errors } = await setUp('own_errors', handler, { payloads: Object.keys(ship) });
+  await rows("ALTER TABLE vtq._step ADD CHECK (name <> 'unsaved' OR state <> 'done')");
+
+  await finish();
+
+  assert.deepEqual([calls, errors.map((error) => error.name).sort()], [[], [...Array(3).fill('InvalidStep'), 'StepError', 'StepError']]);
+});
+
+test('a race has the same winner after a sleep, and a cut emoji is stored', async () => {
+  const winners = [];
+  const { finish } = await setUp('race', async (ctx) => {
+    const slow = ctx.step('a', () => until(() => winners.length > 0).then(() => 'slow'));
+    const fast = ctx.step('b', () => 1).then(() => ctx.step('c', () => '\\ud83c \u{1F381}\u{1F381}'.slice(0, -1)));
+    winners.push(await Promise.race([slow, fast]));
+    await ctx.sleep('embargo', 0);
+  });
+
+  await finish();
+
+  assert.deepEqual(winners, Array(2).fill('\\ud83c \u{1F381}\uFFFD'));
+});
+
+test('a job sets the default of saveFailure', async () => {
+  const calls = [];
+  const app = new App({ databaseUrl, logger: stepLogger([]) });
+  const job = app.job('job', { queue: 'unsaved', saveFailure: false }, async (_, ctx) => {
+    for (const [name, options] of Object.entries({ poll: {}, saved: { saveFailure: true }, tried: { attempts: 1 } })) {
+      await ctx.step(name, flaky(calls, name, 9), options).catch(() => {});
+    }
+    await ctx.sleep('nap', 0);
+  });
+  await rows("SELECT vtq.create_queue('unsaved')");
+  await job.enqueue(pool, null);
+
+  await whileWorking(app, 1, () => until(() => isEmpty('unsaved')));
+
+  assert.deepEqual(calls, ['poll', 'saved', 'tried', 'poll']);
+});
+
+test('doubtful handlers get warnings, and late children are cancelled', async () => {
+  const [calls, events] = [[], []];
+  const define = (app) => app.job('child', { queue: 'doubtful', delay: '1h' }, () => {});
+  const { app, msgId } = await setUp('doubtful', async (ctx, _, child) => {
+    await ctx.step('poll', flaky(calls, 'poll', 1)).catch(() => {});
+    await ctx.call('late', [child.prepare(ctx.readCt)], { timeout: 0, onTimeout: 'cancel' }).catch(() => {});
+    if (ctx.readCt === 2) throw new Defer(0);
+    await ctx.step('poll', flaky(calls, 'poll', 1));
+    await Promise.race([ctx.wait('approved'), ctx.sleep('nap', 60)]);
+  }, { define, hooks: { logger: stepLogger(events) } });
+
+  await whileWorking(app, 1, () => until(async () => (await stepsOf('doubtful', msgId)).includes('approved open')));
+
+  assert.deepEqual(await rows('SELECT msg_id::text FROM vtq.doubtful'), [{ msg_id: msgId }]);
+  assert.deepEqual(events, ['step_children_changed late', 'step_failure_replayed poll', 'step_failure_replaced poll', 'step_sleep_beside_wait nap']);
+});
+
+test('results over the limit cannot be read, but their error can be logged', async () => {
+  const define = (app) => app.job('child', { queue: 'too_large' }, () => 'x'.repeat(900_000));
+  const { finish, errors } = await setUp('too_large', (ctx, _, child) => ctx.call('parts', Array(10).fill(child.prepare(0))), { define });
+
+  await finish();
+
+  assert.deepEqual(JSON.parse(JSON.stringify(errors[0])).failures, []);
+  assert.throws(() => errors[0].results, { name: 'InvalidStep' });
+});
+
+test('failures and successes are replayed in the order in which the handler saw them', async () => {
+  const orders = [];
+  const { finish } = await setUp('order', async (ctx) => {
+    const order = [];
+    // The steps end in reverse, and the failures are saved after all of them.
+    await Promise.all([true, false, true, true, false].map(async (fails, place) => {
+      const work = () => until(() => order.length === 4 - place).then(flaky([], 'work', Number(fails)));
+      await ctx.step(`step ${place}`, work).catch(() => {});
+      order.push(place);
+    }));
+    orders.push(order);
+    await ctx.sleep('nap', 0);
+  });
+
+  await finish();
+
+  assert.deepEqual(orders, Array(2).fill([4, 3, 2, 1, 0]));
+});
+
+test('a concurrent saga refunds after another has failed the job', async () => {
+  const calls = [];
+  const job = new App({ logger: stepLogger([]) }).job('job', (_, ctx) => Promise.all(['hotel', 'flight'].map(async (name, place) => {
+    try {
+      await ctx.step(name, () => until(() => calls.length === place).then(flaky([], name, 1)), { attempts: 1 });
+    } catch (error) {
+      await ctx.step(`refund ${name}`, flaky(calls, name));
+      throw error;
+    }
+  })));
+
+  await assert.rejects(run(job, null), StepFailed);
+
+  assert.deepEqual(calls, ['hotel', 'flight']);
 });

@@ -1,0 +1,38 @@
+// Converts the values of steps to and from JSON text.
+
+import { createHash } from 'node:crypto';
+
+import type { StandardSchemaV1 } from '@standard-schema/spec';
+
+import { InvalidStep, PayloadError } from './errors.js';
+import { stringifyStep } from './json.js';
+import { Codec } from './payload.js';
+import type { Encoded } from './send.js';
+
+/** A retry would repeat the step's work, and then fail in the same way. */
+export async function permanently<Value>(convert: () => Value): Promise<Awaited<Value>> {
+  try {
+    return await convert();
+  } catch (error) {
+    throw error instanceof PayloadError ? new InvalidStep(error.message) : error;
+  }
+}
+
+export function codecOf(name: string, schema?: StandardSchemaV1): Codec {
+  if (schema && !('~standard' in schema)) throw new TypeError(`the schema of step ${JSON.stringify(name)} must implement Standard Schema`);
+  return new Codec(`the value of step ${JSON.stringify(name)}`, schema, 'null');
+}
+
+/** With a schema, this also checks that the text can be decoded, so that no unusable value is saved. */
+export async function encodeValue(codec: Codec, returned: unknown, hasSchema: boolean): Promise<string> {
+  const value = await permanently(() => codec.serialize(returned ?? null, stringifyStep));
+  if (hasSchema) await permanently(() => codec.decode(value));
+  return value;
+}
+
+/** Identifies a list of children. It omits their headers and options, which can have a trace ID or a time. */
+export function digestOf(children: Encoded[]): string {
+  const hash = createHash('sha256');
+  for (const { queue, kind, messages } of children) hash.update(`${queue} ${kind} ${messages.map(({ json }) => json).join()}\n`);
+  return hash.digest('hex').slice(0, 16);
+}
