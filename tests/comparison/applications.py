@@ -41,15 +41,20 @@ class Build:
     tree: Path
     project: Path
 
-    def install(self) -> None:
-        shutil.copytree(Path(__file__).with_name("handlers"), self.project)
+    def install_package(self) -> Path:
+        """Creates a project with the TypeScript package, and returns the directory of its dependencies."""
         copy = Path(subprocess.check_output([self.tree / "clients/typescript/scripts/build"], text=True).strip())
         dependencies = copy.parent / "node_modules"
         modules = self.project / "node_modules"
-        modules.mkdir()
+        modules.mkdir(parents=True)
         for module in (copy / "node_modules/vtq-postgres", dependencies / "pg", dependencies / "@types"):
             (modules / module.name).symlink_to(module)
         (self.project / "package.json").write_text('{"type": "module"}')
+        return dependencies
+
+    def install(self) -> None:
+        shutil.copytree(Path(__file__).with_name("handlers"), self.project)
+        dependencies = self.install_package()
         options = ["--strict", "--skipLibCheck", "--module", "nodenext", "--lib", "es2023", "--types", "node"]
         subprocess.run([dependencies / ".bin/tsc", *options, "jobs.ts", "pipe.ts"], cwd=self.project, check=True)
 

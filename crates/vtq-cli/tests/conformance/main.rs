@@ -1,8 +1,10 @@
 //! One set of scenarios for the Rust, Python and TypeScript workers. See `tests/README.md`.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod cases;
 mod development;
 mod faults;
+mod interpreter;
 mod jobs;
 mod program;
 mod programs;
@@ -68,6 +70,10 @@ fn main() -> ExitCode {
         jobs::jobs_from_every_language_keep_their_payloads,
         programs::disturbed_programs_take_the_same_branches,
         programs::test_helper_takes_the_same_branches,
+        programs::programs_take_the_same_branches_in_memory,
+        cases::step_cases_pass_on_a_worker,
+        cases::step_cases_pass_in_a_transaction,
+        cases::step_cases_pass_in_memory,
         steps::steps_resume_after_a_failure_a_sleep_and_signals,
         steps::steps_wait_without_a_slot_and_survive_a_deployment,
         steps::steps_that_time_out_can_be_caught_or_retried,
@@ -83,6 +89,8 @@ fn main() -> ExitCode {
         "rust::reload_runs_new_code_and_uses_no_attempt",
         "rust::test_helper_gives_the_same_outcomes_as_a_worker",
         "rust::test_helper_runs_steps_skips_sleeps_and_leaves_waits",
+        "rust::test_helper_takes_the_same_branches",
+        "rust::step_cases_pass_in_a_transaction",
     ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));
     let mut arguments = Arguments::from_args();

@@ -1,26 +1,21 @@
-//! A property test of whole handlers. The kind `program` interprets a generated program, and returns its trace.
+//! A property test of whole handlers, with generated cases in the format of `tests/steps/README.md`.
 //!
-//! A step with `fails` fails only in its first call, so a failure that vtq forgets changes the trace. Each call of a step's
-//! function is appended to the file `log`. A `disturb` node fails the attempt, interrupts it, crashes the process or stops the
-//! worker, once.
+//! The function of a failed step would succeed in its next call, so a failure that vtq forgets changes the trace.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
-use tempfile::NamedTempFile;
-use vtq::testing::Delivery;
+use tempfile::TempDir;
 
-use crate::program::{Language, Process};
-use crate::rust;
+use crate::cases::{self, send};
+use crate::program::Language;
 use crate::stage::Stage;
 
 const SEEDS: u64 = 16;
-/// Each crash or shutdown restarts a process, so only the first seeds have them.
-const CRASHING_SEEDS: u64 = 2;
+/// Each crash or shutdown restarts a process, so only a few seeds have them.
+const CRASHING_SEEDS: usize = 2;
 
 /// Writes a program, together with what it must do.
 struct Writer {
@@ -28,21 +23,20 @@ struct Writer {
     /// The disturbances have their own generator, so that they do not change the rest of the program.
     chance: StdRng,
     disturbances: &'static [&'static str],
-    /// Rust's test helper cannot make a child fail.
+    /// No child fails without a database.
     may_children_fail: bool,
     name_ct: usize,
     trace: Vec<String>,
     signals: Vec<String>,
     timeouts: Vec<String>,
-    calls: Vec<String>,
-    /// The steps whose function must run exactly once.
-    saved: BTreeSet<String>,
+    children: Vec<String>,
+    calls: BTreeMap<String, u32>,
 }
 
 impl Writer {
     fn new(seed: u64, disturbances: &'static [&'static str]) -> Self {
         let (rng, chance) = (StdRng::seed_from_u64(seed), StdRng::seed_from_u64(!seed));
-        let (name_ct, trace, signals, timeouts, calls, saved) = Default::default();
+        let (name_ct, trace, signals, timeouts, children, calls) = Default::default();
         Self {
             rng,
             chance,
@@ -52,9 +46,19 @@ impl Writer {
             trace,
             signals,
             timeouts,
+            children,
             calls,
-            saved,
         }
+    }
+
+    fn case(mut self, seed: u64, folder: &TempDir) -> Value {
+        let name = format!("{seed}-{}", self.disturbances.join("-"));
+        let body = self.block(0, false, None).0;
+        let case = json!({
+            "name": name, "body": body, "max_attempts": 100, "trace": self.trace, "calls": self.calls,
+            "signals": self.signals, "timeouts": self.timeouts, "children": self.children,
+        });
+        cases::with_log(case, folder, &name)
     }
 
     fn name(&mut self, prefix: &str) -> String {
@@ -62,47 +66,40 @@ impl Writer {
         format!("{prefix}{}", self.name_ct)
     }
 
-    /// Returns the nodes, and the error that ends them. A block that catches an error begins with a new step, because an
-    /// error is final only after that.
-    fn block(&mut self, depth: u32, may_fail: bool, mut is_fresh: bool) -> (Vec<Value>, Option<String>) {
+    /// Returns the nodes, and the error that ends them. A block that has `caught` an error begins with a new step.
+    fn block(
+        &mut self,
+        depth: u32,
+        may_fail: bool,
+        mut caught: Option<&str>,
+    ) -> (Vec<Value>, Option<String>) {
         let mut nodes = Vec::new();
         for _ in 0..self.rng.random_range(2..5) {
             let fails = may_fail && self.rng.random_bool(0.4);
-            let verbs = ["step", "sleep", "step", "wait", "call", "try", "try", "try"];
-            let verb = verbs[self.rng.random_range(
-                0..if is_fresh {
-                    2
-                } else if depth < 2 {
-                    8
-                } else {
-                    5
-                },
-            )];
-            let marker = self.name("disturb");
-            if !is_fresh && !self.disturbances.is_empty() && self.chance.random_bool(0.4) {
-                let how = self.disturbances[self.chance.random_range(0..self.disturbances.len())];
-                // An interruption cuts the next step. If that one failed, its repetition would rightly take another branch.
-                if how != "interrupt" || verb == "step" && !fails {
-                    nodes.push(json!({"do": "disturb", "name": marker, "how": how}));
-                }
-            }
+            let verbs = ["step", "sleep", "tries", "all", "wait", "call", "try", "try", "try"];
+            let verb_ct = match caught {
+                Some(_) => 4,
+                None if depth < 2 => 9,
+                None => 6,
+            };
+            let verb = verbs[self.rng.random_range(0..verb_ct)];
+            nodes.extend(self.disturbance(caught.take(), verb == "step" && !fails));
             let name = self.name(verb);
-            let mut node = json!({"do": verb, "name": name, "fails": fails});
+            let fails = fails && (verb != "call" || self.may_children_fail);
+            let mut node = json!({"do": verb, "name": name, "fails": u8::from(fails)});
             let error = match verb {
                 "step" => {
-                    self.saved.insert(name.clone());
+                    self.calls.insert(name.clone(), 1);
                     fails.then(|| format!("failed.{name}"))
                 }
+                "tries" => self.step_with_attempts(&mut node, &name, fails),
+                "all" => self.concurrent_steps(&mut node, fails),
                 "wait" => {
                     if fails { &mut self.timeouts } else { &mut self.signals }.push(name.clone());
                     fails.then(|| "StepTimeout".to_owned())
                 }
                 "call" => {
-                    let fails = fails && self.may_children_fail;
-                    self.calls.push(name.clone());
-                    let last =
-                        json!({"do": if fails { "die_first" } else { "step" }, "name": "work", "seconds": 0});
-                    node["children"] = json!([[], [last]]);
+                    self.children.push(name.clone());
                     fails.then(|| "ChildFailed".to_owned())
                 }
                 "try" => self.try_block(&mut node, depth, may_fail),
@@ -113,131 +110,130 @@ impl Writer {
                 return (nodes, error);
             }
             self.trace.push(name);
-            is_fresh = false;
         }
         (nodes, None)
     }
 
+    fn disturbance(&mut self, caught: Option<&str>, is_before_success: bool) -> Option<Value> {
+        let name = self.name("disturb");
+        if self.disturbances.is_empty() || self.chance.random_bool(0.6) {
+            return None;
+        }
+        let how = self.disturbances[self.chance.random_range(0..self.disturbances.len())];
+        // Until the next step begins, only the failure of a step with attempts is saved, and a retry rightly resets it.
+        let keeps_branch = caught.is_none_or(|error| error.starts_with("final.") && how != "permanent");
+        // An interruption cuts the next step. If that one failed, its repetition would rightly take another branch.
+        (keeps_branch && (how != "interrupt" || is_before_success))
+            .then(|| json!({"do": "disturb", "name": name, "how": how}))
+    }
+
+    fn step_with_attempts(&mut self, node: &mut Value, name: &str, fails: bool) -> Option<String> {
+        let attempts: u32 = self.rng.random_range(1..4);
+        let failure_ct = if fails { attempts } else { self.rng.random_range(0..attempts) };
+        *node = json!({"do": "step", "name": name, "fails": failure_ct, "options": {"attempts": attempts}});
+        self.calls.insert(name.to_owned(), attempts.min(failure_ct + 1));
+        fails.then(|| format!("final.failed.{name}"))
+    }
+
+    fn concurrent_steps(&mut self, node: &mut Value, may_fail: bool) -> Option<String> {
+        let (mut steps, mut first_error) = (vec![Value::Null; 3], None);
+        for step in &mut steps {
+            let (name, fails) = (self.name("branch"), may_fail && self.rng.random());
+            first_error = first_error.or(self.step_with_attempts(step, &name, fails));
+        }
+        node["body"] = json!(steps);
+        first_error
+    }
+
     fn try_block(&mut self, node: &mut Value, depth: u32, may_fail: bool) -> Option<String> {
-        let (body, error) = self.block(depth + 1, true, false);
+        let (body, error) = self.block(depth + 1, true, None);
         (node["body"], node["except"]) = (json!(body), json!([]));
-        self.trace.push(error?);
-        let (except, error) = self.block(depth + 1, may_fail, true);
+        let caught = error?;
+        self.trace.push(caught.clone());
+        let (except, error) = self.block(depth + 1, may_fail, Some(&caught));
         node["except"] = json!(except);
+        // The usual saga raises the error again, which dead-letters the job.
+        if depth == 0 && caught.starts_with("final.") && self.disturbances.contains(&"permanent") {
+            node["raises"] = json!(1);
+        }
         error
     }
 }
 
-struct Sent {
-    seed: u64,
-    id: i64,
-    log: PathBuf,
-    body: Value,
-    writer: Writer,
-}
-
-async fn send(stage: &Stage, seed: u64, disturbances: &'static [&'static str]) -> Sent {
-    let mut writer = Writer::new(seed, disturbances);
-    let body = json!(writer.block(0, false, false).0);
-    let log = stage.path(&format!("{seed}-{}", disturbances.join("-")));
-    fs::write(&log, "").unwrap();
-    let description = json!({
-        "queue": "conformance", "kind": "program", "payload": {"body": body, "log": log}, "keep_result": true,
-        "max_attempts": 100, "backoff": {"kind": "fixed", "base": 0.01},
-    });
-    let id = stage.value(&format!("SELECT msg_id FROM vtq.enqueue('{description}')")).await.as_i64().unwrap();
-    for name in &writer.signals {
-        stage.execute(&format!("SELECT vtq.signal('conformance', {id}, '{name}')")).await;
+/// Waits for the jobs, and retries the dead letters that their programs ask for.
+async fn check(stage: &Stage, sent: &[(i64, Value)]) {
+    for error in [r#""failed."#, "final.failed.tries", "final.failed.branch", "StepTimeout", "ChildFailed"] {
+        assert!(
+            sent.iter().any(|(_, case)| case["trace"].to_string().contains(error)),
+            "no program catches {error}"
+        );
     }
-    Sent { seed, id, log, body, writer }
-}
-
-async fn check(stage: &Stage, programs: Vec<Sent>) {
-    let traces = || programs.iter().flat_map(|sent| &sent.writer.trace);
-    for error in ["failed.", "StepTimeout", "ChildFailed"] {
-        assert!(traces().any(|entry| entry.starts_with(error)), "no program catches {error}");
+    for (id, case) in sent {
+        let count = |word| case["body"].to_string().matches(word).count();
+        for _ in 0..count("permanent") + count("raises") {
+            assert!(cases::ending(stage, *id).await["error"].is_string(), "{case}");
+            stage.execute(&format!("SELECT vtq.redrive('conformance', {id})")).await;
+        }
+        // Only a step that an interruption has cut may run twice.
+        cases::check(case, case, &cases::ending(stage, *id).await, count("interrupt"));
     }
-    for Sent { seed, id, log, body, writer } in programs {
-        let ended =
-            format!("SELECT r FROM vtq.results('conformance', '{{{id}}}') AS r WHERE state <> 'pending'");
-        let ended = stage.wait_for(&ended).await;
-        assert_eq!(ended["result"], json!(writer.trace), "seed {seed}: {ended} {body}");
-
-        check_calls(seed, &log, &body, &writer);
-    }
-}
-
-/// Only a step that an interruption has cut may run twice.
-fn check_calls(seed: u64, log: &Path, body: &Value, writer: &Writer) {
-    let log = fs::read_to_string(log).unwrap();
-    let calls: Vec<&str> = log.lines().filter(|line| line.starts_with("step")).collect();
-    let cut_ct = body.to_string().matches("interrupt").count();
-    let distinct: BTreeSet<String> = calls.iter().map(|name| (*name).to_owned()).collect();
-    assert_eq!(distinct, writer.saved, "seed {seed}: {body}");
-    assert!(calls.len() <= distinct.len() + cut_ct, "seed {seed}: {calls:?} {body}");
 }
 
 pub(crate) async fn disturbed_programs_take_the_same_branches(language: Language) {
-    let stage = Stage::new(language).await;
-    let mut programs = Vec::new();
+    let (stage, folder) = (Stage::new(language).await, TempDir::new().unwrap());
+    let mut sent = Vec::new();
     // These run alone, because a crash also cuts the steps of the other jobs in its process.
-    for (seed, how) in (0..CRASHING_SEEDS).flat_map(|seed| [(seed, &["crash"]), (seed, &["shutdown"])]) {
-        let sent = send(&stage, seed, how).await;
-        loop {
-            let mut worker = stage.work();
-            tokio::select! {
-                _ = stage.done(sent.id) => break,
-                _ = worker.exit() => {}
+    for how in [&["crash"], &["shutdown"]] {
+        let all = (0..).map(|seed| Writer::new(seed, how).case(seed, &folder));
+        let is_suitable = |case: &Value| {
+            (2..5).contains(&case["body"].to_string().matches(how[0]).count())
+                && case["trace"].to_string().contains("final.")
+        };
+        for case in all.filter(is_suitable).take(CRASHING_SEEDS) {
+            let id = send(&stage, &case).await;
+            loop {
+                let mut worker = stage.work();
+                tokio::select! {
+                    _ = stage.done(id) => break,
+                    _ = worker.exit() => {}
+                }
+                drop(worker);
+                stage.execute("SELECT vtq.fail('conformance', msg_id, read_ct) FROM vtq.conformance").await;
             }
-            drop(worker);
-            stage.execute("SELECT vtq.fail('conformance', msg_id, read_ct) FROM vtq.conformance").await;
+            sent.push((id, case));
         }
-        programs.push(sent);
-    }
-    for how in ["crash", "shutdown"] {
-        assert!(programs.iter().any(|sent| sent.body.to_string().contains(how)), "no program has a {how}");
     }
     for seed in 0..SEEDS {
-        programs.push(send(&stage, seed, &[]).await);
-        programs.push(send(&stage, seed, &["fail", "interrupt"]).await);
+        for disturbances in [&["defer", "permanent"], &["fail", "interrupt"]] {
+            let case = Writer::new(seed, disturbances).case(seed, &folder);
+            sent.push((send(&stage, &case).await, case));
+        }
     }
+    assert!(
+        sent.iter().any(|(_, case)| case.to_string().contains("raises")),
+        "no program raises an error again"
+    );
     let _worker = stage.work();
 
-    check(&stage, programs).await;
+    check(&stage, &sent).await;
 }
 
 pub(crate) async fn test_helper_takes_the_same_branches(language: Language) {
-    if language == Language::Rust {
-        return replay_without_a_database().await;
-    }
-    let stage = Stage::new(language).await;
-    let mut programs = Vec::new();
+    let (stage, folder) = (Stage::new(language).await, TempDir::new().unwrap());
+    let mut sent = Vec::new();
     for seed in 0..SEEDS {
-        programs.push(send(&stage, seed, &["fail"]).await);
+        let case = Writer::new(seed, &["fail"]).case(seed, &folder);
+        sent.push((send(&stage, &case).await, case));
     }
 
-    let mut helper = Process::start(language.command(&stage.url).arg("inline"));
-    assert!(helper.exit().await.success());
+    cases::run_in_transaction(language, &stage).await;
 
-    check(&stage, programs).await;
+    check(&stage, &sent).await;
 }
 
-async fn replay_without_a_database() {
-    for seed in 0..SEEDS {
-        let mut writer = Writer { may_children_fail: false, ..Writer::new(seed, &["fail"]) };
-        let (body, log) = (json!(writer.block(0, false, false).0), NamedTempFile::new().unwrap());
-        let payload = json!({"body": body, "log": log.path()});
-        let mut delivery = writer.signals.iter().fold(Delivery::of(&()), |given, name| given.step(name, &()));
-        delivery = writer.timeouts.iter().fold(delivery, |given, name| given.timed_out(name));
-        delivery = writer.calls.iter().fold(delivery, |given, name| given.step(name, &[(), ()]));
+pub(crate) async fn programs_take_the_same_branches_in_memory(language: Language) {
+    let folder = TempDir::new().unwrap();
+    let case = |seed| Writer { may_children_fail: false, ..Writer::new(seed, &["fail"]) }.case(seed, &folder);
 
-        for _ in 0..body.to_string().matches(r#""fail""#).count() {
-            assert!(rust::program(&payload, &delivery.context()).await.is_err(), "seed {seed}: {body}");
-            delivery = delivery.replay();
-        }
-        rust::program(&payload, &delivery.context()).await.unwrap();
-
-        assert_eq!(delivery.result(), Some(json!(writer.trace)), "seed {seed}: {body}");
-        check_calls(seed, log.path(), &body, &writer);
-    }
+    cases::check_in_memory(language, &folder, &(0..SEEDS).map(case).collect::<Vec<_>>()).await;
 }

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, hint, process, thread};
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 use tokio::time::sleep;
 use vtq::schedule::Schedule;
-use vtq::steps::{CHILD_FAILED, TIMED_OUT};
 use vtq::worker::Capsule;
 use vtq::{Backoff, Context, Failure, Job, SendOptions, Vtq, Worker};
+
+use crate::interpreter::{Part, program};
 
 pub(crate) const FLAG: &str = "--rust-program";
 
@@ -49,7 +49,7 @@ macro_rules! jobs {
         }
 
         fn worker(vtq: &Vtq) -> vtq::worker::WorkerBuilder {
-            Worker::builder(vtq)$(.capsule(Capsule::job::<$name>(()).concurrency(4)))+
+            Worker::builder(vtq).capsule(Capsule::job::<Part>(()).concurrency(4))$(.capsule(Capsule::job::<$name>(()).concurrency(4)))+
         }
     };
 }
@@ -244,85 +244,6 @@ async fn act(action: &Value, context: &Context) -> Result<Value, Failure> {
         "die_first" if read_ct == 1 => Err(Failure::permanent("no such order")),
         _ => Ok(Value::Null),
     }
-}
-
-/// See `programs.rs`.
-pub(crate) async fn program(payload: &Value, context: &Context) -> Result<(), Failure> {
-    let mut trace = Vec::new();
-    interpret(&payload["body"], Path::new(payload["log"].as_str().unwrap()), context, &mut trace).await?;
-    context.set_result(&trace);
-    Ok(())
-}
-
-fn interpret<'a>(
-    body: &'a Value,
-    log: &'a Path,
-    context: &'a Context,
-    trace: &'a mut Vec<String>,
-) -> BoxFuture<'a, Result<(), Failure>> {
-    Box::pin(async move {
-        for node in body.as_array().unwrap() {
-            let name = node["name"].as_str().unwrap();
-            match node["do"].as_str().unwrap() {
-                "try" => {
-                    if let Err(failure) = interpret(&node["body"], log, context, trace).await {
-                        let class =
-                            failure.error_class().filter(|class| [TIMED_OUT, CHILD_FAILED].contains(class));
-                        let caught =
-                            class.or(failure.error_code().filter(|code| code.starts_with("failed.")));
-                        trace.push(caught.ok_or_else(|| failure.clone())?.to_owned());
-                        interpret(&node["except"], log, context, trace).await?;
-                    }
-                }
-                "step" => {
-                    let effect = || async {
-                        let fails = is_first(log, name) && node["fails"] == true;
-                        if fails {
-                            Err(Failure::new("the carrier is down").code(format!("failed.{name}")))
-                        } else {
-                            Ok(())
-                        }
-                    };
-                    context.step(name, effect).await?;
-                }
-                "sleep" => context.sleep(name, Duration::ZERO).await?,
-                "wait" => context.wait(name, Duration::ZERO).await?,
-                "call" => {
-                    let children = node["children"].as_array().unwrap().iter();
-                    let children: Vec<_> =
-                        children.map(|actions| Script(json!({"actions": actions}))).collect();
-                    context.call::<_, Value>(name, &children).await?;
-                }
-                _ => {
-                    if is_first(log, name) {
-                        disturb(&node["how"], context).await?;
-                    }
-                    continue;
-                }
-            }
-            trace.push(name.to_owned());
-        }
-        Ok(())
-    })
-}
-
-fn is_first(log: &Path, name: &str) -> bool {
-    let text = fs::read_to_string(log).unwrap();
-    fs::write(log, format!("{text}{name}\n")).unwrap();
-    !text.lines().any(|line| line == name)
-}
-
-async fn disturb(how: &Value, context: &Context) -> Result<(), Failure> {
-    if how == "fail" {
-        return Err(Failure::new("the attempt fails between two steps"));
-    } else if how == "crash" {
-        return crash(how, context).await;
-    } else if how == "shutdown" {
-        return Ok(nix::sys::signal::kill(nix::unistd::getpid(), nix::sys::signal::SIGTERM)?);
-    }
-    let tx = context.transaction().await?;
-    tx.execute("SELECT vtq.interrupt('conformance', $1)", &[&context.lease().id]).await?;
-    Ok(tx.commit().await?)
 }
 
 /// Writes the process ID to the file of the job's exclusive key, and reports an earlier job that still has it.
