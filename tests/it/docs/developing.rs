@@ -36,8 +36,8 @@ async fn the_sql_in_results_returns_the_results_shown() {
 }
 
 #[tokio::test]
-async fn the_sql_in_steps_runs() {
-    check(&page!("manual/steps.md"), Session::plain).await;
+async fn the_sql_in_waits_runs() {
+    check(&page!("manual/waits.md"), Session::plain).await;
 }
 
 #[tokio::test]

@@ -87,6 +87,54 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
 }
 
+mod child_jobs_1 {
+use vtq::{Context, Failure, Job, Vtq, Worker};
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Node {
+    name: String,
+    inputs: Vec<String>,
+}
+
+impl Job for Node {
+    const QUEUE: &'static str = "nodes";
+    type State = ();
+
+    async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
+        context.set_result(&format!("{}({})", self.name, self.inputs.join(", ")));
+        Ok(())
+    }
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Chain;
+
+impl Job for Chain {
+    const QUEUE: &'static str = "chains";
+    type State = ();
+
+    async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
+        let fetched: Vec<String> = context.call("fetch", &[Node { name: "fetch".into(), inputs: vec![] }]).await?;
+        let resized: Vec<String> = context.call("resize", &[Node { name: "resize".into(), inputs: fetched }]).await?;
+        println!("chain: {}", resized[0]);
+        Ok(())
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let vtq = Vtq::connect(&std::env::var("DATABASE_URL")?).await?;
+    vtq.migrate().await?;
+    vtq.create::<Node>().await?;
+    vtq.create::<Chain>().await?;
+
+    vtq.enqueue(&Chain).await?;
+    Worker::builder(&vtq).job::<Node>(()).job::<Chain>(()).once().build()?.run(vtq::shutdown_signal()).await?;
+    Ok(())
+}
+pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
+}
+
 mod enqueueing_1 {
 use vtq::{Context, Failure, Job, Vtq, Worker};
 
@@ -508,23 +556,33 @@ pub(super) fn run() -> std::process::ExitCode { std::process::Termination::repor
 }
 
 mod steps_1 {
-use std::time::Duration;
+use vtq::steps::StepOptions;
 use vtq::{Context, Failure, Job, Vtq, Worker};
 
+async fn ship(order: i64) -> Result<(), Failure> {
+    Err(Failure::permanent(format!("the address of order {order} does not exist")).code("bad_address"))
+}
+
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Fulfil {
+struct Deliver {
     order: i64,
 }
 
-impl Job for Fulfil {
+impl Job for Deliver {
     const QUEUE: &'static str = "orders";
     type State = ();
 
     async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
         let order = self.order;
         context.checkpoint("charge", async || Ok(println!("Charging order {order}"))).await?;
-        let approver: String = context.wait("approved", Duration::from_secs(86_400)).await?;
-        context.checkpoint("ship", async || Ok(println!("Shipping order {order}, approved by {approver}"))).await
+        match context.checkpoint_with("ship", &StepOptions::new().attempts(3), || ship(order)).await {
+            Err(error) if error.failed_step().is_some() => {
+                let code = error.error_code().unwrap_or_default();
+                let refund = async || Ok(println!("Refunding order {order}: {code}"));
+                context.checkpoint_with("refund", &StepOptions::new().attempts(10), refund).await
+            }
+            other => other,
+        }
     }
 }
 
@@ -532,78 +590,10 @@ impl Job for Fulfil {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let vtq = Vtq::connect(&std::env::var("DATABASE_URL")?).await?;
     vtq.migrate().await?;
-    vtq.create::<Fulfil>().await?;
+    vtq.create::<Deliver>().await?;
 
-    let id = vtq.enqueue(&Fulfil { order: 7 }).await?;
-    let worker = || Worker::builder(&vtq).job::<Fulfil>(()).once().build();
-    worker()?.run(vtq::shutdown_signal()).await?; // The job charges the order, and waits.
-
-    vtq.queue(Fulfil::QUEUE)?.signal(id, "approved", "ann").await?;
-    worker()?.run(vtq::shutdown_signal()).await?; // The job resumes, and does not charge again.
-    Ok(())
-}
-pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
-}
-
-mod steps_2 {
-use std::time::Duration;
-use vtq::{Context, Failure, testing::Delivery};
-
-async fn deliver(order: i64, is_carrier_up: bool, context: Context) -> Result<(), Failure> {
-    let payment = context.checkpoint("charge", async || Ok(format!("payment {order}"))).await?;
-    let ship = async || if is_carrier_up { Ok(()) } else { Err(Failure::new("the carrier is down")) };
-    if let Err(error) = context.checkpoint("ship", ship).await {
-        context.checkpoint("refund", async || Ok(println!("Refunded {payment}"))).await?;
-        context.sleep("before the apology", Duration::from_secs(3600)).await?;
-        context.checkpoint("apologize", async || Ok(println!("Sorry: {error}"))).await?;
-        return Err(Failure::permanent("the order was refunded"));
-    }
-    context.checkpoint("confirm", async || Ok(println!("Shipped {order}"))).await
-}
-
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Failure> {
-    let first = Delivery::of(&7);
-    assert!(deliver(7, false, first.context()).await.is_err());
-    // The carrier is back, but the order stays refunded.
-    assert!(deliver(7, true, first.replay().context()).await.is_err());
-{
-async fn review(context: Context) -> Result<(), Failure> {
-    const DAY: Duration = Duration::from_secs(86_400);
-    match context.wait_any("first day", &["approved"], DAY).await {
-        Err(error) if error.error_class() == Some("StepTimeout") => {
-            context.checkpoint("remind", async || Ok(println!("Please approve"))).await?
-        }
-        other => drop(other?),
-    }
-    println!("review: {}", context.wait::<String>("approved", 7 * DAY).await?);
-    Ok(())
-}
-}
-{
-#[derive(serde::Serialize, serde::Deserialize)]
-struct Node {
-    name: String,
-    inputs: Vec<String>,
-}
-
-impl vtq::Job for Node {
-    const QUEUE: &'static str = "nodes";
-    type State = ();
-
-    async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
-        context.set_result(&format!("{}({})", self.name, self.inputs.join(", ")));
-        Ok(())
-    }
-}
-
-async fn chain(context: Context) -> Result<(), Failure> {
-    let fetched: Vec<String> = context.call("fetch", &[Node { name: "fetch".into(), inputs: vec![] }]).await?;
-    let resized: Vec<String> = context.call("resize", &[Node { name: "resize".into(), inputs: fetched }]).await?;
-    println!("chain: {resized:?}");
-    Ok(())
-}
-}
+    vtq.enqueue(&Deliver { order: 7 }).await?;
+    Worker::builder(&vtq).job::<Deliver>(()).once().build()?.run(vtq::shutdown_signal()).await?;
     Ok(())
 }
 pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
@@ -720,9 +710,61 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
 }
 
+mod waits_1 {
+use std::time::Duration;
+use vtq::{Context, Failure, Job, Vtq, Worker};
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Fulfil {
+    order: i64,
+}
+
+impl Job for Fulfil {
+    const QUEUE: &'static str = "orders";
+    type State = ();
+
+    async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
+        let order = self.order;
+        context.checkpoint("charge", async || Ok(println!("Charging order {order}"))).await?;
+        let approver: String = context.wait("approved", Duration::from_secs(86_400)).await?;
+        context.checkpoint("ship", async || Ok(println!("Shipping order {order}, approved by {approver}"))).await
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let vtq = Vtq::connect(&std::env::var("DATABASE_URL")?).await?;
+    vtq.migrate().await?;
+    vtq.create::<Fulfil>().await?;
+
+    let id = vtq.enqueue(&Fulfil { order: 7 }).await?;
+    let worker = || Worker::builder(&vtq).job::<Fulfil>(()).once().build();
+    worker()?.run(vtq::shutdown_signal()).await?; // The job charges the order, and waits.
+
+    vtq.queue(Fulfil::QUEUE)?.signal(id, "approved", "ann").await?;
+    worker()?.run(vtq::shutdown_signal()).await?; // The job resumes, and does not charge again.
+{
+async fn review(context: Context) -> Result<(), Failure> {
+    const DAY: Duration = Duration::from_secs(86_400);
+    match context.wait_any("first day", &["approved"], DAY).await {
+        Err(error) if error.error_class() == Some("StepTimeout") => {
+            context.checkpoint("remind", async || Ok(println!("Please approve"))).await?
+        }
+        other => drop(other?),
+    }
+    println!("review: {}", context.wait::<String>("approved", 7 * DAY).await?);
+    Ok(())
+}
+}
+    Ok(())
+}
+pub(super) fn run() -> std::process::ExitCode { std::process::Termination::report(main()) }
+}
+
 pub(super) const PROGRAMS: &[super::Program] = &[
     ("batches", batches_1::run),
     ("changing-jobs", changing_jobs_1::run),
+    ("child-jobs", child_jobs_1::run),
     ("enqueueing", enqueueing_1::run),
     ("hooks", hooks_1::run),
     ("keys", keys_1::run),
@@ -732,6 +774,6 @@ pub(super) const PROGRAMS: &[super::Program] = &[
     ("rust", rust_1::run),
     ("schedules", schedules_1::run),
     ("steps", steps_1::run),
-    ("steps", steps_2::run),
     ("topics", topics_1::run),
+    ("waits", waits_1::run),
 ];

@@ -95,6 +95,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "redrive_with",
             "redrive_from_start",
             "redrive_from_step",
+            "redrive_reopening",
             "redrive_start",
             "redrive_step",
             "redrive_stop",
