@@ -130,6 +130,10 @@ impl Shared {
     /// Call this while the attempt is locked. The settler stops when no attempt is running and no outcome is pending, so
     /// the outcome must be sent before the attempt counts as finished.
     fn send(&self, ended: Ended) {
+        // The settler outlives a dropped worker for a moment. It must not release the messages that the drop cancelled.
+        if self.is_orphaned.load(Ordering::SeqCst) {
+            return;
+        }
         // This fails only if the settler has stopped, after the last attempt.
         let _ = self.reports.send(Report::Ended(ended));
     }
