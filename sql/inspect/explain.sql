@@ -90,7 +90,7 @@ BEGIN
             WHEN m.state = 'ready' AND m.awaits_turn THEN vtq._explain_isolation()
             WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so its worker isolates it from other messages'
-            WHEN m.state IN ('delayed', 'retrying') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN
+            WHEN m.state IN ('delayed', 'retrying', 'waiting') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN
                 '; it must run alone after crashes of handler processes, and too many other jobs wait for that'
             ELSE ''
         END,

@@ -108,7 +108,7 @@ BEGIN
 END;
 $$;
 
--- vtq._step_backoff: the backoff of a step, which is its own policy merged over that of its message.
+-- vtq._step_backoff: the backoff of a step, which is its own policy merged over its message's.
 --   raises   22023
 CREATE OR REPLACE FUNCTION vtq._step_backoff(queue text, msg_id bigint, backoff jsonb)
 RETURNS jsonb

@@ -172,10 +172,12 @@ CREATE OR REPLACE FUNCTION vtq._bounded_wait(seconds numeric)
 RETURNS interval
 LANGUAGE plpgsql
 STABLE
-STRICT
 SET search_path = pg_catalog
 AS $$
 BEGIN
+    IF seconds IS NULL THEN
+        RETURN NULL;
+    END IF;
     RETURN vtq._interval(least(greatest(seconds, 0), 36500::numeric * 86400));
 END;
 $$;

@@ -83,15 +83,16 @@ async fn second_crash_makes_a_suspect_and_uses_no_attempt() {
 }
 
 #[tokio::test]
-async fn postponed_suspect_keeps_its_mark_and_its_key() {
-    for key in ["group_key", "exclusive_key"] {
+async fn postponed_suspect_keeps_its_mark_and_its_group_but_frees_an_exclusive_slot() {
+    for (key, overtaking_ct) in [("group_key", 0), ("exclusive_key", 1)] {
         let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
         s.run(&format!("SELECT vtq.send('q', '1', {key} => 'k') FROM generate_series(1, 2)")).await;
         s.run("SELECT vtq.read('q'); SELECT vtq._release_to_isolate('q', '{1}', '{1}', 'crash', NULL)").await;
 
         s.run("SELECT vtq.read('q'); SELECT vtq._postpone_suspects('q', '{1}', '{2}', '1 h', NULL)").await;
 
-        assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.read('q')").await, 0, "{key}");
+        let finish_next = "SELECT count(*) FROM vtq.read('q'), vtq.ack('q', ARRAY[msg_id], ARRAY[read_ct])";
+        assert_eq!(s.value::<i64>(finish_next).await, overtaking_ct, "{key}");
         assert!(s.value::<String>("SELECT vtq.explain('q', 1)::text").await.contains("must run alone"));
         s.run("SELECT vtq.run_now('q', 1)").await;
         assert_eq!(read(&s).await, json!([[1, 1, true]]), "{key}");
