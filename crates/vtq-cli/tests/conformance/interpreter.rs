@@ -160,7 +160,6 @@ impl Interpreter<'_> {
         text.lines().filter(|line| *line == name).count() as u64
     }
 
-    #[expect(clippy::exit, reason = "the programs need a handler that ends its process")]
     async fn disturb(&self, how: &Value) -> Result<(), Failure> {
         match text(how) {
             "crash" => std::process::exit(70),
