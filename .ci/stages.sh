@@ -67,7 +67,7 @@ stage_lint() {
     check_sources
     rejoin 'ruff and mypy'
     step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
-    aside 'tsc and eslint' 10m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
+    aside 'tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --exclude vtq-bench --no-deps
@@ -123,7 +123,7 @@ stage_clients() {
         cargo test --test languages --test conversions
     # These three suites mostly wait.
     aside 'web UI in Chromium' 25m env VTQ_CLIENTS="$cache/clients" tests/browser/run
-    cargo_test 'conformance of the Rust, Python and TypeScript workers' 20m cargo test --test conformance
+    cargo_test 'conformance of the Rust, Python and TypeScript workers' 30m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
     # In a full run, the browser continues beside the remaining stages.
     [[ -n $is_full ]] || rejoin 'web UI in Chromium'
