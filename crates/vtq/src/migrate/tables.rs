@@ -75,8 +75,11 @@ pub(super) async fn online_migrations<C: Caller>(
         && !lacks_table_up_to(client, LAST_OFFLINE_VERSION).await?
     {
         for migration in online {
-            // `run_migrations` restores the tables of a recorded migration, and reports that.
-            let lacks_table = !history.has(migration.version) && lacks_table(client, migration).await?;
+            let lacks_table = lacks_table(client, migration).await?;
+            // `run_migrations` restores the tables of a recorded migration. Later ones wait, because they may alter them.
+            if lacks_table && history.has(migration.version) {
+                break;
+            }
             let is_there: bool =
                 call::value(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await?;
             if lacks_table || !is_there {
