@@ -44,18 +44,19 @@ BEGIN
     IF earlier <> digest AND 'skipped' <> ANY (sent.outcomes) THEN
         UPDATE vtq._idempotency_key AS k SET digest = digest WHERE k.queue = name AND k.unique_key = key;
     END IF;
-    PERFORM vtq._purge_idempotency_keys(name);
+    -- Each request adds at most one row.
+    PERFORM vtq._expire_idempotency_keys(name, 5);
     RETURN QUERY SELECT s.n, s.id, s.word FROM unnest(sent.ids, sent.outcomes) WITH ORDINALITY AS s (id, word, n);
 END;
 $$;
 
--- vtq._purge_idempotency_keys: deletes a few of a queue's rows whose unique keys are free. Each request adds at most one.
+-- vtq._expire_idempotency_keys: checks up to qty of a queue's rows, and deletes those whose unique keys are free.
 --   writes   vtq._idempotency_key
 --   index    _idempotency_key_check_at
-CREATE OR REPLACE FUNCTION vtq._purge_idempotency_keys(queue text)
+CREATE OR REPLACE FUNCTION vtq._expire_idempotency_keys(queue text, qty integer)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -68,7 +69,7 @@ BEGIN
         SELECT k.unique_key FROM vtq._idempotency_key AS k
         WHERE k.queue = queue AND k.check_at <= at
         ORDER BY k.check_at
-        LIMIT 5
+        LIMIT qty
         FOR UPDATE SKIP LOCKED
     LOOP
         IF vtq._key_conflict(queue, key, 'new', NULL) IS NULL THEN

@@ -5,7 +5,7 @@
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
 --            with the message of each step that failed, and "results_expired" if any were. ran is false
 --            when another session is maintaining the queue
---   writes   the tables of the queue, vtq._queue, vtq._taken, vtq._figure, vtq._kind_figure, vtq._backlog, vtq._step
+--   writes   the tables of the queue, vtq._queue, and the shared tables whose rows expire
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
 -- of 10000, so that no call holds its locks for long: call it again while one of the counts is 10000.
@@ -21,7 +21,7 @@ DECLARE
     report jsonb := '{"ran": true, "partitions_dropped": 0, "attempts_removed": 0, "dead_removed": 0, "compaction": "failed"}';
     errors jsonb := '{}';
     is_owner boolean;
-    steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,tables}';
+    steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,sleepers,tables}';
     step text;
 BEGIN
     PERFORM vtq._setting(queue);
@@ -96,6 +96,8 @@ BEGIN
             PERFORM vtq._maintain_batches(queue);
         WHEN 'backlog' THEN
             PERFORM vtq._sample_backlog(queue);
+        WHEN 'sleepers' THEN
+            PERFORM vtq._expire_sleepers(queue);
         WHEN 'tables' THEN
             IF is_owner THEN
                 RETURN vtq._maintain_tables(queue, errors);
@@ -127,6 +129,9 @@ BEGIN
     FOR step, written IN VALUES
         ('attempts_retention', queue || '_attempts'),
         ('unique_keys', '_taken'),
+        ('idempotency_keys', '_idempotency_key'),
+        ('rates', '_rate'),
+        ('durable_rates', '_durable_rate'),
         ('statistics', '_figure'),
         ('kind_statistics', '_kind_figure'),
         ('backlog_retention', '_backlog'),
@@ -183,6 +188,12 @@ BEGIN
             END IF;
         WHEN 'unique_keys' THEN
             PERFORM vtq._remove_taken(queue);
+        WHEN 'idempotency_keys' THEN
+            PERFORM vtq._expire_idempotency_keys(queue, 2000) WHERE has_table_privilege('vtq._idempotency_key', 'DELETE');
+        WHEN 'rates' THEN
+            PERFORM vtq._expire_buckets(setting, 'vtq._rate');
+        WHEN 'durable_rates' THEN
+            PERFORM vtq._expire_buckets(setting, 'vtq._durable_rate');
         WHEN 'statistics' THEN
             PERFORM vtq._expire_stats(queue);
         WHEN 'kind_statistics' THEN

@@ -170,6 +170,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     moved_table regclass;
+    previous_role text;
 BEGIN
     SELECT vtq._moved(queue || s.suffix) INTO moved_table
     FROM unnest('{"",_dlq,_attempts,_archive}'::text[]) AS s (suffix)
@@ -185,6 +186,7 @@ BEGIN
     IF vtq._missing_member_table(ARRAY[queue]) IS NOT NULL THEN
         PERFORM vtq._drop_lost_members(queue);
     END IF;
+    previous_role := vtq._become_owner('vtq', queue);
     IF to_regclass(format('vtq.%I', queue)) IS NULL THEN
         PERFORM vtq._create_live(q.queue, q.unlogged) FROM vtq._queue AS q WHERE q.queue = _create_missing.queue;
         PERFORM vtq._use_lz4(queue);
@@ -213,6 +215,7 @@ BEGIN
         );
     END IF;
     PERFORM vtq._create_functions(queue);
+    PERFORM vtq._restore_role(previous_role);
     PERFORM vtq._call_pgmq_hook('_repair', queue);
 END;
 $$;

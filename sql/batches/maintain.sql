@@ -48,8 +48,8 @@ BEGIN
         ))
         RETURNING c.*
     )
-    INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at, storage)
-    SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), bool_or(r.is_pending), max(r.counted_at),
+    INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, dead_ct, is_pending, counted_at, storage)
+    SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), sum(r.dead_ct), bool_or(r.is_pending), max(r.counted_at),
         vtq._merged_storage(min(r.storage), max(r.storage))
     FROM removed AS r
     GROUP BY r.batch_id, r.queue;
@@ -192,8 +192,10 @@ BEGIN
             SELECT array_agg(g.batch_id), array_agg(g.member_ct)
             FROM (SELECT m.batch_id, count(*) AS member_ct FROM %s AS m WHERE m.batch_id IS NOT NULL GROUP BY m.batch_id) AS g
         $sql$, relation) INTO batch_ids, member_cts;
-        INSERT INTO vtq._batch_count (batch_id, queue, dropped_ct, is_pending)
-        SELECT g.batch_id, '', g.member_ct, false FROM unnest(batch_ids, member_cts) AS g (batch_id, member_ct);
+        INSERT INTO vtq._batch_count (batch_id, queue, dropped_ct, dead_ct, is_pending)
+        SELECT g.batch_id, '', g.member_ct,
+            CASE relation WHEN to_regclass(format('vtq.%I', queue || '_dlq')) THEN -g.member_ct ELSE 0 END, false
+        FROM unnest(batch_ids, member_cts) AS g (batch_id, member_ct);
     END LOOP;
     WITH detached AS (
         -- Only the record of a replaced storage stays, because members may be missing from that one.

@@ -67,6 +67,14 @@ BEGIN
         RAISE EXCEPTION 'queue "%" does not exist: it was renamed to "%"', queue, renamed
             USING ERRCODE = 'VT001', SCHEMA = 'vtq', TABLE = queue, CONSTRAINT = 'queue_renamed';
     END IF;
+    IF to_regclass(format('vtq.%I', queue)) IS NOT NULL AND to_regproc(vtq._per_queue_function(queue, 'read')) IS NOT NULL
+        -- Under an older snapshot, the queue may simply be new.
+        AND current_setting('transaction_isolation') = 'read committed'
+    THEN
+        RAISE EXCEPTION 'queue "%" does not exist in the catalog, but has tables, as after a schema-only dump: run vtq migrate', queue
+            USING ERRCODE = 'VT001', SCHEMA = 'vtq', TABLE = queue,
+                HINT = format('To restore only this queue: SELECT vtq.create_queue(%L);', queue);
+    END IF;
     RAISE EXCEPTION 'queue "%" does not exist', queue
         USING ERRCODE = 'VT001', SCHEMA = 'vtq', TABLE = queue,
             HINT = format('Create it: SELECT vtq.create_queue(%L);', queue);

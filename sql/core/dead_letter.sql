@@ -255,6 +255,9 @@ BEGIN
     IF moved_ct > 0 AND has_table_privilege(to_regclass('vtq._dead_letter_count'), 'INSERT') THEN
         INSERT INTO vtq._dead_letter_count (queue, counted_at, message_ct) VALUES (_move_rows_to_dlq.queue, clock_timestamp(), moved_ct);
     END IF;
+    IF removals IS NOT NULL THEN
+        PERFORM vtq._count_dead(queue, ARRAY(SELECT (unnest(removals)).batch_id), 1);
+    END IF;
     PERFORM vtq._after_removal(queue, removals, 'dead_lettered');
     RETURN msg_ids;
 END;

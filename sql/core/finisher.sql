@@ -264,8 +264,8 @@ BEGIN
         DELETE FROM vtq._batch_count AS c WHERE c.batch_id = batch.batch_id AND (SELECT n.is_drained FROM counted AS n) RETURNING c.*
     ),
     merged AS (
-        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, is_pending, counted_at, storage)
-        SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), false, max(r.counted_at),
+        INSERT INTO vtq._batch_count (batch_id, queue, added_ct, dropped_ct, dead_ct, is_pending, counted_at, storage)
+        SELECT r.batch_id, r.queue, sum(r.added_ct), sum(r.dropped_ct), sum(r.dead_ct), false, max(r.counted_at),
             vtq._merged_storage(min(r.storage), max(r.storage))
         FROM removed AS r GROUP BY r.batch_id, r.queue
     )

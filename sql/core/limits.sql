@@ -38,6 +38,9 @@ BEGIN
     FROM vtq._queue AS q WHERE q.queue = queue;
     IF setting.rate_limit IS NOT NULL OR has_table_privilege('vtq._rate', 'SELECT') THEN
         SELECT r.* INTO bucket FROM vtq._rate AS r WHERE r.queue = queue AND r.lane = '';
+        IF NOT FOUND AND vtq._is_durable_rate(setting.rate_interval) THEN
+            bucket.used_until := vtq._restore_bucket(queue, '');
+        END IF;
     END IF;
     IF setting.max_in_flight IS NOT NULL THEN
         options_version := setting.version;
@@ -57,6 +60,7 @@ BEGIN
             -- so that it refills from now on.
             bucket.used_until := at + setting.rate_interval;
             UPDATE vtq._rate AS r SET used_until = bucket.used_until WHERE r.queue = queue AND r.lane = '';
+            PERFORM vtq._save_bucket(queue, '', bucket.used_until) WHERE vtq._is_durable_rate(setting.rate_interval);
         END IF;
         allowed := least(allowed, setting.rate_limit - ceil(
             extract(epoch FROM greatest(bucket.used_until, at) - at) / extract(epoch FROM setting.rate_interval) * setting.rate_limit
@@ -71,7 +75,7 @@ $$;
 --   msg_ids  the messages; none changes nothing
 --   leased_ids, searched_at, options_version   from vtq._take_quota, whose lock the caller holds
 --   at       now
---   writes   vtq._rate
+--   writes   vtq._rate, vtq._durable_rate
 -- A reader under REPEATABLE READ cannot see leases taken since its transaction began, and would exceed the limit. Because all
 -- readers write one row, that reader fails with 40001 instead.
 CREATE OR REPLACE FUNCTION vtq._use_quota(
@@ -89,11 +93,14 @@ AS $$
 #variable_conflict use_column
 DECLARE
     duration interval;
+    period interval;
+    used timestamptz;
 BEGIN
     IF (cardinality(msg_ids) > 0) IS NOT TRUE THEN
         RETURN;
     END IF;
-    SELECT q.rate_interval / q.rate_limit * cardinality(msg_ids) INTO duration FROM vtq._queue AS q WHERE q.queue = _use_quota.queue;
+    SELECT q.rate_interval / q.rate_limit * cardinality(msg_ids), q.rate_interval INTO duration, period
+    FROM vtq._queue AS q WHERE q.queue = _use_quota.queue;
     -- A role whose privileges were granted by hand may lack those on vtq._rate, which only a rate limit requires.
     IF duration IS NULL AND NOT vtq._may_record_leases(current_user) THEN
         RETURN;
@@ -106,7 +113,11 @@ BEGIN
     )
     ON CONFLICT (queue, lane) DO UPDATE
     SET used_until = greatest(r.used_until, at) + duration, leased_ids = excluded.leased_ids, searched_at = excluded.searched_at,
-        options_version = excluded.options_version;
+        options_version = excluded.options_version
+    RETURNING r.used_until INTO used;
+    IF vtq._is_durable_rate(period) THEN
+        PERFORM vtq._save_bucket(queue, '', used);
+    END IF;
 END;
 $$;
 
@@ -212,7 +223,7 @@ $$;
 --   at       now
 --   returns  at, or the later time from which the rate allows one more message; null while another open transaction
 --            has taken a token
---   writes   vtq._rate, where the queue has a key_rate
+--   writes   vtq._rate and vtq._durable_rate, where the queue has a key_rate
 -- That other transaction may belong to a handler and stay open for a minute after recording its outcome. Other outcomes
 -- must not wait for it, so a later read promotes the lane's next message.
 CREATE OR REPLACE FUNCTION vtq._key_slot(queue text, lane text, at timestamptz)
@@ -243,12 +254,17 @@ BEGIN
         OR NOT pg_try_advisory_xact_lock(hashtextextended('vtq.rate.' || queue || '.' || lane, 0))
     ) THEN
         RETURN NULL;
+    ELSIF NOT FOUND AND vtq._is_durable_rate(setting.duration) THEN
+        PERFORM vtq._restore_bucket(queue, lane);
     END IF;
     INSERT INTO vtq._rate AS r (queue, lane, used_until)
     VALUES (_key_slot.queue, _key_slot.lane, at + setting.duration / setting.ct)
     ON CONFLICT (queue, lane) DO UPDATE
     SET used_until = greatest(least(r.used_until, setting.latest), _key_slot.at) + setting.duration / setting.ct
     RETURNING r.used_until INTO used;
+    IF vtq._is_durable_rate(setting.duration) THEN
+        PERFORM vtq._save_bucket(queue, lane, used);
+    END IF;
     RETURN greatest(at, used - setting.duration);
 END;
 $$;

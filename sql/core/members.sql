@@ -2,7 +2,7 @@
 --
 -- A member has its batch's ID in the column batch_id, and in the header vtq_batch_id for its handler. Queued and dead members
 -- are counted in their tables. vtq._batch_count has the number that were added and dropped. All others have succeeded, unless
--- they are lost: see sql/core/lost_members.sql.
+-- they are lost: see sql/core/lost_members.sql and sql/core/deleted_dead_letters.sql.
 
 -- vtq._requested_batch_ids: the batches that the messages of a send ask to join.
 --   headers  as given to vtq.send_batch
@@ -319,8 +319,9 @@ SET jit = off
 AS $$
 DECLARE
     name text;
+    recorded_dead_ct bigint;
 BEGIN
-    SELECT coalesce(sum(c.added_ct), 0), coalesce(sum(c.dropped_ct), 0) INTO total, dropped
+    SELECT coalesce(sum(c.added_ct), 0), coalesce(sum(c.dropped_ct), 0), sum(c.dead_ct) INTO total, dropped, recorded_dead_ct
     FROM vtq._batch_count AS c
     WHERE c.batch_id = _count_members.batch_id;
     queues := vtq._batch_queues(batch_id);
@@ -331,6 +332,9 @@ BEGIN
             SELECT $2 + (SELECT count(*) FROM vtq.%I AS m WHERE m.batch_id = $1), $3 + (SELECT count(*) FROM vtq.%I AS d WHERE d.batch_id = $1)
         $sql$, name, name || '_dlq') INTO queued, dead USING batch_id, queued, dead;
     END LOOP;
+    IF recorded_dead_ct > dead THEN
+        dropped := dropped + vtq._deleted_dead_members(batch_id, recorded_dead_ct - dead, total - queued - dead - dropped);
+    END IF;
     succeeded := total - queued - dead - dropped;
 END;
 $$;

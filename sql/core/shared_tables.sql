@@ -46,22 +46,51 @@ BEGIN
     SELECT t.name, t.queue_column, coalesce(t.rename, 'keep'), coalesce(t.drop, 'keep'), coalesce(t.purge, 'keep'),
         t.flush, t.subscriber, t.subject, t.search, t.view, t.owner_writes, coalesce(t.grants, '[]'),
         coalesce(t.ids, '[]')
-    FROM jsonb_to_recordset($json$[
+    FROM jsonb_to_recordset(vtq._shared_table_descriptions()) AS t (
+        name text, queue_column text, rename text, drop text, purge text, flush text, subscriber text, subject text,
+        search text, view text, owner_writes text, grants jsonb, ids jsonb
+    );
+END;
+$$;
+
+-- vtq._shared_table_descriptions: the source of vtq._shared_tables, with two more keys.
+--   returns  lifetime: what deletes the table's rows, besides a drop or a flush. It begins with "Maintenance" if
+--            vtq.maintain does
+--            if_emptied: for an unlogged table, what a crash, a failover or a suspension of the server loses
+CREATE OR REPLACE FUNCTION vtq._shared_table_descriptions()
+RETURNS jsonb
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN $json$[
         {
             "name": "_queue", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
             "subscriber": "read", "owner_writes": "always",
-            "grants": [{"privileges": ["SELECT"]}, {"to": ["operate"], "privileges": ["UPDATE"]}]
+            "grants": [{"privileges": ["SELECT"]}, {"to": ["operate"], "privileges": ["UPDATE"]}],
+            "lifetime": "One row per queue."
         },
-        {"name": "_default", "flush": "keep", "subscriber": "read", "grants": [{"privileges": ["SELECT"]}]},
+        {
+            "name": "_default", "flush": "keep", "subscriber": "read",
+            "grants": [{"privileges": ["SELECT"]}],
+            "lifetime": "The defaults stay until they are unset."
+        },
         {
             "name": "_former", "queue_column": "queue", "rename": "follow", "flush": "keep", "subscriber": "read",
-            "grants": [{"privileges": ["SELECT"]}]
+            "grants": [{"privileges": ["SELECT"]}],
+            "lifetime": "One row per earlier name of a queue."
         },
-        {"name": "_migration", "flush": "keep", "subscriber": "write", "grants": [{"privileges": ["SELECT"]}]},
+        {
+            "name": "_migration", "flush": "keep", "subscriber": "write",
+            "grants": [{"privileges": ["SELECT"]}],
+            "lifetime": "One row per migration."
+        },
         {
             "name": "_released_name", "flush": "delete", "subscriber": "read",
             "grants": [{"to": ["send_unique", "work", "operate", "read", "signal"], "privileges": ["SELECT"]}],
-            "ids": [{"column": "last_id", "rows": "%s WHERE name = %L"}]
+            "ids": [{"column": "last_id", "rows": "%s WHERE name = %L"}],
+            "lifetime": "A later drop or rename deletes the rows that are older than 365 days."
         },
         {
             "name": "_worker", "flush": "keep", "subscriber": "read",
@@ -69,7 +98,8 @@ BEGIN
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
                 {"to": ["operate", "read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "worker_no", "sequence": "_worker_worker_no_seq"}]
+            "ids": [{"column": "worker_no", "sequence": "_worker_worker_no_seq"}],
+            "lifetime": "A worker deletes its row when it stops. Heartbeats delete the rows that have been silent for a day."
         },
         {
             "name": "_sleeper", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -77,7 +107,9 @@ BEGIN
             "grants": [
                 {"to": ["send", "send_unique", "fire", "operate", "read", "batch", "signal"], "privileges": ["SELECT"]},
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}
-            ]
+            ],
+            "lifetime": "Maintenance deletes a row an hour after its end, unless its worker has deleted it.",
+            "if_emptied": "Nothing. Workers ask for notifications again when they reconnect."
         },
         {
             "name": "_pgmq_reader", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -85,16 +117,26 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["operate", "read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "One row per queue.",
+            "if_emptied": "A queue seems to have no PGMQ reader until the next read."
         },
         {
             "name": "_rate", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
-            "subscriber": "write",
+            "subscriber": "write", "owner_writes": "maintenance",
             "grants": [
                 {"to": ["work", "operate", "send_unique", "signal"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "leased_ids"}]
+            "ids": [{"column": "leased_ids"}],
+            "lifetime": "Maintenance deletes the bucket of a key once it is full again.",
+            "if_emptied": "Rate limits with an interval of up to a minute start with a full bucket."
+        },
+        {
+            "name": "_durable_rate", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
+            "subscriber": "read", "owner_writes": "maintenance",
+            "grants": [{"to": ["work", "operate", "send_unique", "signal"], "privileges": ["SELECT", "INSERT", "UPDATE"]}],
+            "lifetime": "Maintenance deletes the bucket of a key once it is full again."
         },
         {
             "name": "_low_water", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -104,7 +146,9 @@ BEGIN
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "settled_id"}, {"column": "pending_id"}]
+            "ids": [{"column": "settled_id"}, {"column": "pending_id"}],
+            "lifetime": "Sweeps replace the rows of a queue.",
+            "if_emptied": "Nothing. Reads search from the start of the queue."
         },
         {
             "name": "_taken", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -113,12 +157,14 @@ BEGIN
                 {"to": ["work", "operate"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["send_unique", "read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "msg_id"}]
+            "ids": [{"column": "msg_id"}],
+            "lifetime": "Maintenance deletes a row when its unique key no longer affects any message."
         },
         {
             "name": "_idempotency_key", "queue_column": "queue", "rename": "follow", "drop": "delete",
-            "flush": "delete", "subscriber": "read", "subject": "idempotency keys",
-            "grants": [{"to": ["serve"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}]
+            "flush": "delete", "subscriber": "read", "subject": "idempotency keys", "owner_writes": "maintenance",
+            "grants": [{"to": ["serve"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}],
+            "lifetime": "Maintenance deletes a row after two days, once its unique key is free."
         },
         {
             "name": "_result", "queue_column": "queue", "rename": "follow", "drop": "delete", "purge": "update",
@@ -131,7 +177,8 @@ BEGIN
                 },
                 {"to": ["send_unique", "work", "operate"], "on": "_insertable_result", "privileges": ["INSERT"]}
             ],
-            "ids": [{"column": "msg_id"}]
+            "ids": [{"column": "msg_id"}],
+            "lifetime": "Maintenance deletes a result after its retention, which is a day by default."
         },
         {
             "name": "_step", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -147,7 +194,8 @@ BEGIN
                 },
                 {"to": ["send_unique", "work", "operate", "signal"], "on": "_insertable_step", "privileges": ["INSERT"]}
             ],
-            "ids": [{"column": "msg_id"}, {"column": "batch_id", "sequence": "_batch_ids"}]
+            "ids": [{"column": "msg_id"}, {"column": "batch_id", "sequence": "_batch_ids"}],
+            "lifetime": "Maintenance deletes the steps of a job that has ended and cannot be restored."
         },
         {
             "name": "_forward", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -156,11 +204,14 @@ BEGIN
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
                 {"to": ["send_unique", "work", "signal"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "msg_id"}, {"column": "from_id", "rows": "%s WHERE from_queue = %L"}]
+            "ids": [{"column": "msg_id"}, {"column": "from_id", "rows": "%s WHERE from_queue = %L"}],
+            "lifetime": "Maintenance deletes a row after its message has ended."
         },
         {
             "name": "_step_cursor", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
-            "subscriber": "write", "owner_writes": "maintenance", "ids": [{"column": "after_id"}]
+            "subscriber": "write", "owner_writes": "maintenance", "ids": [{"column": "after_id"}],
+            "lifetime": "One row per queue.",
+            "if_emptied": "Nothing. Maintenance searches from the first step."
         },
         {
             "name": "_figure", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -168,7 +219,8 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["operate", "read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "Maintenance deletes minutes after 25 hours, and hours after 8 days. Each queue keeps its totals."
         },
         {
             "name": "_kind_figure", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -176,7 +228,8 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["operate", "read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "Maintenance deletes minutes after 2 hours, and hours after 8 days. A limited number of kinds keep their totals."
         },
         {
             "name": "_backlog", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -184,7 +237,8 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["operate", "read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "Maintenance deletes minutes after 25 hours, and hours after 8 days."
         },
         {
             "name": "_dead_letter_count", "queue_column": "queue", "rename": "follow", "drop": "delete",
@@ -192,11 +246,13 @@ BEGIN
             "grants": [
                 {"to": ["work", "operate"], "privileges": ["SELECT", "INSERT"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "Maintenance merges old rows into one per queue."
         },
         {
             "name": "_hand_in", "flush": "keep", "subscriber": "read",
-            "grants": [{"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}]
+            "grants": [{"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}],
+            "lifetime": "A worker deletes its row when it stops. Other workers delete it after a day."
         },
         {
             "name": "_schedule", "queue_column": "queue", "rename": "follow", "flush": "keep", "subscriber": "read",
@@ -209,7 +265,8 @@ BEGIN
                     "columns": ["name", "queue", "next_at", "due_at", "paused_until", "error", "error_at", "added_at"]
                 }
             ],
-            "ids": [{"column": "revision", "sequence": "_schedule_revision_seq"}]
+            "ids": [{"column": "revision", "sequence": "_schedule_revision_seq"}],
+            "lifetime": "One row per schedule."
         },
         {
             "name": "_tick", "queue_column": "queue", "rename": "follow", "flush": "keep", "subscriber": "read",
@@ -218,7 +275,8 @@ BEGIN
                 {"to": ["fire"], "privileges": ["SELECT", "INSERT", "DELETE"]},
                 {"to": ["plan"], "privileges": ["SELECT", "DELETE"]}
             ],
-            "ids": [{"column": "msg_id", "issued_at": "sent_at"}]
+            "ids": [{"column": "msg_id", "issued_at": "sent_at"}],
+            "lifetime": "Each run deletes the rows of its schedule that are older than a day."
         },
         {
             "name": "_subscription", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -226,20 +284,24 @@ BEGIN
             "grants": [
                 {"to": ["plan"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
                 {"to": ["send", "send_unique", "operate", "read"], "privileges": ["SELECT"]}
-            ]
+            ],
+            "lifetime": "One row per subscription."
         },
         {
             "name": "_token", "flush": "keep", "subscriber": "read",
-            "grants": [{"to": ["serve"], "privileges": ["SELECT"]}]
+            "grants": [{"to": ["serve"], "privileges": ["SELECT"]}],
+            "lifetime": "One row per token, until it is revoked."
         },
         {
             "name": "_token_queue", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
-            "subscriber": "read", "subject": "tokens", "grants": [{"to": ["serve"], "privileges": ["SELECT"]}]
+            "subscriber": "read", "subject": "tokens", "grants": [{"to": ["serve"], "privileges": ["SELECT"]}],
+            "lifetime": "One row per queue of a token, until the token is revoked."
         },
         {
             "name": "_audit", "queue_column": "queue_name", "flush": "keep", "subscriber": "read",
             "grants": [{"to": ["serve"], "privileges": ["SELECT", "INSERT", "DELETE"]}],
-            "ids": [{"column": "id", "sequence": "_audit_ids"}]
+            "ids": [{"column": "id", "sequence": "_audit_ids"}],
+            "lifetime": "A server that writes entries deletes those that are past their retention."
         },
         {
             "name": "_paced_redrive", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -258,7 +320,8 @@ BEGIN
             "ids": [
                 {"column": "trial_ids", "rows": "%s WHERE coalesce(to_queue, queue) = %L"},
                 {"column": "pending_ids", "rows": "%s WHERE coalesce(to_queue, queue) = %L"}
-            ]
+            ],
+            "lifetime": "One row per queue."
         },
         {
             "name": "_batch", "flush": "delete", "subscriber": "read",
@@ -268,7 +331,8 @@ BEGIN
                 {"to": ["operate"], "privileges": ["SELECT", "UPDATE"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}]
+            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}],
+            "lifetime": "Maintenance deletes an ended batch 7 days after its last change, unless it has queued or dead members."
         },
         {
             "name": "_batch_count", "queue_column": "queue", "rename": "follow", "drop": "update", "purge": "update",
@@ -279,7 +343,8 @@ BEGIN
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}]
+            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}],
+            "lifetime": "Maintenance merges the rows, and deletes them with their batch."
         },
         {
             "name": "_batch_success", "flush": "delete", "subscriber": "read",
@@ -289,7 +354,8 @@ BEGIN
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
-            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}]
+            "ids": [{"column": "batch_id", "sequence": "_batch_ids"}],
+            "lifetime": "Maintenance merges the rows, and deletes them with their batch."
         },
         {
             "name": "_follow_up", "queue_column": "queue", "rename": "follow", "flush": "delete", "subscriber": "read",
@@ -308,14 +374,18 @@ BEGIN
                     "rows": "%s JOIN vtq._batch USING (batch_id) WHERE queue = %L",
                     "issued_at": "greatest(ended_at, succeeded_at)"
                 }
-            ]
+            ],
+            "lifetime": "Maintenance deletes the rows with their batch."
         },
-        {"name": "_shard", "flush": "keep", "subscriber": "read"},
-        {"name": "_pin", "flush": "keep", "subscriber": "read"}
-    ]$json$) AS t (
-        name text, queue_column text, rename text, drop text, purge text, flush text, subscriber text, subject text,
-        search text, view text, owner_writes text, grants jsonb, ids jsonb
-    );
+        {
+            "name": "_shard", "flush": "keep", "subscriber": "read",
+            "lifetime": "One row."
+        },
+        {
+            "name": "_pin", "flush": "keep", "subscriber": "read",
+            "lifetime": "One row per key that was in use when a shard joined."
+        }
+    ]$json$::jsonb;
 END;
 $$;
 

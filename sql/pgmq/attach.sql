@@ -22,8 +22,10 @@ DECLARE
     parent text := format('pgmq.%I', pgmq.format_table_name(queue_name, 'q'));
     archive text := format('pgmq.%I', pgmq.format_table_name(queue_name, 'a'));
     ids text := format('pgmq.%I', pgmq.format_table_name(queue_name, 'q') || '_msg_id_seq');
+    previous_role text;
 BEGIN
     IF to_regclass(parent) IS NULL THEN
+        previous_role := vtq._become_owner('pgmq', vtq_name);
         EXECUTE format(
             $sql$
                 CREATE %2$s TABLE %1$s (
@@ -96,6 +98,7 @@ BEGIN
         );
     END IF;
     PERFORM pgmq._create_functions(queue_name);
+    PERFORM vtq._restore_role(previous_role);
 END;
 $$;
 

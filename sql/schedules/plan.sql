@@ -74,6 +74,14 @@ BEGIN
         RAISE EXCEPTION 'message is null: to send a JSON null, pass ''null''' USING ERRCODE = '22023';
     END IF;
 
+    IF vtq._is_declared('vtq._schedule', queue, jsonb_build_object(
+        'name', name, 'cron', cron, 'timezone', timezone, 'message', message, 'headers', headers, 'delay', delay,
+        'priority', priority, 'max_attempts', max_attempts, 'policy', policy, 'expires_in', expires_in, 'missed', missed,
+        'missed_cap', missed_cap, 'grace', grace, 'unique_key', unique_key, 'group_key', group_key, 'exclusive_key', exclusive_key
+    )) THEN
+        RETURN false;
+    END IF;
+
     -- If another session is adding a schedule of the same name, the insert waits for its transaction.
     INSERT INTO vtq._schedule AS s (
         name, cron, timezone, queue, message, headers, delay, priority, max_attempts, policy, expires_in,

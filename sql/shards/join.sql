@@ -124,6 +124,7 @@ AS $$
 DECLARE
     new_id CONSTANT text := gen_random_uuid();
     name text;
+    previous_role text;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.shards', 0));
     IF EXISTS (SELECT FROM vtq.shard()) THEN
@@ -131,6 +132,7 @@ BEGIN
     END IF;
     -- Every send reads this table first, so the lock waits for the senders that began before this became a shard.
     LOCK TABLE vtq._queue IN ACCESS EXCLUSIVE MODE;
+    previous_role := vtq._become_owner('vtq', NULL);
     CREATE TABLE IF NOT EXISTS vtq._shard (
         shard integer NOT NULL,
         id text NOT NULL,
@@ -143,6 +145,7 @@ BEGIN
         shard integer NOT NULL,
         CONSTRAINT _pin_pk PRIMARY KEY (key_hash)
     );
+    PERFORM vtq._restore_role(previous_role);
     COMMENT ON TABLE vtq._shard IS 'The identity of this shard, in one row. See vtq.shard.';
     COMMENT ON TABLE vtq._pin IS 'Keys that are pinned to a different shard than their hash selects. Both shards have the row.';
     -- Every role that may use the schema needs these tables, and they contain no keys or messages.
@@ -229,7 +232,8 @@ BEGIN
         END;
     END LOOP;
     RETURN QUERY SELECT t.unique_key FROM vtq._taken AS t WHERE t.until > statement_timestamp();
-    RETURN QUERY SELECT substr(r.lane, 3) FROM vtq._rate AS r WHERE r.lane <> '' AND r.used_until > statement_timestamp();
+    RETURN QUERY SELECT substr(r.lane, 3) FROM vtq._rate AS r WHERE r.lane <> '' AND r.used_until > statement_timestamp()
+    UNION SELECT substr(r.lane, 3) FROM vtq._durable_rate AS r WHERE r.lane <> '' AND r.used_until > statement_timestamp();
 END;
 $$;
 

@@ -31,6 +31,12 @@ BEGIN
     PERFORM pg_advisory_xact_lock_shared(hashtextextended('vtq.queue.' || queue, 0));
     PERFORM vtq._require_same_queue(queue);
     PERFORM vtq._check_send(queue, NULL, NULL, priority, max_attempts, policy, NULL);
+    IF vtq._is_declared('vtq._subscription', queue, jsonb_build_object(
+        'pattern', pattern, 'kind', coalesce(kind, ''), 'priority', priority, 'max_attempts', max_attempts, 'policy', policy,
+        'pgmq_name', NULL
+    )) THEN
+        RETURN false;
+    END IF;
     -- The loop repeats if another session removes the subscription between the two statements.
     LOOP
         INSERT INTO vtq._subscription (queue, pattern, kind, priority, max_attempts, policy)

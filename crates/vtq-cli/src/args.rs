@@ -148,6 +148,12 @@ pub(crate) struct MigrateArgs {
     /// Use this to review the SQL or to have an administrator run it. It needs no connection.
     #[arg(long)]
     pub(crate) sql: bool,
+    /// With --sql, print a script that upgrades from this release, such as 0.3.0
+    ///
+    /// The script has no COMMIT, so a migration tool can run it. It blocks all queues until its transaction ends. Use
+    /// `none` for a database without vtq.
+    #[arg(long, value_name = "RELEASE", requires = "sql", conflicts_with_all = ["dry_run", "manifest"])]
+    pub(crate) from: Option<String>,
     /// Also install the schema pgmq, for PGMQ clients
     ///
     /// The schema has PGMQ's functions and tables. Later migrations update it without this option. An existing PGMQ

@@ -7,10 +7,12 @@ pub(crate) mod functions;
 mod history;
 pub(crate) mod import;
 mod options;
+mod owner;
 mod pgmq;
 mod report;
 mod revision;
 mod runner;
+mod script;
 mod step;
 mod tables;
 mod waits;
@@ -115,6 +117,17 @@ impl Vtq {
         text.push_str(&record_sql(FUNCTIONS_VERSION, "functions", &checksum(sql::FUNCTIONS)));
         text.push_str(&format!("\n{}\nCOMMIT;\n", functions::closing_sql()));
         text
+    }
+
+    /// Returns a script that upgrades the schema of an earlier release, such as `0.3.0`, or installs it for `none`.
+    ///
+    /// The script is one statement without a COMMIT, so another migration tool can run it. Unlike
+    /// [`migrate`](Self::migrate), it blocks all queues until its transaction ends.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidArgument`] for an unknown release.
+    pub fn upgrade_sql(release: &str, options: &MigrateOptions) -> Result<String> {
+        script::generate(release, options)
     }
 
     /// Returns the SQL that [`migrate_with_pgmq`](Self::migrate_with_pgmq) runs in addition to

@@ -128,3 +128,38 @@ async fn restore_of_the_manual_replaces_an_existing_database() {
     let counts = "SELECT ARRAY[(SELECT count(*) FROM vtq._queue), (SELECT count(*) FROM vtq.q), (SELECT count(*) FROM purchase)]";
     assert_eq!(client.query_one(counts, &[]).await.unwrap().get::<_, Vec<i64>>(0), [1, 1, 1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn schema_only_dump_works_after_a_migration_and_its_error_says_so() {
+    let cluster = own_cluster(|builder| builder);
+    vtq_tests::install(&cluster.url()).await;
+    let client = connect(&cluster.url()).await;
+    client.batch_execute("SELECT vtq.create_queue('orders')").await.unwrap();
+    let recipe = "--schema-only --exclude-schema=vtq";
+    assert!(MANUAL.contains(recipe));
+
+    let (without, ..) = copy(&cluster, "excluded", recipe).await;
+    let (with, ..) = copy(&cluster, "included", "--schema-only").await;
+
+    without.batch_execute("SELECT vtq.create_queue('orders'); SELECT vtq.send('orders', '1')").await.unwrap();
+    with.batch_execute("SELECT vtq.send('orders', '1')").await.unwrap();
+    client.batch_execute("TRUNCATE vtq._queue, vtq._migration").await.unwrap();
+    for call in ["send('orders', '1')", r#"enqueue('{"queue": "orders", "payload": 1}')"#, "read('orders')"] {
+        let error = client.batch_execute(&format!("SELECT vtq.{call}")).await.unwrap_err();
+        assert!(error.as_db_error().unwrap().message().ends_with("run vtq migrate"), "{error:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn psql_runs_the_upgrade_script() {
+    let cluster = own_cluster(|builder| builder);
+    restore(&connect(&cluster.url()).await, RELEASE_0_2_0).await;
+    let script = Vtq::upgrade_sql("0.2.0", &vtq::admin::MigrateOptions::new()).unwrap();
+    std::fs::write(cluster.socket_dir().join("upgrade.sql"), script).unwrap();
+
+    shell(&cluster, &[("URL", cluster.url())], r#"psql "$URL" -X -v ON_ERROR_STOP=1 -f upgrade.sql"#);
+
+    assert!(!Vtq::connect(&cluster.url()).await.unwrap().migrate().await.unwrap().installed_functions);
+}

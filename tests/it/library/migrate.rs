@@ -156,6 +156,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (14, "follow_jobs"),
             (15, "record_outcome_errors"),
             (16, "record_children_digests"),
+            (17, "keep_rates_and_dead_counts"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -236,6 +237,7 @@ async fn second_migration_changes_nothing() {
         "follow_jobs",
         "record_outcome_errors",
         "record_children_digests",
+        "keep_rates_and_dead_counts",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -15,6 +15,7 @@ mod released;
 mod replication;
 mod restored;
 mod schedule_change;
+mod script;
 mod topics;
 mod transaction;
 mod unique;

@@ -302,7 +302,7 @@ async fn options_and_schedules_survive_the_migration() {
 
 /// All tables, indexes and sequences of the schema with their columns and conditions; not the archive's days, which depend on
 /// the date.
-const TABLES: &str = "\
+pub(super) const TABLES: &str = "\
 SELECT line FROM (
     SELECT format('%s %s %s %s', c.relkind, c.relname, c.reloptions, obj_description(c.oid, 'pg_class')) AS line
     FROM pg_class AS c WHERE c.relnamespace = 'vtq'::regnamespace AND NOT c.relispartition AND c.relname NOT LIKE '%.%'
@@ -327,7 +327,7 @@ SELECT line FROM (
 ) AS whole ORDER BY line";
 
 /// The order and the comments of the columns of the catalogue, and the record of migrations.
-const CATALOGUE: &str = "\
+pub(super) const CATALOGUE: &str = "\
 SELECT format('%s %s %s %s', c.relname, a.attnum, a.attname, col_description(c.oid, a.attnum))
 FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum > 0
 WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind = 'r' AND c.relname ~ '^_[^.]*$' AND c.relname !~ '_removed$'
@@ -522,4 +522,19 @@ async fn operator_from_before_the_migration_may_lower_the_low_water_mark() {
     );
     assert_eq!(values(&client, &privileges).await, ["true", "true"]);
     client.batch_execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await.unwrap();
+}
+
+#[tokio::test]
+async fn deleted_dead_member_from_before_the_migration_is_no_success() {
+    let (_db, client, _) = opened_from(FORMAT_5).await;
+    // A restore replaces the files of the tables, which would leave the decision to the operator.
+    let unrestored =
+        "UPDATE vtq._batch_count SET storage = vtq._member_storage(queue) WHERE queue = 'photos'";
+    client.batch_execute(unrestored).await.unwrap();
+
+    let finish_batch = "DELETE FROM vtq.photos_dlq;
+        SELECT vtq.ack_one('photos', r.msg_id, r.read_ct) FROM vtq.read('photos', qty => 9) AS r; SELECT vtq.batch_finish()";
+    client.batch_execute(finish_batch).await.unwrap();
+
+    assert_eq!(values(&client, "SELECT message::text FROM vtq.albums").await, [r#""ended""#]);
 }

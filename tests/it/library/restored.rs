@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 16] = [
+const ALL: [(i32, &str); 17] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -45,6 +45,7 @@ const ALL: [(i32, &str); 16] = [
     (14, "follow_jobs"),
     (15, "record_outcome_errors"),
     (16, "record_children_digests"),
+    (17, "keep_rates_and_dead_counts"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -91,6 +92,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_batch_count",
         "_batch_success",
         "_default",
+        "_durable_rate",
         "_figure",
         "_former",
         "_forward",

@@ -106,3 +106,21 @@ async fn once_exits_with_several_queues_and_other_workers() {
     tokio::time::timeout(Duration::from_secs(30), run).await.expect("the worker ends").unwrap();
     assert_eq!(ran.load(Ordering::Relaxed), names.len());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn once_runs_overdue_maintenance() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let expired = r#"SELECT vtq.set_queue('q', '{"dlq_retention": "1 h"}'), vtq.send('q', '1');
+        SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q');
+        UPDATE vtq.q_dlq SET dead_lettered_at = now() - interval '2 h'"#;
+    fixture.client.batch_execute(expired).await.unwrap();
+
+    for (ago, dead_ct) in [("0", 1), ("10 min", 0)] {
+        let maintained = format!("UPDATE vtq._queue SET maintained_at = now() - interval '{ago}'");
+        fixture.client.batch_execute(&maintained).await.unwrap();
+
+        fixture.start(idle(), |builder| builder.once()).ended().await;
+
+        assert_eq!(fixture.dead().await, dead_ct, "{ago}");
+    }
+}

@@ -14,6 +14,11 @@ use crate::manifest::Manifest;
 use crate::output::{Output, clean, print};
 
 pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> anyhow::Result<Exit> {
+    let options = MigrateOptions::new().pgmq(args.pgmq).timeout(args.timeout);
+    if let Some(release) = &args.from {
+        print(&Vtq::upgrade_sql(release, &options)?)?;
+        return Ok(Exit::Done);
+    }
     if args.sql {
         print(&Vtq::schema_sql())?;
         if args.pgmq {
@@ -33,7 +38,6 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
         output.result(&text, &json!({"database": database, "up_to_date": is_current}))?;
         return Ok(Exit::Done);
     }
-    let options = MigrateOptions::new().pgmq(args.pgmq).timeout(args.timeout);
     let report = vtq.migrate_with(&options.on_progress(move |text| output.remark(&clean(text)))).await?;
     if let Some(manifest) = manifest {
         manifest.apply_queues(&vtq).await?;

@@ -52,7 +52,7 @@ pub(super) fn pgmq_closing_sql() -> String {
 }
 
 /// Returns the names of this program's functions in schema `vtq`.
-fn names() -> Vec<&'static str> {
+pub(super) fn names() -> Vec<&'static str> {
     sql::FUNCTIONS
         .iter()
         .flat_map(Definition::all)
@@ -96,12 +96,17 @@ pub(super) async fn drop_unused<C: Caller>(client: &C) -> Result<()> {
     clean_up(client, false).await
 }
 
-async fn clean_up<C: Caller>(client: &C, is_installed: bool) -> Result<()> {
+/// Returns the qualified name of each function, and the digest of its body.
+pub(super) fn digests() -> (Vec<String>, Vec<String>) {
     let definitions = sql::FUNCTIONS.iter().chain(sql::PGMQ).flat_map(Definition::all);
-    let (names, digests): (Vec<String>, Vec<String>) = definitions
+    definitions
         .map(|function| (format!("{}.{}", function.schema, function.name), hex_digest(&[function.body])))
         .chain([(format!("vtq.{REVISION_FUNCTION}"), hex_digest(&[&revision_body()]))])
-        .unzip();
+        .unzip()
+}
+
+async fn clean_up<C: Caller>(client: &C, is_installed: bool) -> Result<()> {
+    let (names, digests) = digests();
     call::rows(
         client,
         "drop unused functions",
@@ -239,6 +244,7 @@ mod tests {
                 "_due_as_owner",
                 "_failed_as_owner",
                 "_fire_as_owner",
+                "_is_declared_as_owner",
                 "_maintain_tables_as_owner",
                 "_outcomes_as_owner"
             ]

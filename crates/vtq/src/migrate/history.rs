@@ -41,7 +41,7 @@ pub enum SchemaState {
 }
 
 /// The oldest program that a row supports: what the migration states, or for a set of functions what all of them do.
-fn oldest_revision(version: i32) -> i32 {
+pub(super) fn oldest_revision(version: i32) -> i32 {
     let migration = MIGRATIONS.iter().find(|migration| migration.version == version);
     migration.map_or_else(oldest_supported, |migration| migration.oldest_revision)
 }

@@ -10,8 +10,9 @@ use vtq_connect::is_direct;
 use super::abandon::{ABANDON_AFTER, abandon_sql};
 use super::history::{lock_sql, newest_known};
 use super::options::MigrateOptions;
+use super::owner::Owner;
 use super::report::MigrateReport;
-use super::step::{self, LONG_WAIT, Next, SHORT_WAIT, Step, WHAT};
+use super::step::{self, LONG_WAIT, Next, SETTINGS, SHORT_WAIT, Step, WHAT};
 use super::waits::Waits;
 use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,7 +23,6 @@ const ADMIN_SHUTDOWN: &str = "57P01";
 /// The limits of a role that would stop an index build. A null value restores the role's default.
 const SET_LIMITS: &str = "SELECT pg_catalog.set_config(name, {value}, false) FROM pg_catalog.pg_settings \
     WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'default_transaction_read_only')";
-const SETTINGS: &str = "SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
 /// The pause after a lock timeout, in which the sends that have waited catch up. It doubles up to the maximum.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// How often the tables are inspected. Queues that are created or renamed in the meantime need another round.
@@ -33,6 +33,7 @@ pub(super) struct Runner<'a> {
     vtq: &'a Vtq,
     client: CachingClient,
     options: &'a MigrateOptions,
+    owner: Option<Owner>,
     waits: Waits<'a>,
     report: MigrateReport,
 }
@@ -41,7 +42,9 @@ impl<'a> Runner<'a> {
     /// Uses a connection outside the pool: waiting for another migrator or a lock may exceed the statement limit.
     pub(super) async fn connect(vtq: &'a Vtq, options: &'a MigrateOptions) -> Result<Self> {
         let (waits, report) = (Waits::new(vtq, options), MigrateReport::new(newest_known()));
-        Ok(Self { vtq, client: vtq.session().await?, options, waits, report })
+        let client = vtq.session().await?;
+        let owner = Owner::load(&client, options.is_pgmq_wanted).await?;
+        Ok(Self { vtq, client, options, owner, waits, report })
     }
 
     pub(super) fn client(&self) -> &CachingClient {
@@ -60,7 +63,7 @@ impl<'a> Runner<'a> {
             (self.options.on_progress)(&format!("changing the tables of queues in {} steps", tables.len()));
             self.finish_all(tables).await?;
         }
-        for step in [Step::Install, Step::CleanUp, Step::RepairCatalog] {
+        for step in Step::CLOSING {
             if let Next::Steps(per_queue) = self.finish(&step).await? {
                 self.finish_all(per_queue).await?;
             }
@@ -163,6 +166,9 @@ impl<'a> Runner<'a> {
             let (abandon, lock) = (abandon_sql(), lock_sql());
             step::run(&tx, &format!("{SETTINGS}; {abandon}; {LONG_WAIT}; SELECT {lock}; {SHORT_WAIT}"))
                 .await?;
+            if let Some(owner) = &self.owner {
+                owner.take_over(&tx, step).await?;
+            }
             step.run(&tx, self.options.is_pgmq_wanted, &mut report).await
         };
         let next = tokio::select! {

@@ -24,7 +24,9 @@ const RESTORE_RECORD: &str = "restore the record of migrations";
 /// The file with `vtq._table_changes`.
 const TABLES_FILE: &str = "core/tables";
 /// From this revision, the functions need none of the privileges that `vtq._revoke_retired_privileges` revokes.
-const RETIRING_REVISION: i32 = 6;
+pub(super) const RETIRING_REVISION: i32 = 6;
+pub(super) const SETTINGS: &str =
+    "SET LOCAL check_function_bodies = off; SET LOCAL client_min_messages = warning";
 
 /// Sends wait behind a request for an exclusive lock for at most this long.
 pub(super) const SHORT_WAIT: &str = "SET LOCAL lock_timeout = '200ms'";
@@ -73,6 +75,13 @@ pub(super) enum Next {
 }
 
 impl Step {
+    /// The steps that follow the migrations and the changes of tables.
+    pub(super) const CLOSING: [Self; 3] = [Self::Install, Self::CleanUp, Self::RepairCatalog];
+
+    pub(super) fn of_migration(migration: &'static Migration) -> impl Iterator<Item = Self> {
+        migration.files.iter().map(|file| Self::RunFile(migration, file)).chain([Self::Record(migration)])
+    }
+
     /// Completes the sentence "cannot …".
     pub(super) fn describe(&self) -> String {
         match self {
@@ -203,8 +212,7 @@ async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
         return Ok(Next::Plan { tables, migrations });
     }
     for migration in tables::online_migrations(tx, &history).await? {
-        migrations.extend(migration.files.iter().map(|file| Step::RunFile(migration, file)));
-        migrations.push(Step::Record(migration));
+        migrations.extend(Step::of_migration(migration));
     }
     if !functions::are_current(tx, &history).await? {
         tables = match table_changes(tx).await {

@@ -230,6 +230,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch
 pub(super) const HAS_CHILDREN_DIGESTS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._step') AND a.attname = 'digest')";
 
+/// Whether migration 17 has run.
+pub(super) const HAS_DEAD_COUNTS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch_count') AND a.attname = 'dead_ct')";
+
 /// Whether migration 15 has run.
 pub(super) const HAS_OUTCOME_ERRORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'outcome_errors')";

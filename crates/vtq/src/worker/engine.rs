@@ -109,6 +109,9 @@ async fn serve(shared: Arc<Shared>, reports: mpsc::UnboundedReceiver<Report>) ->
         task.abort();
     }
     let _ = tokio::join!(listener, maintainer, scheduler, suspensions, attempts);
+    if shared.settings.is_once && fetched.is_ok() && shared.tally().unrecorded == 0 {
+        maintain::catch_up(&shared).await;
+    }
     // The statements that the aborted tasks left running still have to be cancelled on the server, which needs this
     // runtime.
     Vtq::all_cancelled().await;

@@ -5,20 +5,27 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::admin::maintain;
-use crate::error::{ErrorKind, Result, chain};
+use crate::error::{Error, ErrorKind, Result, chain};
+use crate::name::QueueName;
 use crate::sql::call;
 use crate::sql::param::Params;
 use crate::sql::wire::Interval;
+use crate::worker::connection::{LOCK_TIMEOUT, Open};
 use crate::worker::event::WorkerEvent;
 use crate::worker::lending::Lender;
 use crate::worker::mutex::lock;
 use crate::worker::shared::state::Shared;
 
 const WAS_MAINTAINED: &str = "SELECT FROM vtq._queue WHERE queue = $1 AND coalesce(maintained_at, created_at) BETWEEN now() - $2 AND now()";
+const OVERDUE: &str = "SELECT queue FROM vtq._queue WHERE queue = ANY ($1) AND coalesce(maintained_at, created_at) < now() - $2 \
+    ORDER BY coalesce(maintained_at, created_at)";
+const WHAT: &str = "maintain a queue";
 
+/// A worker that runs once begins no further maintenance after the first of these times, and gives up after the second.
+const CATCH_UP_LIMITS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 /// How often a worker considers maintaining a busy and an idle queue. Jitter spreads the workers out, and the database lets
 /// only one at a time maintain a queue.
 const BUSY: Duration = Duration::from_secs(10);
@@ -140,6 +147,37 @@ pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
     }
 }
 
+/// Runs the overdue maintenance at the end of a worker that runs once, which may be too short for [`run`]. The queues that
+/// have waited longest come first, so successive runs reach all of them.
+pub(super) async fn catch_up(shared: &Shared) {
+    let begin_until = Instant::now() + CATCH_UP_LIMITS.0;
+    let work = async {
+        let open = Open::new(shared, LOCK_TIMEOUT).await?;
+        let served: Vec<_> = shared.queues.current().map(|queue| &shared.queues[queue].name).collect();
+        let names: Vec<&str> = served.iter().map(|name| name.as_str()).collect();
+        let params: Params<'_> = &[&names, &Interval(IDLE)];
+        let lookup = call::values(&*open.client, WHAT, OVERDUE, params);
+        let overdue: Vec<String> = open.client.bounded(CATCH_UP_LIMITS.1, WHAT, lookup).await?;
+        for name in overdue {
+            let queue = QueueName::new(&name)?;
+            let failure = match run_batches(shared, &open, &queue, Some(begin_until)).await {
+                Ok(failed_steps) => failed_steps,
+                Err(error) if error.is_retryable() => return Err(error),
+                Err(error) => Some(chain(&error)),
+            };
+            if let Some(error) = failure {
+                shared.events.emit(WorkerEvent::MaintenanceRefused { queue, error });
+            }
+            if Instant::now() >= begin_until {
+                break;
+            }
+        }
+        Ok::<(), Error>(())
+    };
+    // The jobs are done, so a slow or unavailable database does not fail the worker. The next run tries again.
+    let _ = timeout(CATCH_UP_LIMITS.1, work).await;
+}
+
 /// Maintains a queue, and describes the steps that failed, if any.
 async fn maintain(
     shared: &Shared,
@@ -150,18 +188,30 @@ async fn maintain(
     let limit = shared.vtq.statement_limit();
     let name = &shared.queues[queue].name;
     let (open, _loan) = lender.borrow_or_open(shared).await?;
-    let (client, what) = (&*open.client, "maintain a queue");
+    let client = &*open.client;
     let params: Params<'_> = &[&name.as_str(), &Interval(skips_within)];
-    if !client.bounded(limit, what, call::rows(client, what, WAS_MAINTAINED, params)).await?.is_empty() {
+    if !client.bounded(limit, WHAT, call::rows(client, WHAT, WAS_MAINTAINED, params)).await?.is_empty() {
         return Ok(None);
     }
     open.note_queue(queue, false);
+    run_batches(shared, &open, name, None).await
+}
+
+/// Calls `vtq.maintain` until no expired rows are left, or `begin_until` has passed.
+async fn run_batches(
+    shared: &Shared,
+    open: &Open,
+    name: &QueueName,
+    begin_until: Option<Instant>,
+) -> Result<Option<String>> {
+    let (client, limit) = (&*open.client, shared.vtq.statement_limit());
     let mut failed_steps = None;
     for _ in 0..BATCHES {
-        let done = client.bounded(limit, what, maintain::maintain(client, name)).await?;
+        let done = client.bounded(limit, WHAT, maintain::maintain(client, name)).await?;
         failed_steps = done.get("errors").and_then(Value::as_object).map(describe);
         let is_full = |key: &str| done.get(key).and_then(Value::as_u64) == Some(10_000);
-        if !is_full("attempts_removed") && !is_full("dead_removed") && !is_full("results_expired") {
+        let has_more = is_full("attempts_removed") || is_full("dead_removed") || is_full("results_expired");
+        if !has_more || begin_until.is_some_and(|until| Instant::now() >= until) {
             break;
         }
     }

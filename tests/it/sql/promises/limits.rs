@@ -284,3 +284,19 @@ async fn inspection_shows_the_messages_that_key_rate_holds_back() {
     assert_eq!(s.read(9).await, [4, 5]);
     assert_eq!(s.values::<i64>(held).await, [3, 6], "the read has admitted them");
 }
+
+/// A crash, a failover and the suspension of a serverless database all empty unlogged tables.
+#[tokio::test]
+async fn rate_with_a_long_interval_survives_the_loss_of_unlogged_tables() {
+    for option in ["rate", "key_rate"] {
+        let s = Session::with_queue(&format!(r#"{{"{option}": {{"limit": 3, "interval": "24 h"}}}}"#)).await;
+        s.run("SELECT vtq.send('q', '1', group_key => 'a') FROM generate_series(1, 6)").await;
+
+        for _ in 0..6 {
+            s.run("SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q')").await;
+            s.run("TRUNCATE vtq._rate; SELECT vtq.maintain('q')").await;
+        }
+
+        assert_eq!(s.count("vtq.q_archive").await, 3, "{option}");
+    }
+}

@@ -38,6 +38,7 @@ mod lanes_race;
 mod lanes_stale;
 mod lanes_stalled;
 mod late;
+mod lifetimes;
 mod limits;
 mod lint;
 mod locks;

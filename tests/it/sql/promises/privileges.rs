@@ -77,3 +77,31 @@ async fn role_without_grants_can_access_no_table() {
     }
     stranger.drop(&s).await;
 }
+
+#[tokio::test]
+async fn worker_may_repeat_a_declaration_but_not_change_it() {
+    let s = Session::with_queue(r#"{"max_attempts": 3}"#).await;
+    let (worker, sender) = (Role::create(&s, "worker").await, Role::create(&s, "sender").await);
+    let declarations = [
+        "SELECT vtq.schedule_add('nightly', '@daily', 'q', '[1, 3]', delay => '1 day')",
+        "SELECT vtq.subscribe('q', 'order.*', max_attempts => 3)",
+    ];
+    s.run(&declarations.join("; ")).await;
+    s.run(&format!(
+        "SELECT vtq.grant('q', '{}', 'work'), vtq.grant('q', '{}', 'send')",
+        worker.name(),
+        sender.name()
+    ))
+    .await;
+
+    for declaration in declarations {
+        s.run(&format!("SET SESSION AUTHORIZATION {}", worker.name())).await;
+        assert!(!s.value::<bool>(r#"SELECT vtq.create_queue('q', '{"max_attempts": 3}')"#).await);
+        assert!(!s.value::<bool>(declaration).await);
+        assert_eq!(s.code(&declaration.replace('3', "1")).await, "42501");
+        s.run(&format!("SET SESSION AUTHORIZATION {}", sender.name())).await;
+        assert_eq!(s.code(declaration).await, "42501");
+    }
+    worker.drop(&s).await;
+    sender.drop(&s).await;
+}
