@@ -115,35 +115,69 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     act CONSTANT bigint := (entry #>> '{details,act}')::bigint + (entry ->> 'action' <> 'cancel')::integer;
-    store record;
-    ids bigint[];
+    children record;
 BEGIN
+    -- One operation can have entries for several queues.
+    FOR children IN
+        SELECT n.queue, array_agg(n.msg_id ORDER BY n.msg_id) AS ids
+        FROM (
+            SELECT c.queue, c.msg_id FROM vtq._saved_children(ARRAY[act]) AS c
+            EXCEPT
+            SELECT a.queue_name, unnest(a.msg_ids) FROM vtq._audit AS a WHERE a.action = 'cancel' AND a.details ->> 'act' = act::text
+        ) AS n
+        GROUP BY n.queue
+    LOOP
+        PERFORM vtq._audit_write(jsonb_build_array(entry || jsonb_build_object(
+            'action', 'cancel', 'queue', children.queue, 'msg_ids', children.ids,
+            'details', jsonb_build_object('act', act, 'changed', cardinality(children.ids), 'with_ancestor', true)
+        )));
+    END LOOP;
+END;
+$$;
+
+-- vtq._saved_children: the child jobs that were cancelled with an ancestor, and that vtq.undo can still restore.
+--   acts     the operation IDs under which they were saved
+--   index    primary keys
+CREATE OR REPLACE FUNCTION vtq._saved_children(acts bigint[])
+RETURNS TABLE (queue text, msg_id bigint)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    store record;
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN;
+    END IF;
     FOR store IN
         SELECT q.queue, t.relation
         FROM vtq._queue AS q, to_regclass(format('vtq.%I', '_' || q.queue || '_removed')) AS t (relation)
         WHERE has_table_privilege(t.relation, 'SELECT') AND pg_relation_size(t.relation) > 0
     LOOP
-        -- One operation can have entries for several queues.
-        EXECUTE format($sql$
-            SELECT ARRAY(
-                SELECT r.msg_id FROM %s AS r
-                WHERE r.act = $1 AND r.filter -> 'batch_id' IS NOT NULL AND EXISTS (
-                    SELECT FROM vtq._readable_step AS s
-                    WHERE s.queue = $2 AND s.msg_id = r.msg_id AND s.run = 0 AND s.name = ''
-                )
-                EXCEPT
-                SELECT unnest(a.msg_ids) FROM vtq._audit AS a
-                WHERE a.action = 'cancel' AND a.queue_name = $2 AND a.details ->> 'act' = $1::text
-                ORDER BY 1
+        RETURN QUERY EXECUTE format($sql$
+            SELECT $2, r.msg_id FROM %s AS r
+            WHERE r.act = ANY ($1) AND r.filter -> 'batch_id' IS NOT NULL AND EXISTS (
+                SELECT FROM vtq._readable_step AS s
+                WHERE s.queue = $2 AND s.msg_id = r.msg_id AND s.run = 0 AND s.name = ''
             )
-        $sql$, store.relation) INTO ids USING act, store.queue;
-        PERFORM vtq._audit_write(jsonb_build_array(entry || jsonb_build_object(
-            'action', 'cancel', 'queue', store.queue, 'msg_ids', ids,
-            'details', jsonb_build_object('act', act, 'changed', cardinality(ids), 'with_ancestor', true)
-        )))
-        WHERE ids <> '{}';
+        $sql$, store.relation) USING acts, store.queue;
     END LOOP;
 END;
+$$;
+
+-- vtq._audit_reveal: records for 90 days that the session's role has asked a command to show secrets.
+--   queue    null for several queues
+--   returns, writes   as in vtq._audit_write
+CREATE OR REPLACE FUNCTION vtq._audit_reveal(queue text, msg_ids bigint[], details jsonb)
+RETURNS boolean
+LANGUAGE sql
+SET search_path = pg_catalog
+AS $$
+    SELECT vtq._audit_write(jsonb_build_array(jsonb_build_object(
+        'actor', session_user, 'actor_type', 'role', 'action', 'view_secrets', 'queue', $1, 'msg_ids', $2, 'details', $3,
+        'retention', 90 * 86400
+    )))
 $$;
 
 -- vtq._audit_actors: who started operations through the HTTP API or the web UI.

@@ -46,7 +46,7 @@ COMMENT ON FUNCTION vtq.redrive(text, bigint, interval)
 --            "dead_after", "min_attempts", "batch_id", "unique_key", "group_key", "exclusive_key"}. cause comes from vtq.dlq_causes.
 --            msg_id is a number or an array. headers and message match by containment. dead_before and dead_after are
 --            timestamps. In a loop, set dead_before to its start time, so that it finishes even if messages fail again
---            The key error_contains matches text in the last error's message, in any case
+--            The key error_contains matches text in the last error's message, in any case, and search a value as in vtq.search
 --   returns  how many were moved. Dead letters whose unique_key or id is taken are skipped. The last call reports their
 --            count in a NOTICE, and vtq.redrive_taken returns it
 --   writes   vtq.<queue>_dlq, vtq.<queue>

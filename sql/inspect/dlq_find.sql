@@ -181,7 +181,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     keys CONSTANT text[] := '{reason,error_class,error_code,error_contains,cause,msg_id,batch_id,headers,message,dead_before,dead_after,min_attempts,
-        unique_key,group_key,exclusive_key}';
+        unique_key,group_key,exclusive_key,search}';
     block_keys CONSTANT text[] := '{reason,error_class,error_code}';
 BEGIN
     IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
@@ -222,6 +222,7 @@ AS $$
                 AND ($3 -> 'unique_key' IS NULL OR d.unique_key = $3 ->> 'unique_key')
                 AND ($3 -> 'group_key' IS NULL OR d.group_key = $3 ->> 'group_key')
                 AND ($3 -> 'exclusive_key' IS NULL OR d.exclusive_key = $3 ->> 'exclusive_key')
+                AND ($3 -> 'search' IS NULL OR $sql$ || vtq._search_condition(NULL, 'dead_letter', '$3 ->> ''search''') || $sql$)
                 AND ($3 -> 'headers' IS NULL OR d.headers @> ($3 -> 'headers'))
                 AND ($3 -> 'message' IS NULL OR d.message @> ($3 -> 'message'))$sql$
 $$;

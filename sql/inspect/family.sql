@@ -125,6 +125,39 @@ $$;
 COMMENT ON FUNCTION vtq.family(text, bigint)
     IS 'Returns the tree of a job''s parents and children, and marks the descendant that it waits for.';
 
+-- vtq._error_of_job: the last error of a job in vtq.family.
+--   location   as in vtq.family
+--   returns  an object with error_class, error_code and error_message, and reason for a dead letter; empty without an error
+--   index    primary keys
+CREATE OR REPLACE FUNCTION vtq._error_of_job(queue text, msg_id bigint, location text)
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+SET lock_timeout = '1s'
+AS $$
+DECLARE
+    error jsonb;
+BEGIN
+    IF location = 'dead_letter' THEN
+        EXECUTE format($sql$
+            -- After a worker crash, the error in the block belongs to an earlier attempt.
+            SELECT CASE WHEN e.reason IN ('worker_died', 'never_started') THEN jsonb_build_object('reason', e.reason) ELSE to_jsonb(e) END
+            FROM vtq.%I AS d
+            CROSS JOIN LATERAL jsonb_to_record(d.headers -> 'vtq_dead_letter')
+                AS e (reason text, error_class text, error_code text, error_message text)
+            WHERE d.msg_id = $1
+        $sql$, queue || '_dlq') INTO error USING msg_id;
+    ELSIF location = 'live' AND has_table_privilege(to_regclass(format('vtq.%I', queue || '_attempts')), 'SELECT') THEN
+        EXECUTE format('SELECT to_jsonb(e) FROM (SELECT $1 AS msg_id) AS m CROSS JOIN LATERAL %s AS e', vtq._last_error(queue))
+        INTO error USING msg_id;
+    END IF;
+    RETURN coalesce(error, '{}');
+END;
+$$;
+
 -- vtq._lineage: a job and its ancestors, as far as they are queued or dead and still in the run that started the child.
 --   returns  height: 0 for the job, 1 for its parent · is_dead: whether it is a dead letter · is_waiting: whether it
 --            and each job below it waits for the next one in an open step

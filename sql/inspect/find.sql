@@ -7,7 +7,8 @@
 --            messages, done for archived ones, superseded for both; default: all queued messages · msg_id: one, or an array ·
 --            batch_id · is_due · min_attempts · sent_before, sent_after: timestamps · unique_key, group_key, exclusive_key ·
 --            error_class, error_code: of the last error · error_contains: text in the last error's message, in any case ·
---            headers, message: JSON that they must contain · wait_reason, step: as in vtq.wait_reasons
+--            headers, message: JSON that they must contain · wait_reason, step: as in vtq.wait_reasons ·
+--            search: a value as in vtq.search
 --   qty      the maximum number of messages, 1 to 10000
 --   before_msg_id
 --            the last message of the previous page; null: the first page
@@ -273,7 +274,7 @@ DECLARE
     arrivals record;
     archived CONSTANT text[] := '{done,superseded}';
     keys CONSTANT text[] := '{state,msg_id,batch_id,is_due,min_attempts,sent_before,sent_after,unique_key,group_key,exclusive_key,
-        error_class,error_code,error_contains,headers,message,wait_reason,step}';
+        error_class,error_code,error_contains,headers,message,wait_reason,step,search}';
 BEGIN
     max_attempts := (vtq._setting(queue)).max_attempts;
     IF filter IS NULL OR jsonb_typeof(filter) <> 'object' THEN
@@ -319,7 +320,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    texts CONSTANT text[] := '{unique_key,group_key,exclusive_key,error_class,error_code,error_contains,step}';
+    texts CONSTANT text[] := '{unique_key,group_key,exclusive_key,error_class,error_code,error_contains,step,search}';
     refused record;
 BEGIN
     SELECT f.key, left(f.value::text, 80) AS value, r.rule INTO refused
@@ -329,6 +330,7 @@ BEGIN
             WHEN f.key <> ALL (keys) THEN 'unknown'
             WHEN f.key = ANY (texts) AND jsonb_typeof(f.value) <> 'string' THEN 'a string'
             WHEN f.key = 'error_contains' AND f.value = '""' THEN 'at least one character'
+            WHEN f.key = 'search' AND length(btrim(f.value #>> '{}')) NOT BETWEEN 1 AND 1000 THEN '1 to 1000 characters'
             WHEN f.key = 'msg_id' AND vtq._filter_ids(f.value) IS NULL THEN 'a message ID, or an array of them'
             WHEN f.key = 'batch_id' AND NOT vtq._is_integer(f.value, 1, 1e16) THEN 'the ID of a batch'
             WHEN f.key = 'headers' AND jsonb_typeof(f.value) <> 'object' THEN 'an object such as {"tenant": "acme"}'
@@ -483,8 +485,10 @@ AS $$
                     OR 'expired' = ANY ($4) AND vtq._deadline(m) <= $2 OR 'superseded' = ANY ($4) AND m.is_key_free
                 )
                 AND ($4 IS NULL OR vtq._state(m, %4$L, $3, $2, %2$s) = ANY ($4))
-                AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR m.read_ct > 0 AND %3$s)$sql$,
-        vtq._common_condition(), vtq._next_ids_sql(queue, next_ids), vtq._error_condition(queue), queue)
+                AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR m.read_ct > 0 AND %3$s)
+                AND ($1 -> 'search' IS NULL OR %5$s)$sql$,
+        vtq._common_condition(), vtq._next_ids_sql(queue, next_ids), vtq._error_condition(queue), queue,
+        vtq._search_condition(queue, 'live', '$1 ->> ''search'''))
 $$;
 
 -- vtq._archived_condition: the SQL condition that selects the archived messages that match a filter.
@@ -500,8 +504,9 @@ AS $$
                 AND NOT $1 ?| '{exclusive_key,wait_reason,step}' AND ($1 -> 'is_due' = 'false') IS NOT TRUE
                 AND ($1 -> 'batch_id' IS NULL OR m.headers -> 'vtq_batch_id' = $1 -> 'batch_id')
                 AND CASE WHEN m.superseded_by IS NULL THEN 'done' ELSE 'superseded' END = ANY ($4)
-                AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR %2$s)$sql$,
-        vtq._common_condition(), vtq._error_condition(queue))
+                AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR %2$s)
+                AND ($1 -> 'search' IS NULL OR %3$s)$sql$,
+        vtq._common_condition(), vtq._error_condition(queue), vtq._search_condition(queue, 'archive', '$1 ->> ''search'''))
 $$;
 
 -- vtq._common_condition: the part of a filter's condition that is the same for queued and archived messages.

@@ -2,7 +2,7 @@
 
 -- vtq.search: finds the queued, dead-lettered and archived messages that have a value, such as an order number.
 --   value    1 to 1000 characters. It matches the ID, an equal number, and a whole word of a string in any case. The
---            payload, the headers and the keys are searched, but not the names of their fields
+--            payload, the headers, the keys and the last error are searched, but not the names of their fields
 --   queues   names of queues; default: all
 --   qty      the search ends after this many matches, 1 to 1000
 --   time_limit   or after this time, 1 ms to 5 minutes
@@ -28,7 +28,6 @@ AS $$
 DECLARE
     until CONSTANT timestamptz := clock_timestamp()
         + coalesce(vtq._check_duration('time_limit', time_limit, '1 ms', '5 min'), '10 s');
-    condition text;
     pending jsonb[];
     next_round jsonb[];
     source jsonb;
@@ -42,7 +41,6 @@ BEGIN
             coalesce('"' || left(value, 80) || '"', 'null') USING ERRCODE = '22023';
     END IF;
     PERFORM vtq._check_range('qty', qty, 1, 1000);
-    condition := vtq._value_condition(btrim(value));
     pending := ARRAY(
         SELECT jsonb_build_object('queue', q.queue, 'where', p.place, 'size', 100)
         FROM unnest('{live,dead_letter,archive}'::text[]) WITH ORDINALITY AS p (place, position)
@@ -60,7 +58,7 @@ BEGIN
                 CONTINUE;
             END IF;
             BEGIN
-                chunk := vtq._search_chunk(source, condition, qty - jsonb_array_length(matches));
+                chunk := vtq._search_chunk_v2(source, value, qty - jsonb_array_length(matches));
                 -- Rolling back the block releases its locks. Variables keep their values.
                 RAISE EXCEPTION USING ERRCODE = 'VT999';
             EXCEPTION
@@ -94,39 +92,95 @@ $$;
 COMMENT ON FUNCTION vtq.search(text, text[], integer, interval)
     IS 'Finds the messages that have a value, in all queues and states: SELECT jsonb_pretty(vtq.search(''4711'')).';
 
--- vtq._value_condition: the condition of vtq.search.
---   returns  SQL about a row m with the columns msg_id, keys, headers and message
-CREATE OR REPLACE FUNCTION vtq._value_condition(value text)
+-- vtq._search_condition: the condition of vtq.search, and of the filter key search.
+--   queue    queue name; not needed for dead letters
+--   place    live, dead_letter or archive
+--   value_sql   an expression for the value
+--   returns  SQL about a row d of the dead letters, or else about a row m
+-- The planner knows the value, so it calls the three functions below only once.
+CREATE OR REPLACE FUNCTION vtq._search_condition(queue text, place text, value_sql text)
 RETURNS text
-LANGUAGE sql
+LANGUAGE plpgsql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT format(
-        $sql$m.msg_id = %1$L::bigint OR m.keys ~* %2$L OR m.message @? %3$L::jsonpath
-            OR m.headers - '{vtq_dead_letter,vtq_batch_id}'::text[] @? %3$L::jsonpath$sql$,
-        CASE WHEN value ~ '^[1-9][0-9]{0,17}$' THEN value END, p.pattern,
-        format(
-            'strict $.** ? (%s@ like_regex %s flag "i")',
-            CASE WHEN value ~ '^-?(0|[1-9][0-9]*)(\.[0-9]+)?$' THEN format('@ == %s || ', value) END,
-            to_jsonb(p.pattern)
-        )
-    )
-    FROM format(
-        -- Only ASCII continues a word, in every locale. JSON in a string, such as a webhook's body, has escapes.
-        '(^|[^0-9a-z]|\\[nrt])%s($|[^0-9a-z])', regexp_replace(value, '[][\\^$.|?*+(){}]', '\\\&', 'g')
-    ) AS p (pattern)
+DECLARE
+    alias CONSTANT text := CASE place WHEN 'dead_letter' THEN 'd' ELSE 'm' END;
+    value CONSTANT text := format('btrim(%s)', value_sql);
+    in_error text;
+BEGIN
+    IF place = 'dead_letter' THEN
+        in_error := format($sql$concat_ws(
+            ': ', d.headers #>> '{vtq_dead_letter,error_code}', d.headers #>> '{vtq_dead_letter,error_class}',
+            d.headers #>> '{vtq_dead_letter,error_message}'
+        ) ~* vtq._search_pattern(%s)$sql$, value);
+    ELSE
+        -- A message that succeeded in its first delivery has no error to look up.
+        in_error := format($sql$m.read_ct > %s AND EXISTS (
+            SELECT FROM %s AS e WHERE concat_ws(': ', e.error_code, e.error_class, e.error_message) ~* vtq._search_pattern(%s)
+        )$sql$, (place = 'archive')::integer, vtq._last_error(queue), value);
+    END IF;
+    RETURN format($sql$coalesce(
+        %1$s.msg_id = vtq._search_id(%2$s)
+        OR nullif(concat_ws(' ', %1$s.unique_key, %1$s.group_key, %3$s), '') ~* vtq._search_pattern(%2$s)
+        OR %1$s.message @? vtq._search_path(%2$s)
+        OR %1$s.headers - '{vtq_dead_letter,vtq_batch_id}'::text[] @? vtq._search_path(%2$s)
+        OR %4$s,
+        false
+    )$sql$, alias, value, CASE place WHEN 'archive' THEN 'NULL' ELSE alias || '.exclusive_key' END, in_error);
+END;
 $$;
 
--- vtq._search_chunk: searches the next rows of one table.
+-- vtq._search_id: a value as a message ID; null if it is none.
+CREATE OR REPLACE FUNCTION vtq._search_id(value text)
+RETURNS bigint
+LANGUAGE sql
+IMMUTABLE
+STRICT
+PARALLEL SAFE
+SET search_path = pg_catalog
+AS $$
+    SELECT (CASE WHEN value ~ '^[1-9][0-9]{0,17}$' THEN value END)::bigint
+$$;
+
+-- vtq._search_pattern: the regular expression that finds a value as a whole word.
+CREATE OR REPLACE FUNCTION vtq._search_pattern(value text)
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+STRICT
+PARALLEL SAFE
+SET search_path = pg_catalog
+AS $$
+    -- Only ASCII continues a word, in every locale. JSON in a string, such as a webhook's body, has escapes.
+    SELECT format('(^|[^0-9a-z]|\\[nrt])%s($|[^0-9a-z])', regexp_replace(value, '[][\\^$.|?*+(){}]', '\\\&', 'g'))
+$$;
+
+-- vtq._search_path: the JSON path that finds a value as a number or as a whole word.
+CREATE OR REPLACE FUNCTION vtq._search_path(value text)
+RETURNS jsonpath
+LANGUAGE sql
+IMMUTABLE
+STRICT
+PARALLEL SAFE
+SET search_path = pg_catalog
+AS $$
+    SELECT format(
+        'strict $.** ? (%s@ like_regex %s flag "i")',
+        CASE WHEN value ~ '^-?(0|[1-9][0-9]*)(\.[0-9]+)?$' THEN format('@ == %s || ', value) END,
+        to_jsonb(vtq._search_pattern(value))
+    )::jsonpath
+$$;
+
+-- vtq._search_chunk_v2: searches the next rows of one table.
 --   source     queue, where and below_id as in the result of vtq.search · size: the number of rows
---   condition  from vtq._value_condition
+--   value      as in vtq.search
 --   qty        the maximum number of matches
 --   returns  matches: as in vtq.search · below_id: where to continue; null at the end of the table
 --   index    primary key
-CREATE OR REPLACE FUNCTION vtq._search_chunk(
+CREATE OR REPLACE FUNCTION vtq._search_chunk_v2(
     source jsonb,
-    condition text,
+    value text,
     qty integer,
     OUT matches jsonb,
     OUT below_id bigint
@@ -148,20 +202,17 @@ BEGIN
         SELECT count(*) AS ct, min(c.msg_id) AS last_id,
             array_agg(c.match) FILTER (WHERE c.match IS NOT NULL) AS matches
         FROM (
-            SELECT m.msg_id, CASE WHEN %s THEN jsonb_build_object(
-                'msg_id', m.msg_id, 'kind', m.headers ->> 'vtq_kind', 'enqueued_at', vtq._iso(m.enqueued_at)
+            SELECT msg_id, CASE WHEN %s THEN jsonb_build_object(
+                'msg_id', msg_id, 'kind', headers ->> 'vtq_kind', 'enqueued_at', vtq._iso(enqueued_at)
             ) END AS match
-            FROM (
-                SELECT t.msg_id, t.enqueued_at, t.headers, t.message,
-                    nullif(concat_ws(' ', t.unique_key, t.group_key, %s), '') AS keys
-                FROM vtq.%I AS t WHERE t.msg_id < $1 ORDER BY t.msg_id DESC LIMIT $2
-            ) AS m
+            FROM (SELECT t.* FROM vtq.%I AS t WHERE t.msg_id < $1 ORDER BY t.msg_id DESC LIMIT $2) AS %s
             OFFSET 0
         ) AS c
     $sql$,
-        condition, CASE place WHEN 'archive' THEN 'NULL' ELSE 't.exclusive_key' END,
-        queue || CASE place WHEN 'live' THEN '' WHEN 'archive' THEN '_archive' ELSE '_dlq' END
-    ) INTO found USING coalesce((source -> 'below_id')::bigint, 9223372036854775807), (source -> 'size')::integer;
+        vtq._search_condition(queue, place, '$3'),
+        queue || CASE place WHEN 'live' THEN '' WHEN 'archive' THEN '_archive' ELSE '_dlq' END,
+        CASE place WHEN 'dead_letter' THEN 'd' ELSE 'm' END
+    ) INTO found USING coalesce((source -> 'below_id')::bigint, 9223372036854775807), (source -> 'size')::integer, value;
     below_id := CASE
         WHEN cardinality(found.matches) > qty THEN (found.matches[qty] -> 'msg_id')::bigint
         WHEN found.ct = (source -> 'size')::integer THEN found.last_id

@@ -9,8 +9,6 @@
 --   from_step   the first step to discard; null discards all
 --   returns  the batches of the discarded children that are unfinished
 --   writes   vtq._step
--- A handler takes a signal or a choice when it ends, and any other step when it is added. A signal that arrived before
--- any wait has no known place among the other steps, so it is discarded alone.
 CREATE OR REPLACE FUNCTION vtq._restart(
     queue text,
     old_ids bigint[],
@@ -28,7 +26,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     letter record;
-    since timestamptz;
+    discarded text[];
     batch_ids bigint[] := '{}';
 BEGIN
     IF NOT vtq._may_have_steps() THEN
@@ -39,19 +37,9 @@ BEGIN
         FROM unnest($1, $2) AS i (old_id, new_id)
     $sql$, queue || '_dlq') USING old_ids, new_ids LOOP
         IF from_step IS NOT NULL THEN
-            SELECT CASE
-                WHEN s.kind <> 'signal' THEN s.created_at
-                WHEN s.parked_ct IS NOT NULL THEN s.ended_at
-            END
-            INTO since FROM vtq._readable_step AS s
-            WHERE s.queue = to_queue AND s.msg_id = letter.new_id AND s.run = letter.run AND s.name = from_step;
+            discarded := vtq._steps_from(to_queue, letter.new_id, letter.run, from_step);
             UPDATE vtq._writable_step AS s SET run = run
-            WHERE s.queue = to_queue AND s.msg_id = letter.new_id AND s.run = letter.run AND s.name <> from_step
-                AND (s.kind = 'any' AND s.value = to_jsonb(from_step)) IS NOT TRUE
-                AND (
-                    CASE WHEN s.kind IN ('signal', 'any') THEN coalesce(s.ended_at, s.created_at) ELSE s.created_at END
-                        >= since
-                ) IS NOT TRUE;
+            WHERE s.queue = to_queue AND s.msg_id = letter.new_id AND s.run = letter.run AND s.name <> ALL (discarded);
         END IF;
         batch_ids := batch_ids || ARRAY(
             SELECT s.batch_id FROM vtq._readable_step AS s
@@ -60,6 +48,39 @@ BEGIN
         );
     END LOOP;
     RETURN batch_ids;
+END;
+$$;
+
+-- vtq._steps_from: the names of the steps that a retry from a step discards.
+--   index    _step_pk
+-- A handler takes a signal or a choice when it ends, and any other step when it is added. A signal that arrived before
+-- any wait has no known place among the other steps, so it is discarded alone.
+CREATE OR REPLACE FUNCTION vtq._steps_from(queue text, msg_id bigint, run bigint, from_step text)
+RETURNS text[]
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    since timestamptz;
+BEGIN
+    SELECT CASE
+        WHEN s.kind <> 'signal' THEN s.created_at
+        WHEN s.parked_ct IS NOT NULL THEN s.ended_at
+    END
+    INTO since FROM vtq._readable_step AS s
+    WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = from_step;
+    RETURN ARRAY(
+        SELECT s.name FROM vtq._readable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND (
+            s.name = from_step
+            OR s.kind = 'any' AND s.value = to_jsonb(from_step)
+            OR CASE WHEN s.kind IN ('signal', 'any') THEN coalesce(s.ended_at, s.created_at) ELSE s.created_at END >= since
+        )
+    );
 END;
 $$;
 

@@ -145,3 +145,17 @@ BEGIN
     RETURN 'stored';
 END;
 $$;
+
+-- vtq._current_address: where a signal for a message goes, after every rename and every move.
+--   index    _forward_pk
+CREATE OR REPLACE FUNCTION vtq._current_address(INOUT queue text, INOUT msg_id bigint)
+RETURNS record
+LANGUAGE sql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+    SELECT coalesce(f.queue, n.name), coalesce(f.msg_id, $2)
+    FROM vtq._current_name($1) AS n (name)
+    LEFT JOIN LATERAL (SELECT t.* FROM vtq._forward AS t WHERE t.from_queue = n.name AND t.from_id = $2 OFFSET 0) AS f ON true
+$$;

@@ -166,6 +166,8 @@ BEGIN
         ELSE
             PERFORM vtq._reopen_step(queue, d.msg_id, d.read_ct, holder, d.step) WHERE d.step IS NOT NULL;
             PERFORM vtq._reopen_steps(queue, d.msg_id, d.read_ct, holder, d.reopen, d.verb = 'dead_letter');
+            PERFORM vtq._note_unsaved_failures(queue, d.msg_id, d.read_ct, holder, d.reopen, d.delivery -> 'error')
+            WHERE d.reopen <> '{}' AND d.verb <> 'defer';
         END IF;
         prepared[d.n] := d.delivery || change;
     END LOOP;

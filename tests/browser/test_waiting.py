@@ -36,6 +36,9 @@ def test_starved_tenant_and_blocked_schedule_are_named_on_the_overview(site: Sit
     page.click("text=View waiting jobs")
     expect(page.locator("#waiting tr", has_text="behind its key")).to_contain_text("298")
     review(page, "waiting-tenant")
+    page.click("text=View keys in use")
+    expect(page.locator("#keys")).to_contain_text("acme")
+    review(page, "waiting-keys")
 
 
 def test_approval_is_counted_listed_and_answered(site: Site, browse: Browse) -> None:
@@ -66,8 +69,9 @@ def test_order_is_found_and_its_dead_grandchild_is_retried(site: Site, browse: B
     page.click("tbody a")
     expect(page.locator(".lead")).to_contain_text("It is blocked by labels/1, which is dead-lettered.")
     expect(page.locator("#family li")).to_have_count(4)
+    expect(page.locator("#family li", has_text="labels/1")).to_contain_text("PrinterOffline")
     review(page, "waiting-family")
-    page.click("button:text-is('Retry labels/1 and its dead ancestors')")
+    page.click("button:text-is('Retry 3 dead letters of this family')")
 
     expect(page.locator("h1")).to_have_text("fulfil/1 is ready.")
     assert site.ask("SELECT sum(dead) FROM vtq.metrics_all(true)") == "0"

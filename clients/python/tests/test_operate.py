@@ -58,6 +58,18 @@ def test_cancel_removes_only_a_job_of_its_kind(db, charge, other):
     assert [charge.cancel(db, plain), charge.cancel(db, plain)] == [True, False]
 
 
+def test_cancel_keeps_a_copy_on_request(db, charge):
+    for keep in (False, True):
+        msg_id = charge.enqueue(db, Decimal(1))
+
+        assert charge.cancel(db, msg_id, keep=keep) and charge.lookup(db, msg_id) is None
+
+        db.execute("SELECT vtq.restore(%s, %s)", [charge.queue, msg_id])
+        assert (charge.lookup(db, msg_id) is not None) == keep
+    with pytest.raises(TypeError, match="keep must be True or False, not 'yes'"):
+        charge.cancel(db, 1, keep="yes")
+
+
 def test_dead_letters_are_paged_retried_and_purged(app, db, charge, other):
     ids = [*vtq.enqueue_batch(db, [charge.prepare(Decimal(-1))] * 4), send(db, "charge", {"total": "undecodable"})]
     other.enqueue(db)

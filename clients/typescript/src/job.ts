@@ -26,7 +26,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
+import { cancel, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -106,7 +106,7 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
   /** Removes a queued or running job of this kind. Returns whether there was one. */
-  cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean>;
+  cancel(connection: Connection, target: string | { uniqueKey: string }, options?: CancelOptions): Promise<boolean>;
   /** Sends a named value to a job, before or while it waits for that name. It commits with the open transaction of `connection`. */
   signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome>;
   /** Returns the stored JSON of each step that a queued, running or dead job has finished, by the step's name. */
@@ -235,8 +235,8 @@ export class Definition implements Job {
     return lookup(connection, this.#scope(), msgId);
   }
 
-  async cancel(connection: Connection, target: string | { uniqueKey: string }): Promise<boolean> {
-    return cancel(connection, this.#scope(), target);
+  async cancel(connection: Connection, target: string | { uniqueKey: string }, options: CancelOptions = {}): Promise<boolean> {
+    return cancel(connection, this.#scope(), target, options);
   }
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {

@@ -9,6 +9,12 @@ import { ANY_STATE } from './kinds.js';
 import { checkOptions } from './options.js';
 import { KIND_HEADER } from './protocol.js';
 
+/** The options of `job.cancel`. */
+export interface CancelOptions {
+  /** Keeps a copy, which `vtq retry --restore` can restore for 24 hours. It needs the grant `operate`. */
+  keep?: boolean;
+}
+
 /** A queued, running, completed or dead job. */
 export interface JobInfo {
   msgId: string;
@@ -64,7 +70,7 @@ FROM vtq.find($1::text, $2::text::jsonb || '${ANY_STATE}', 1) AS f`;
 const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text::bigint');
 
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
-const CANCEL = 'SELECT vtq.cancel($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f';
+const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f`;
 
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
 const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';
@@ -84,8 +90,11 @@ export async function lookup(connection: Connection, scope: Scope, msgId: string
   return row ? infoOf(row) : null;
 }
 
-export async function cancel(connection: Connection, scope: Scope, target: unknown): Promise<boolean> {
-  const rows = await query<{ cancelled: boolean }>(connection, CANCEL, valuesOf(scope, conditionOf(target)));
+export async function cancel(connection: Connection, scope: Scope, target: unknown, options: CancelOptions): Promise<boolean> {
+  const { keep = false } = checkOptions('cancel', options, ['keep']);
+  if (typeof keep !== 'boolean') throw new TypeError(`keep is ${inspect(keep)}: it must be true or false`);
+  const statement = cancelSql(keep ? 'vtq.cancel_with_undo' : 'vtq.cancel');
+  const rows = await query<{ cancelled: boolean }>(connection, statement, valuesOf(scope, conditionOf(target)));
   return rows.some(({ cancelled }) => cancelled);
 }
 

@@ -43,6 +43,19 @@ test('cancel removes a job of its own kind by ID or unique key', async () => {
   for (const target of [undefined, 1, {}, { uniqueKey: null }]) await assert.rejects(job.cancel(pool, target), TypeError);
 });
 
+test('cancel keeps a copy on request', async () => {
+  const { job } = await setUp('keep');
+  for (const keep of [undefined, true]) {
+    const { msgId } = await job.enqueue(pool, 1);
+
+    assert.deepEqual([await job.cancel(pool, msgId, { keep }), await job.lookup(pool, msgId)], [true, null]);
+
+    await rows(`SELECT vtq.restore('keep', ${msgId})`);
+    assert.equal((await job.lookup(pool, msgId))?.state, keep && 'ready');
+  }
+  await assert.rejects(job.cancel(pool, '1', { keep: 'yes' }), /keep is 'yes'/);
+});
+
 test('dead letters are paged, retried and purged by kind', async () => {
   const { app, job, other } = await setUp('dead');
   await job.enqueueBatch(pool, [-1, -2, -3, -4]);

@@ -13,6 +13,7 @@ pub(crate) mod pause;
 pub(crate) mod payload;
 pub(crate) mod per_queue;
 pub(crate) mod result;
+pub(crate) mod reveal;
 pub(crate) mod severity;
 pub(crate) mod steps;
 pub(crate) mod web_server;

@@ -197,6 +197,17 @@ impl Access {
         Ok(Recorded { audit: self.audit.clone(), entry })
     }
 
+    /// Records what an authorized action has done to related jobs, whose queue need not be one of the caller's.
+    pub(crate) async fn record_effect(
+        &self,
+        action: &'static str,
+        queue: &str,
+        ids: &[MessageId],
+        details: Value,
+    ) {
+        self.record(self.entry(action, Some(queue), ids, details)).await;
+    }
+
     /// Authorizes messages that join a batch. A member can keep its batch from succeeding, and the batch may belong to
     /// other queues.
     pub(crate) fn require_for_batch_members(&self) -> Result<(), Denied> {

@@ -4,10 +4,12 @@ mod batch;
 mod bulk;
 mod changes;
 mod dead;
+mod family;
 mod message;
 mod page;
 mod queue;
 mod rejection;
+mod restart;
 mod schedule;
 mod search;
 
@@ -24,13 +26,14 @@ use axum::{Extension, Router, middleware};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use tokio::time::timeout;
+use vtq::QueueName;
 use vtq::admin::Scope;
 
 use crate::access::Access;
 use crate::auth::Auth;
 use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
-use crate::search::criteria::Params;
+use crate::search::criteria::{Params, Search};
 use crate::shutdown::Shutdown;
 use crate::view::queue_list::Selection;
 use crate::view::{self, Visitor};
@@ -63,11 +66,12 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         .route("/q/{queue}/letters", get(search::dead_letters))
         .route("/q/{queue}/purge", post(dead::purge))
         .route("/q/{queue}/messages", get(search::messages))
+        .route("/q/{queue}/keys", get(queue::keys))
         .route("/q/{queue}/bulk", get(bulk::confirm).post(bulk::apply))
         .route("/q/{queue}/undo", post(queue::undo))
         .route("/q/{queue}/{id}", get(message::show))
         .route("/q/{queue}/{id}/redrive", post(message::redrive))
-        .route("/q/{queue}/{id}/restart", post(message::retry_from_step))
+        .route("/q/{queue}/{id}/restart", get(restart::confirm).post(message::retry_from_step))
         .route("/q/{queue}/{id}/signal", post(message::signal))
         .route("/q/{queue}/{id}/run", post(message::run_now))
         .route("/q/{queue}/{id}/interrupt", post(message::interrupt))
@@ -146,16 +150,21 @@ struct Goal {
 }
 
 /// Redirects to the queue or message that the user typed: `orders`, `orders/42`, `/q/orders/42`. Anything else is a
-/// value to search for, if the user may search all payloads.
+/// value to search for, if the user may read payloads.
 async fn go(State(watch): State<Arc<Watch>>, visitor: Visitor, Query(goal): Query<Goal>) -> Redirect {
     let to = goal.to.trim().trim_start_matches("/q/").trim_matches('/');
     let (name, id) = to.split_once(['/', ' ']).unwrap_or((to, "1"));
+    let is_named = |known: &QueueName| known.as_str() == name && visitor.access.allows(Scope::View, name);
     if visitor.rights.may_read
-        && visitor.access.queues().is_none()
         && let Ok(names) = watch.vtq.queue_names().await
-        && !(names.iter().any(|known| known.as_str() == name) && id.trim().parse::<u64>().is_ok())
+        && !(names.iter().any(is_named) && id.trim().parse::<u64>().is_ok())
     {
-        return Redirect::to(&Params::default().with("value", goal.to.trim()).url("/search"));
+        let params = Params::default().with("value", goal.to.trim());
+        // A token that is limited to some queues cannot open `/search`.
+        return Redirect::to(&match visitor.access.queues() {
+            Some([first, ..]) => Search::new(Some(first), None).url_with(params.with("own_queues", true)),
+            _ => params.url("/search"),
+        });
     }
     let path: Vec<String> = to
         .splitn(2, ['/', ' '])

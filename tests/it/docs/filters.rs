@@ -21,6 +21,11 @@ const FILTERS: &[[&str; 3]] = &[
     ],
     ["headers", "`--header`, `--kind`", "Headers that contain this JSON. `--kind` matches `vtq_kind`."],
     ["message", "`--message`", "Payloads that contain this JSON, such as `{\"customer\": 7}`"],
+    [
+        "search",
+        "`--search`",
+        "A value in the payload, headers, keys, ID or last error, as [`vtq search`](monitoring.md#search-all-queues-for-a-value) finds it",
+    ],
     ["state", "`--state`", "One state, or an array of them. The default is all queued messages."],
     ["wait_reason", "`--wait-reason`", "A [wait reason](monitoring.md#why-a-job-is-not-running)"],
     ["step", "`--step`", "Jobs that are suspended on the step with this name"],

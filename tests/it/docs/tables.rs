@@ -48,6 +48,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "suspend",
             "step_give_up",
             "family",
+            "redrive_family",
             "redrive_with_ancestors",
         ],
     ),
@@ -74,6 +75,8 @@ const GROUPS: [(&str, &[&str]); 13] = [
         "Single messages and dead letters",
         &[
             "cancel",
+            "cancel_with_undo",
+            "restore",
             "run_now",
             "interrupt",
             "resend",

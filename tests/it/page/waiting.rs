@@ -118,7 +118,6 @@ async fn token_for_the_queue_of_a_child_neither_sees_nor_retries_its_parent() {
         limited(Request::post(retry).header("host", "localhost")).await.status(),
         StatusCode::FORBIDDEN
     );
-    assert!(site.see("/q/shop/1").await.contains(retry));
     assert!(site.see("/batches").await.contains("No batches found"));
     assert!(site.see("/batches?children=true").await.contains("children of shop/1"));
 

@@ -173,13 +173,22 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `lookup`, for an asynchronous connection."""
         return _operate.parse_one(await _drivers.afetch(conn, _operate.LOOKUP, self._requests().one(msg_id)))
 
-    def cancel(self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None) -> bool:
-        """Removes a queued or running job of this kind, by its ID or its unique key. Returns whether there was one."""
-        return _drivers.write(conn, _operate.CANCEL, self._requests().cancel(msg_id, unique_key)) == "true"
+    def cancel(
+        self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None, keep: bool = False
+    ) -> bool:
+        """Removes a queued or running job of this kind, by its ID or its unique key. Returns whether there was one.
 
-    async def acancel(self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None) -> bool:
+        With `keep`, `vtq retry --restore` can restore the job for 24 hours. That needs the grant `operate`.
+        """
+        statement = _operate.cancel_statement(keep)
+        return _drivers.write(conn, statement, self._requests().cancel(msg_id, unique_key)) == "true"
+
+    async def acancel(
+        self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None, keep: bool = False
+    ) -> bool:
         """Like `cancel`, for an asynchronous connection."""
-        return await _drivers.awrite(conn, _operate.CANCEL, self._requests().cancel(msg_id, unique_key)) == "true"
+        statement = _operate.cancel_statement(keep)
+        return await _drivers.awrite(conn, statement, self._requests().cancel(msg_id, unique_key)) == "true"
 
     def signal(self, conn: Connection, msg_id: int, name: str, value: object = None) -> SignalOutcome:
         """Sends a named value to a job in the current transaction of `conn`, before or while the job waits for it.

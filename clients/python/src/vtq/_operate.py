@@ -30,8 +30,8 @@ FROM {_ARGUMENTS}
 """
 
 # Unlike vtq.cancel_all, vtq.cancel waits for a message that another transaction has locked.
-CANCEL = f"""
-SELECT coalesce(bool_or(vtq.cancel(a.queue, f.msg_id)), false)::text
+_CANCEL = f"""
+SELECT coalesce(bool_or({{function}}(a.queue, f.msg_id)), false)::text
 FROM {_ARGUMENTS}, vtq.find(a.queue, a.filter, 10000) AS f
 """
 
@@ -153,6 +153,12 @@ class Requests:
     def _record(self, conditions: dict[str, object], **arguments: object) -> str:
         selection = {**conditions, "headers": {KIND_HEADER: self._kind}}
         return json.dumps({"queue": self._queue, "filter": selection, **arguments})
+
+
+def cancel_statement(keep: bool) -> str:
+    if not isinstance(keep, bool):
+        raise TypeError(f"keep must be True or False, not {keep!r}")
+    return _CANCEL.format(function="vtq.cancel_with_undo" if keep else "vtq.cancel")
 
 
 def parse_one(text: str) -> JobInfo | None:

@@ -167,6 +167,14 @@ pub(crate) struct RetryArgs {
     /// Also retry the dead ancestors that wait for these child jobs
     #[arg(long, conflicts_with_all = ["delay", "patch", "body", "to", "from_start", "from_step"])]
     pub(crate) with_ancestors: bool,
+    /// Retry all dead letters of each job's family, in one transaction
+    ///
+    /// These are the job, the ancestors that wait for it, and all descendants that they wait for. The job itself need not be dead.
+    #[arg(long, conflicts_with_all = ["delay", "patch", "body", "to", "from_start", "from_step", "reopen", "with_ancestors"])]
+    pub(crate) family: bool,
+    /// List the dead letters and the saved steps that would run again, and change nothing
+    #[arg(long, conflicts_with = "with_ancestors")]
+    pub(crate) dry_run: bool,
 }
 
 /// Changes to the payloads.
@@ -214,14 +222,14 @@ pub(crate) struct RetryAllArgs {
     pub(crate) from_start: bool,
     /// Forget this step and all later ones, so that the handlers repeat that work
     ///
-    /// Dead letters without the step are not retried. It cannot be combined with --trial, --rate, --max-failures or --dry-run.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["from_start", "trial", "rate", "max_failures", "dry_run"])]
+    /// Dead letters without the step are not retried. It cannot be combined with --trial, --rate or --max-failures.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["from_start", "trial", "rate", "max_failures"])]
     pub(crate) from_step: Option<String>,
     /// Run the saved failures and failed waits that match this pattern again, and keep all successful steps
     ///
     /// A `*` matches any text. Compensations, such as refunds, are not undone. Dead letters without such a failure are not
-    /// retried. It cannot be combined with --trial, --rate, --max-failures or --dry-run.
-    #[arg(long, value_name = "PATTERN", conflicts_with_all = ["from_start", "from_step", "trial", "rate", "max_failures", "dry_run"])]
+    /// retried. It cannot be combined with --trial, --rate or --max-failures.
+    #[arg(long, value_name = "PATTERN", conflicts_with_all = ["from_start", "from_step", "trial", "rate", "max_failures"])]
     pub(crate) reopen: Option<String>,
     #[command(flatten)]
     pub(crate) pace: PaceArgs,
@@ -231,7 +239,7 @@ pub(crate) struct RetryAllArgs {
     /// Stop after N dead letters
     #[arg(long, short = 'n', value_name = "N", conflicts_with = "trial", value_parser = whole::<u64>(1, u64::MAX), allow_negative_numbers = true)]
     pub(crate) limit: Option<u64>,
-    /// Print the number of matches, and change nothing
+    /// Print the number of matches and the saved steps that would run again, and change nothing
     #[arg(long, conflicts_with = "pace")]
     pub(crate) dry_run: bool,
     #[command(flatten)]

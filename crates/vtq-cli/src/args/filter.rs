@@ -63,6 +63,9 @@ pub(crate) struct CommonArgs {
     /// The payload contains this JSON: '{"customer": 7}'
     #[arg(long, group = "filter", value_name = "JSON", value_parser = json)]
     message: Option<Value>,
+    /// Has this value, as `vtq search` finds it
+    #[arg(long, group = "filter", value_name = "VALUE", allow_negative_numbers = true)]
+    search: Option<String>,
 }
 
 impl CommonArgs {
@@ -73,6 +76,7 @@ impl CommonArgs {
         let is_selective = |part: &Value| part.as_object().is_none_or(|part| !part.is_empty());
         texts.iter().any(|text| text.is_some())
             || self.error.is_some()
+            || self.search.is_some()
             || !self.header.is_empty()
             || self.older_than.or(self.newer_than).is_some()
             || self.min_attempts.is_some()
@@ -107,6 +111,9 @@ macro_rules! add_common {
         }
         if let Some(text) = &$args.error {
             $filter = $filter.error_contains(text);
+        }
+        if let Some(value) = &$args.search {
+            $filter = $filter.search(value);
         }
         if let Some(part) = &$args.message {
             $filter = $filter.message_holds(part.clone());

@@ -247,6 +247,11 @@ pub(crate) struct RetryArgs {
     /// Instead stop the handlers of the named running messages, and run them again without using an attempt
     #[arg(long)]
     pub(crate) interrupt: bool,
+    /// Instead restore the named cancelled messages, with their child jobs
+    ///
+    /// This needs the copy that a cancellation keeps for 24 hours. Each message keeps its due time, and a sleep continues.
+    #[arg(long, conflicts_with = "interrupt")]
+    pub(crate) restore: bool,
     #[command(flatten)]
     pub(crate) many: ManyArgs,
 }

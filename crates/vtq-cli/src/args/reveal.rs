@@ -8,6 +8,8 @@ use vtq::admin::mask_secrets;
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct RevealArgs {
     /// Show the values of keys such as password and token, which are masked on a terminal
+    ///
+    /// The audit log records this as view_secrets.
     #[arg(long)]
     pub(crate) reveal: bool,
 }

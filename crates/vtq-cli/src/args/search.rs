@@ -9,9 +9,11 @@ use super::number::whole;
 
 /// Find a value, such as an order number, in all queues and states.
 ///
-/// Searches the payloads, headers, keys and IDs of queued messages, dead letters and archived messages. The value matches an
-/// equal number, or a whole word of a string in any case. The command lists what it has not searched. Exits with 1 if there
-/// are no matches.
+/// Searches the payloads, headers, keys, IDs and last errors of queued messages, dead letters and archived messages. The value
+/// matches an equal number, or a whole word of a string in any case. The command lists what it has not searched. Exits with 1 if
+/// there are no matches.
+///
+/// To list, retry or cancel all matches, pass the value to the filter --search of the other commands.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

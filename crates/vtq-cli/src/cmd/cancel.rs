@@ -40,10 +40,9 @@ pub(super) async fn cancel(
 
 /// Cancels a message, and keeps a copy for `vtq undo` if that is possible.
 async fn cancel_one(queue: &Queue, id: MessageId) -> vtq::Result<bool> {
-    match queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Alone).await {
-        Ok(batch) if batch.locked == 0 => Ok(batch.done > 0),
-        Err(error) if !is_undo_unavailable(&error) => Err(error),
-        _ => queue.cancel(id).await,
+    match queue.cancel_with_undo(id, Undo::Alone).await {
+        Err(error) if is_undo_unavailable(&error) => queue.cancel(id).await,
+        result => result,
     }
 }
 
@@ -53,6 +52,9 @@ pub(super) async fn retry(
     args: &RetryArgs,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Exit> {
+    if args.restore {
+        return restore_each(global, output, args).await;
+    }
     if args.interrupt {
         return interrupt_each(global, output, args).await;
     }
@@ -84,6 +86,34 @@ async fn interrupt_each(global: &Global, output: Output, args: &RetryArgs) -> an
         instead: "retry a dead letter with `vtq dlq retry {}`",
     };
     each(global, output, &args.names.words, words, async |queue, id| queue.interrupt(id, None).await).await
+}
+
+async fn restore_each(global: &Global, output: Output, args: &RetryArgs) -> anyhow::Result<Exit> {
+    if args.many.is_given() {
+        bail!(
+            "--restore takes no filter: name each message as QUEUE/ID, or restore a whole operation with `vtq undo`"
+        );
+    }
+    check_single(global, &args.names, &args.many).await?;
+    let words = Wording {
+        done: "restored",
+        key: "restored",
+        not: "not restored",
+        location: locate::DEAD,
+        instead: "retry a dead letter with `vtq dlq retry {}`",
+    };
+    each(global, output, &args.names.words, words, async |queue, id| {
+        let report = queue.restore(id).await?;
+        if report.moved == 0 {
+            let why = match report.taken {
+                0 => "it was not cancelled with a copy in the last 24 hours",
+                _ => "another message has its unique key or its ID, or a newer one has replaced it",
+            };
+            output.remark(&format!("{}/{id}: {why}", queue.name()));
+        }
+        Ok(report.moved > 0)
+    })
+    .await
 }
 
 pub(super) async fn move_to(

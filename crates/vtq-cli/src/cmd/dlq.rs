@@ -1,7 +1,9 @@
 //! `vtq dlq`: the dead letters.
 
 mod causes;
+mod dry_run;
 mod export;
+mod family;
 mod import;
 mod list;
 mod paced;

@@ -52,7 +52,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> 
         output.remark(&format!("{name}/{id}: {}", facts.get("why").map(shown).unwrap_or_default()));
     } else {
         output.table(table(&format!("{name}/{id}"), &facts))?;
-        steps::print(output, facts.get("steps"))?;
+        steps::print(output, queue.with_unsaved_failures(id, facts.get("steps")).await.as_ref())?;
         if !attempts.is_empty() {
             output.line("")?;
             output.table(attempts::table(&attempts))?;

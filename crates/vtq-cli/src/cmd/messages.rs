@@ -14,6 +14,7 @@ use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, error_line, messages, timestamp, truncate, wait_reason};
 use crate::support::per_queue::WithQueue;
+use crate::support::reveal::{self, Shown};
 
 pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -31,6 +32,8 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
         return waiting::run(output, &queue).await;
     }
     if args.common {
+        let shown = Shown { command: "messages --common", queue: Some(&args.queue), ids: &[] };
+        reveal::record(&vtq, output, args.secrets, shown).await;
         return common::run(output, &queue, &filter, args.secrets).await;
     }
     if args.count {
@@ -41,6 +44,9 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     let has_payload = args.payload || args.secrets.reveal;
     let payload = if has_payload { Payload::With } else { Payload::Without };
     let found = queue.find(&filter, args.limit, args.before, payload).await?;
+    let ids: Vec<_> = found.iter().map(|message| message.id).collect();
+    let shown = Shown { command: "messages", queue: Some(&args.queue), ids: &ids };
+    reveal::record(&vtq, output, args.secrets, shown).await;
     output.list(found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item }), || {
         table(&args.queue, &found, has_payload, args.secrets)
     })?;

@@ -9,6 +9,7 @@ use crate::args::Global;
 use crate::args::message::{PeekArgs, ReadArgs};
 use crate::exit::Exit;
 use crate::output::{Output, millis, print};
+use crate::support::reveal::{self, Shown};
 
 /// A message, in JSON. The body is passed through unparsed, so that numbers keep all their digits.
 #[derive(Serialize)]
@@ -46,8 +47,11 @@ pub(super) async fn read(global: &Global, output: Output, args: ReadArgs) -> any
 }
 
 pub(super) async fn peek(global: &Global, output: Output, args: PeekArgs) -> anyhow::Result<Exit> {
-    let queue = global.connect().await?.queue(&args.queue)?;
-    let messages = queue.peek(args.qty.into()).await?;
+    let vtq = global.connect().await?;
+    let messages = vtq.queue(&args.queue)?.peek(args.qty.into()).await?;
+    let ids: Vec<_> = messages.iter().map(|message| message.id()).collect();
+    let shown = Shown { command: "peek", queue: Some(&args.queue), ids: &ids };
+    reveal::record(&vtq, output, args.secrets, shown).await;
     show(
         output,
         &messages,

@@ -18,6 +18,11 @@ pub(super) async fn run(global: &Global, output: Output, args: &SearchArgs) -> a
     for part in &found.unsearched {
         output.remark(&format!("not searched: {}", clean(&part.to_string())));
     }
+    if found.unsearched.iter().any(|part| part.why == "qty") {
+        let flag = format!("--search={}", clean(&vtq::shell_word(&args.value)));
+        output
+            .advise(&format!("list all matches with `vtq messages QUEUE {flag}` and `vtq dlq list {flag}`"));
+    }
     if found.matches.is_empty() {
         output.remark("no searched message has this value");
         return Ok(Exit::Nothing);

@@ -6,7 +6,7 @@ use anyhow::bail;
 use chrono::DateTime;
 use serde_json::{Value, json};
 use vtq::admin::Act;
-use vtq::{Queue, QueueName};
+use vtq::{Queue, QueueName, Vtq};
 
 use crate::args::reveal::RevealArgs;
 use crate::args::undo::UndoArgs;
@@ -16,6 +16,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, messages, timestamp};
 use crate::support::bulk::{BATCH, print_summary, stopped};
 use crate::support::per_queue::{WithQueue, from_each, queues};
+use crate::support::reveal::{self, Shown};
 
 pub(super) async fn run(
     global: &Global,
@@ -26,9 +27,10 @@ pub(super) async fn run(
     match args.word.as_deref() {
         Some(word) if word.contains('/') => {
             let (queue, act) = name::message(&[word.to_owned()])?;
-            let queue = global.connect().await?.queue(&queue)?;
+            let vtq = global.connect().await?;
+            let queue = vtq.queue(&queue)?;
             if args.show {
-                return show(output, &queue, act, args.secrets).await;
+                return show(&vtq, output, &queue, act, args.secrets).await;
             }
             restore(output, &queue, act, interrupt).await
         }
@@ -38,11 +40,20 @@ pub(super) async fn run(
 }
 
 /// Prints the messages of an operation, one per line.
-async fn show(output: Output, queue: &Queue, act: i64, secrets: RevealArgs) -> anyhow::Result<Exit> {
+async fn show(
+    vtq: &Vtq,
+    output: Output,
+    queue: &Queue,
+    act: i64,
+    secrets: RevealArgs,
+) -> anyhow::Result<Exit> {
     let mut last = None;
     let mut documents = Vec::new();
     loop {
         let page = queue.kept(act, BATCH, last).await?;
+        let ids: Vec<_> = page.iter().map(|kept| kept.id).collect();
+        let shown = Shown { command: "undo --show", queue: Some(queue.name()), ids: &ids };
+        reveal::record(vtq, output, secrets, shown).await;
         for kept in &page {
             last = Some(kept.id);
             let document = json!({
@@ -104,6 +115,8 @@ async fn list(
 ) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let (mut acts, errors) = from_each(&queues(&vtq, names).await?, Queue::acts).await?;
+    let shown = Shown { command: "undo", queue: names.first(), ids: &[] };
+    reveal::record(&vtq, output, secrets, shown).await;
     acts.sort_by_key(|(_, act)| Reverse(act.id));
     output.list(acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
         table(&acts, secrets)

@@ -1,7 +1,7 @@
 //! Applies a command to messages that are named by id, and reports those that it did not match.
 
-use serde_json::json;
-use vtq::{MessageId, Queue, Vtq};
+use serde_json::{Value, json};
+use vtq::{MessageId, Queue, QueueName, Vtq};
 
 use super::locate::facts;
 use crate::args::Global;
@@ -52,9 +52,8 @@ pub(crate) async fn each_of(
             if !is_done && let Ok(facts) = facts(&queue, id).await {
                 if facts["where"] == words.location {
                     elsewhere.push(format!("{name}/{id}"));
-                } else if let Some(act) = facts["operation"]["act"].as_i64() {
-                    undoable
-                        .push(format!("; {name}/{id} was removed, and `vtq undo {name}/{act}` restores it"));
+                } else {
+                    undoable.extend(restore_hint(&name, id, &facts["operation"], words));
                 }
             }
             (if is_done { &mut done } else { &mut not }).push(format!("{name}/{id}"));
@@ -74,4 +73,16 @@ pub(crate) async fn each_of(
     }
     output.remark(&(remark + &undoable.concat()));
     Ok(Exit::Nothing)
+}
+
+/// Says how to restore a message, if `operation` of `vtq.explain` has removed it.
+fn restore_hint(queue: &QueueName, id: MessageId, operation: &Value, words: Wording) -> Option<String> {
+    let act = operation["act"].as_i64()?;
+    let undo = format!("; {queue}/{id} was removed, and `vtq undo {queue}/{act}` restores it");
+    match operation["verb"] == "cancel" {
+        // That has just failed.
+        true if words.key == "restored" => None,
+        true => Some(format!("{undo}; to restore only this job, run `vtq retry --restore {queue}/{id}`")),
+        false => Some(undo),
+    }
 }

@@ -55,3 +55,31 @@ async fn piping_peek_into_send_copies_a_payload_unchanged() {
 
     assert_eq!(cli.sql(&format!("SELECT count(*) FROM vtq.orders WHERE message = '{PAYLOAD}'")).await, "2");
 }
+
+#[tokio::test]
+async fn reveal_is_audited_by_every_command_and_warns_if_it_cannot_be() {
+    let cli = with_secret().await;
+    let reveal = |line: &str| cli.run(&line.split(' ').chain(["--reveal"]).collect::<Vec<_>>());
+
+    cli.run(&["peek", "orders"]).done();
+    for line in ["peek orders", "messages orders", "messages orders --common"] {
+        reveal(line);
+    }
+    cli.sql("SELECT vtq.dead_letter('orders', msg_id, read_ct) FROM vtq.read('orders')").await;
+    reveal("dlq show orders/1");
+    cli.sql("SELECT vtq.dlq_purge_all('orders', '{}')").await;
+    let act = cli.sql("SELECT act FROM vtq.acts('orders')").await;
+    reveal(&format!("undo orders/{act} --show"));
+    reveal("undo orders");
+
+    let log = "SELECT string_agg(concat(details ->> 'command', ' ', msg_ids), ', ' ORDER BY id)
+        FROM vtq.audit_log(session_user::text, 'view_secrets', 'orders')";
+    assert_eq!(
+        cli.sql(log).await,
+        "peek {1}, messages {1}, messages --common {}, dlq show {1}, undo --show {1}, undo {}"
+    );
+    cli.sql("ALTER TABLE vtq._audit ADD CHECK (false) NOT VALID").await;
+    let unrecorded = reveal("undo orders");
+    unrecorded.expect(0);
+    assert!(unrecorded.stderr().contains("not recorded in the audit log"));
+}

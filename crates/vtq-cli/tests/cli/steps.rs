@@ -249,3 +249,83 @@ async fn retry_reopens_a_saved_failure_with_a_warning() {
         assert_eq!(cli.sql(STEPS).await, "log in done, approved open, ship failed");
     }
 }
+
+#[tokio::test]
+async fn dry_run_lists_the_steps_that_would_repeat_and_changes_nothing() {
+    let cli = timed_out().await;
+    cli.sql("SELECT vtq._save_failure('orders', 1, vtq._step_run(d), 'ship', '{}') FROM vtq.orders_dlq AS d")
+        .await;
+    let names = |text: &str| text.split('"').skip(1).step_by(2).collect::<Vec<_>>().join(", ");
+
+    for (flag, steps) in [
+        ("--from-start", "log in, approved, ship"),
+        ("--from-step=log in", "log in, approved, ship"),
+        ("--from-step=ship", "ship"),
+        ("--reopen=*", "ship"),
+        ("--to=other", ""),
+    ] {
+        let one = cli.run(&["dlq", "retry", "orders/1", "--dry-run", flag]);
+        let all = cli.run(&["dlq", "retry-all", "orders", "--dry-run", flag]);
+
+        one.expect(0);
+        assert_eq!([names(&one.stdout()), names(&all.stderr())], [steps; 2], "{flag}");
+        assert!(all.stdout().starts_with("1 dead letter would be"), "{flag}");
+    }
+    assert_eq!(cli.run(&["dlq", "retry", "orders/1", "--dry-run"]).done(), "orders/1 would be retried");
+    assert!(
+        cli.run(&["dlq", "retry", "orders/1", "--dry-run", "--from-step=x"])
+            .nothing()
+            .contains("no matching step")
+    );
+    assert_eq!(cli.sql("SELECT count(*) FROM vtq.orders_dlq").await, "1");
+}
+
+#[tokio::test]
+async fn family_is_listed_and_retried_by_one_command() {
+    let cli = Cli::with_queues(&["orders", "other"]).await;
+    cli.sql(
+        r#"SELECT vtq.send('orders', '1'); SELECT vtq.read('orders');
+        SELECT vtq.step_start('orders', 1, 1, 'parts', '[{"queue": "other", "payload": 1}, {"queue": "other", "payload": 2}]');
+        SELECT vtq.dead_letter('other', msg_id, read_ct) FROM vtq.read('other', qty => 2);
+        SELECT vtq.batch_finish(); SELECT vtq.step_give_up('orders', 1, 1, 'parts')"#,
+    )
+    .await;
+
+    let listed = cli.run(&["dlq", "retry", "other/2", "--family", "--dry-run", "--json"]).json();
+    let retried = cli.run(&["dlq", "retry", "other/2", "orders/1", "--family"]).done();
+
+    assert_eq!(listed["would_send_back"], json!(["orders/1", "other/1", "other/2"]));
+    assert_eq!(retried, "other/1 retried\nother/2 retried\norders/1 retried");
+    assert!(cli.run(&["dlq", "retry", "orders/1", "--family"]).nothing().contains("no dead letter"));
+}
+
+#[tokio::test]
+async fn cancelled_job_is_restored_on_request_and_keeps_sleeping() {
+    let cli = suspended("'trial', 'sleep', '14 days'").await;
+    cli.run(&["cancel", "orders", "--search", "1"]).expect(0);
+    assert!(cli.run(&["retry", "orders/1"]).nothing().contains("vtq retry --restore orders/1"));
+
+    assert_eq!(cli.run(&["retry", "--restore", "orders/1"]).done(), "orders/1 restored");
+
+    assert_eq!(
+        cli.sql("SELECT name FROM vtq.steps('orders', 1) WHERE due_at > now() + '13 days'").await,
+        "trial"
+    );
+    assert!(cli.run(&["retry", "--restore", "orders/2"]).nothing().contains("not cancelled with a copy"));
+    assert!(cli.run(&["retry", "--restore", "orders", "--all"]).failed().contains("takes no filter"));
+}
+
+#[tokio::test]
+async fn failed_step_is_shown_although_it_is_not_saved() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.sql(
+        r#"SELECT vtq.send('orders', '1', max_attempts => 1); SELECT vtq.read('orders');
+        SELECT vtq._suspend_many('orders', '[{"msg_id": 1, "read_ct": 1, "verb": "fail", "reopen": ["ship"], "error": {}}]', NULL)"#,
+    )
+    .await;
+
+    for command in [&["explain", "orders/1"][..], &["dlq", "show", "orders/1"]] {
+        let text = cli.run(command).done();
+        assert!(text.lines().any(|line| line.starts_with("ship") && line.contains("failed")), "{text}");
+    }
+}

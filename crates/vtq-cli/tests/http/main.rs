@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod actions;
 mod audit;
 mod dead_letters;
 mod idempotency;
+mod limited_token;
 mod limits;
 mod long_polls;
 mod markers;

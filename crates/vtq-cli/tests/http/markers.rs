@@ -57,7 +57,8 @@ fn variants(route: &str) -> &'static [&'static str] {
         "POST /search/bulk" | "POST /q/{queue}/bulk" => {
             &[" do=retry&state=dead&row=orders/1", " do=retry&state=dead&row=orders/8"]
         }
-        "POST /q/{queue}/{id}/redrive" => &["?with_ancestors=true", "?from_start=true", ""],
+        "POST /q/{queue}/{id}/redrive" => &["?family=true", "?with_ancestors=true", "?from_start=true", ""],
+        "GET /q/{queue}/{id}/restart" => &["", "?step=token"],
         "POST /q/{queue}/{id}/restart" => &[" step=token"],
         "POST /q/{queue}/{id}/signal" => &[" name=go&value=1"],
         "POST /schedules" => &[" do=run&schedule=nightly"],

@@ -47,7 +47,7 @@ const PUBLIC: &[&str] = &[
     "source_queue", "superseded_by", "version", "worker", "worker_id",
     // States and outcomes.
     "error_class", "error_code", "is_paused", "is_waiting", "last_error_class", "outcome", "partially_paused", "state", "where",
-    "stays_after_retry", "step_kind", "wait_reason",
+    "is_unsaved", "stays_after_retry", "step_kind", "wait_reason",
     "causes.reason", "causes.why", "dead_letter.reason", "dead_letters.reason",
     "operation", "operation.act", "operation.began_at", "operation.is_alone", "operation.kept_until", "operation.role",
     "operation.sent_to", "operation.verb",

@@ -13,6 +13,7 @@ use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, Text};
 use super::problem::Problem;
 use super::state::Api;
+use crate::query_error::QueryError;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -105,6 +106,7 @@ async fn answer(
         SignalOutcome::Stored => {
             api.long_polls.wake(queue);
             target.access.record_traffic("signal", queue, &[msg_id]).await;
+            follow_move(api, target, msg_id).await;
         }
         SignalOutcome::Duplicate => {}
         SignalOutcome::TooLate => {
@@ -115,4 +117,16 @@ async fn answer(
         _ => return Err(not_found(format!("message {queue}/{msg_id} is neither queued nor a dead letter"))),
     }
     Ok(Json(Signalled { outcome }))
+}
+
+/// Records a stored signal under the job's current queue and ID too, if the request has named earlier ones.
+async fn follow_move(api: &Api, target: &Target, msg_id: i64) {
+    match target.queue.current_address(msg_id).await {
+        Ok((queue, id)) if (queue.as_str(), id) != (target.name(), msg_id) => {
+            api.long_polls.wake(&queue);
+            target.access.record_traffic("signal", &queue, &[id]).await;
+        }
+        Ok(_) => {}
+        Err(error) => tracing::warn!("{}", QueryError::from(error)),
+    }
 }

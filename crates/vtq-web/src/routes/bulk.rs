@@ -16,7 +16,7 @@ use super::page::render;
 use super::rejection::Rejection;
 use super::search::check_filters;
 use crate::query_error::QueryError;
-use crate::search::bulk::{self, Operation, Tally};
+use crate::search::bulk::{Operation, Tally};
 use crate::search::criteria::{Filter, Params, Search};
 use crate::view::{self, Visitor};
 use crate::watch::Watch;
@@ -203,7 +203,9 @@ async fn undo(
     super::queue::authorize_undo(visitor, &queues, act).await?;
     let mut tally = Tally::default();
     for queue in &queues {
-        bulk::undo(queue, act, &mut tally).await.map_err(|error| failed(watch, error, &tally))?;
+        super::family::undo(visitor, queue, act, &mut tally)
+            .await
+            .map_err(|error| failed(watch, error, &tally))?;
     }
     Ok(done(watch, &search.url_with(report("undo", &tally))))
 }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Resent, Scope, Undo};
+use vtq::admin::{RedriveFilter, RedriveOptions, Resent, Undo};
 use vtq::steps::SignalOutcome;
 
 use super::changes::done;
@@ -40,11 +40,19 @@ pub(super) async fn show(
     let queue = watch.vtq.queue(&name)?;
     let ids = [id];
     let reveal = visitor.access.reveal(&name, &ids);
-    let facts = reveal.document(explain_by_actor(&watch.vtq, &queue, id).await?);
+    let mut facts = explain_by_actor(&watch.vtq, &queue, id).await?;
+    if let Some(steps) = queue.with_unsaved_failures(id, facts.get("steps")).await {
+        facts["steps"] = steps;
+    }
+    let facts = reveal.document(facts);
     let attempts = queue.attempts(id).await?;
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
     // If one of these queries fails, the page is shown without that part.
     let jobs = queue.family(id).await.unwrap_or_default();
+    let awaited = match jobs.iter().any(|job| job.location == "dead_letter") {
+        true => queue.awaited_family(id).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
     let result = queue.results(&[id]).await.unwrap_or_default().pop();
     let is_whole = params.size.as_deref() == Some("all");
     let mut contents = None;
@@ -74,7 +82,7 @@ pub(super) async fn show(
         earlier,
         result: result.as_ref(),
         contents,
-        family: Family { queue: &name, id, jobs: &jobs },
+        family: Family { queue: &name, id, jobs: &jobs, awaited: &awaited },
         is_whole,
     };
     Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
@@ -95,50 +103,28 @@ pub(super) struct Retry {
     from_start: bool,
     #[serde(default)]
     with_ancestors: bool,
+    #[serde(default)]
+    family: bool,
 }
 
 pub(super) async fn redrive(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path((name, id)): Path<(String, i64)>,
-    Query(Retry { from_start, with_ancestors }): Query<Retry>,
+    Query(Retry { from_start, with_ancestors, family }): Query<Retry>,
 ) -> Result<Response, Rejection> {
     if from_start {
         let (options, details) = (RedriveOptions::new().from_start(), json!({ "from_start": true }));
         restart(&watch, &visitor, &name, id, options, details).await?;
     } else if with_ancestors {
-        return redrive_with_ancestors(&watch, &visitor, &name, id).await;
+        return super::family::retry_with_ancestors(&watch, &visitor, &name, id).await;
+    } else if family {
+        return super::family::retry(&watch, &visitor, &name, id).await;
     } else {
         visitor.access.act("dlq_retry", &name, &[id], json!({})).await?;
         watch.vtq.queue(&name)?.redrive(id, None).await?;
     }
     Ok(done(&watch, &format!("/q/{name}/{id}")))
-}
-
-/// Retries a dead child job with its dead ancestors, and redirects to the topmost job of the family.
-async fn redrive_with_ancestors(
-    watch: &Watch,
-    visitor: &Visitor,
-    name: &str,
-    id: i64,
-) -> Result<Response, Rejection> {
-    visitor.access.require(Scope::Operate, name)?;
-    let queue = watch.vtq.queue(name)?;
-    let jobs = queue.family(id).await?;
-    let ancestors = Family { queue: name, id, jobs: &jobs }.lineage().into_iter().skip(1).collect::<Vec<_>>();
-    // An ancestor that is still queued may be a dead letter by the time of the retry.
-    if ancestors.iter().any(|job| !visitor.access.allows(Scope::Operate, &job.queue)) {
-        let why = "Its ancestors are in a queue to which your token does not apply.";
-        return Err(Rejection::new(StatusCode::FORBIDDEN, &format!("{name}/{id} was not retried."), why, ""));
-    }
-    let details = json!({ "with_ancestors": true });
-    visitor.access.act("dlq_retry", name, &[id], details.clone()).await?;
-    for job in ancestors.iter().filter(|job| job.location == "dead_letter") {
-        visitor.access.act("dlq_retry", &job.queue, &[job.id], details.clone()).await?;
-    }
-    queue.redrive_with_ancestors(id).await?;
-    let (name, id) = ancestors.last().map_or((name, id), |top| (top.queue.as_str(), top.id));
-    Ok(done(watch, &format!("/q/{name}/{id}")))
 }
 
 #[derive(Deserialize)]
@@ -297,12 +283,7 @@ pub(super) async fn cancel(
     let act = watch.vtq.now().await?;
     let details = json!({ "act": act.timestamp_micros() });
     let recorded = visitor.access.act("cancel", &name, &[id], details).await?;
-    let queue = watch.vtq.queue(&name)?;
-    let batch = queue.cancel_all(&MessageFilter::new().ids(&[id]), 1, None, Undo::Together(act)).await?;
-    if batch.locked > 0 {
-        // A handler's transaction has locked the message. This call waits for it to end, and cannot be undone.
-        queue.cancel(id).await?;
-    }
+    watch.vtq.queue(&name)?.cancel_with_undo(id, Undo::Together(act)).await?;
     recorded.complete(json!({})).await;
     Ok(done(&watch, &format!("/q/{name}")))
 }

@@ -7,16 +7,17 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 use vtq::Queue;
-use vtq::admin::Scope;
+use vtq::admin::{Act, Scope};
 
 use super::changes::done;
 use super::page::render;
 use super::rejection::Rejection;
 use crate::audit::acts_by_actor;
-use crate::search::bulk::{self, Tally};
+use crate::search::bulk::Tally;
+use crate::search::criteria::Params;
 use crate::view::history::Selection;
 use crate::view::queue::{self, PageData};
-use crate::view::{PAUSE_REASON, Visitor};
+use crate::view::{PAUSE_REASON, Visitor, keys};
 use crate::watch::Watch;
 
 pub(super) async fn show(
@@ -39,16 +40,51 @@ pub(super) async fn show(
     let (options, acts) = (options.ok(), acts.unwrap_or_default());
     let (dlq_summary, history) = (dlq_summary.ok().flatten(), history.ok().flatten());
     let differences = watch.shard_differences().await.unwrap_or_default();
+    let foreign_acts = foreign_acts(&visitor, &handle, &acts).await;
     let data = PageData {
         options: options.as_ref(),
         differences: &differences,
         dlq_summary: dlq_summary.as_deref(),
         acts: &acts,
+        foreign_acts: &foreign_acts,
         jobs: &jobs,
         history: history.as_deref(),
         selection: &selection,
     };
     Ok(render(&watch, &visitor, &queue::view(found, &snapshot, &data, &visitor)))
+}
+
+/// Returns the operations that have moved messages to a queue to which the visitor's token does not apply.
+async fn foreign_acts(visitor: &Visitor, queue: &Queue, acts: &[Act]) -> Vec<i64> {
+    let mut ids = Vec::new();
+    if visitor.access.queues().is_none() || !visitor.rights.may_act {
+        return ids;
+    }
+    for act in acts {
+        if matches!(act.verb.as_str(), "cancel" | "purge") {
+            continue;
+        }
+        let targets = queue.undo_targets(act.id).await.unwrap_or_default();
+        if targets.iter().any(|target| !visitor.access.allows(Scope::Operate, target)) {
+            ids.push(act.id);
+        }
+    }
+    ids
+}
+
+/// Lists the keys in use.
+pub(super) async fn keys(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path(name): Path<String>,
+    Query(params): Query<Params>,
+) -> Result<Response, Rejection> {
+    let key = params.get("key");
+    if key.is_some() {
+        visitor.access.require(Scope::Read, &name)?;
+    }
+    let in_use = watch.vtq.queue(&name)?.keys(key, keys::MAX_SHOWN).await?;
+    Ok(render(&watch, &visitor, &keys::view(&name, key, &in_use, &visitor)))
 }
 
 pub(super) async fn pause(
@@ -85,7 +121,7 @@ pub(super) async fn undo(
 ) -> Result<Response, Rejection> {
     let queue = may_act(&watch, &visitor, &name)?;
     authorize_undo(&visitor, std::slice::from_ref(&queue), undo.act).await?;
-    bulk::undo(&queue, undo.act, &mut Tally::default()).await?;
+    super::family::undo(&visitor, &queue, undo.act, &mut Tally::default()).await?;
     Ok(done(&watch, &format!("/q/{name}")))
 }
 

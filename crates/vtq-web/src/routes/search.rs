@@ -75,14 +75,14 @@ async fn show(watch: &Watch, visitor: &Visitor, params: &Params) -> Result<Respo
         None => names.iter().map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?,
     };
     if let Some(text) = params.get("value") {
-        let found = find_value(watch, visitor, &search, text, params.get("longer").is_some()).await?;
+        let found = find_value(watch, visitor, &search, text, params).await?;
         return Ok(render(watch, visitor, &value::view(&found, visitor)));
     }
     let matches = find(watch, &search, &queues, params.get("after")).await?;
     // As a filter, a bare value matches only a payload that is nothing else.
     let has_none = matches.as_ref().is_ok_and(|matches| matches.rows.is_empty());
     let by_value = match params.get("message").and_then(bare_value).filter(|_| has_none) {
-        Some(text) => Some(find_value(watch, visitor, &search, &text, false).await?),
+        Some(text) => Some(find_value(watch, visitor, &search, &text, &Params::default()).await?),
         None => None,
     };
     let data =
@@ -100,20 +100,33 @@ fn bare_value(json: &str) -> Option<String> {
     }
 }
 
-/// Searches for a value in the queue of a search, or in all queues.
+/// Searches for a value in the queue of a search, or in all queues. The parameter `own_queues` selects those of a token.
 async fn find_value(
     watch: &Watch,
     visitor: &Visitor,
     search: &Search,
     text: &str,
-    is_longer: bool,
+    params: &Params,
 ) -> Result<Found, Rejection> {
     require_read_access(search, visitor)?;
-    let queues = search.queue.iter().map(|name| QueueName::new(name)).collect::<vtq::Result<Vec<_>>>()?;
+    let own_queues = visitor.access.queues().filter(|_| params.get("own_queues").is_some());
+    let mut queues = Vec::new();
+    for name in own_queues.unwrap_or(search.queue.as_slice()) {
+        require_read_access(&Search::new(Some(name), None), visitor)?;
+        queues.push(QueueName::new(name)?);
+    }
+    let is_longer = params.get("longer").is_some();
     let time_limit = if is_longer { LONG_TIME_LIMIT } else { TIME_LIMIT };
     let result = watch.vtq.search(text, &queues, MAX_VALUE_MATCHES, time_limit).await?;
     let longer_limit = (!is_longer).then_some(LONG_TIME_LIMIT);
-    Ok(Found { value: text.to_owned(), queue: search.queue.clone(), time_limit, longer_limit, result })
+    Ok(Found {
+        value: text.to_owned(),
+        queue: search.queue.clone(),
+        queues,
+        time_limit,
+        longer_limit,
+        result,
+    })
 }
 
 /// Returns a page of matches, or a sentence that explains why the search is invalid.

@@ -1,13 +1,13 @@
 //! The family of a job as a tree, and the descendant that blocks it.
 
 use maud::{Markup, html};
-use vtq::MessageId;
-use vtq::admin::{Relative, Scope};
+use vtq::admin::{AwaitedJob, Relative, Scope};
+use vtq::{MessageId, Reason};
 
-use super::error_text::cut;
+use super::error_text::{self, cut};
 use super::{Visitor, act_button, waiting};
 use crate::access::Field;
-use crate::words::count;
+use crate::words::{capitalize, count, pluralize};
 
 /// Deeper generations are not indented further.
 const MAX_INDENT: usize = 8;
@@ -18,6 +18,8 @@ pub(crate) struct Family<'a> {
     pub(crate) queue: &'a str,
     pub(crate) id: MessageId,
     pub(crate) jobs: &'a [Relative],
+    /// The jobs that a retry of the family includes if they are dead.
+    pub(crate) awaited: &'a [AwaitedJob],
 }
 
 impl<'a> Family<'a> {
@@ -27,27 +29,13 @@ impl<'a> Family<'a> {
 
     /// Returns the job and its ancestors, the job first.
     pub(crate) fn lineage(self) -> Vec<&'a Relative> {
-        self.lineage_of(|job| self.is_own(job))
-    }
-
-    fn lineage_of(self, is_wanted: impl Fn(&Relative) -> bool) -> Vec<&'a Relative> {
         let mut lineage: Vec<&Relative> = Vec::new();
-        for job in self.jobs.iter().rev().skip_while(|job| !is_wanted(job)) {
+        for job in self.jobs.iter().rev().skip_while(|job| !self.is_own(job)) {
             if lineage.last().is_none_or(|child| job.depth < child.depth) {
                 lineage.push(job);
             }
         }
         lineage
-    }
-
-    /// Returns the dead letter to retry first, and how many dead ancestors wait for it. It is the blocker, or else the job.
-    fn first_to_retry(self) -> Option<(&'a Relative, usize)> {
-        let has_dead_blocker = self.jobs.iter().any(|job| job.is_blocker && is_dead(job));
-        let lineage = if has_dead_blocker { self.lineage_of(|job| job.is_blocker) } else { self.lineage() };
-        let first = lineage.first()?;
-        let waiting = lineage.windows(2).take_while(|pair| pair[0].is_awaited);
-        let dead_ct = waiting.filter(|pair| is_dead(pair[1])).count();
-        (has_dead_blocker || is_dead(first) && dead_ct > 0).then_some((*first, dead_ct))
     }
 
     /// Renders the sentences that name the parent and the blocker.
@@ -65,13 +53,17 @@ impl<'a> Family<'a> {
         }
     }
 
-    /// Renders the button that retries a dead descendant, or the job itself, together with the dead ancestors.
+    /// Renders the button that retries all dead letters of the family, unless the job is the only one.
     pub(super) fn retry_button(self, visitor: &Visitor) -> Option<Markup> {
-        let (job, dead_ct) = self.first_to_retry().filter(|(job, _)| is_visible(job, visitor))?;
-        let name = format!("{}/{}", job.queue, job.id);
-        let text = format!("Retry {name}{}", if dead_ct > 0 { " and its dead ancestors" } else { "" });
-        let command = format!("vtq dlq retry {name} --with-ancestors");
-        Some(act_button(&format!("/q/{name}/redrive?with_ancestors=true"), &text, true, &command, visitor))
+        let dead: Vec<_> = self.awaited.iter().filter(|job| job.is_dead).collect();
+        let is_alone = dead.iter().all(|job| job.queue == self.queue && job.id == self.id);
+        if is_alone || visitor.rights.may_act && !may_retry(self.awaited, visitor) {
+            return None;
+        }
+        let name = format!("{}/{}", self.queue, self.id);
+        let text = format!("Retry {} of this family", pluralize(dead.len() as u64, "dead letter"));
+        let command = format!("vtq dlq retry {name} --family");
+        Some(act_button(&format!("/q/{name}/redrive?family=true"), &text, true, &command, visitor))
     }
 
     pub(super) fn section(self, visitor: &Visitor) -> Markup {
@@ -83,6 +75,17 @@ impl<'a> Family<'a> {
                 }
             }
         }
+    }
+
+    /// Returns the last error of a job, or else why it was dead-lettered.
+    fn error(self, job: &Relative, visitor: &Visitor) -> Option<String> {
+        // The IDs make the errors of each queue one view in the audit log.
+        let shown =
+            self.jobs.iter().filter(|other| other.queue == job.queue && other.error_message.is_some());
+        let ids: Vec<_> = shown.map(|other| other.id).collect();
+        let text = visitor.access.reveal(&job.queue, &ids).text(Field::Error, job.error_message.as_deref());
+        error_text::label(job.error_class.as_deref(), job.error_code.as_deref(), text)
+            .or_else(|| job.reason.as_deref().map(|reason| capitalize(Reason::in_words(reason))))
     }
 
     fn line(self, place: usize, job: &Relative, visitor: &Visitor) -> Markup {
@@ -98,11 +101,17 @@ impl<'a> Family<'a> {
                         @if let Some(kind) = &job.kind { " " bdi { (cut(kind, 60)) } }
                         " " span.why { (status(job, visitor)) }
                         @if listed < job.child_ct { span.why { " · " (listed) " of " (count(job.child_ct as u64)) " children are shown" } }
+                        @if let Some(error) = self.error(job, visitor) { br; bdi.why { (error) } }
                     }
                 }
             }
         }
     }
+}
+
+/// Returns whether the visitor may retry a family. A job that is still queued may be a dead letter by the time of the retry.
+pub(crate) fn may_retry(jobs: &[AwaitedJob], visitor: &Visitor) -> bool {
+    jobs.iter().all(|job| visitor.access.allows(Scope::Operate, &job.queue))
 }
 
 fn is_dead(job: &Relative) -> bool {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 use serde_json::Value;
-use vtq::admin::{Attempt, step_advice};
+use vtq::admin::{Attempt, Scope, step_advice};
 use vtq::results::{JobResult, ResultState};
 use vtq::{MessageId, Reason};
 
@@ -119,7 +119,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
                 " Its kind is " (super::search::kind_link(&list, data.text("kind"))) "."
             }
             @if let Some(id) = data.facts.get("batch_id").and_then(Value::as_i64) {
-                " It belongs to " a href=(format!("/batches/{id}")) { "batch " (id) } "."
+                " It belongs to " (super::batch_link(id, visitor)) "."
             }
             @if data.result.is_some_and(|result| result.state == ResultState::InvalidResult) { " Its result could not be stored." }
         }
@@ -155,13 +155,18 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
     };
     let cancel = button("cancel", "Cancel message", false, "cancel");
     let operation = &data.facts["operation"];
+    let is_moved_out_of_reach = operation["sent_to"]["queue"]
+        .as_str()
+        .is_some_and(|queue| !visitor.access.allows(Scope::View, queue));
     let (buttons, hint) = match (data.text("where"), data.text("state")) {
         ("dead_letter", _) if data.has_steps() => {
-            let restart =
-                button("redrive?from_start=true", "Retry from the start", false, "dlq retry --from-start");
+            let restart = html! {
+                @if visitor.rights.may_act { a.btn.quiet href=(format!("/q/{name}/restart")) { "Retry from the start…" } }
+                @else { (super::command(&format!("vtq dlq retry --from-start --dry-run {name}"))) }
+            };
             (
                 html! { (button("redrive", "Retry", !Reason::may_die_again(data.reason()), "dlq retry")) (restart) },
-                "A retry from the start repeats the finished steps, and forgets signals.",
+                "A retry keeps the finished steps. A retry from the start repeats them, and forgets signals.",
             )
         }
         ("live", _) if data.waits_for().is_some() => {
@@ -198,7 +203,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
             button("resend", "Send again", false, "resend"),
             "The new message has the same payload, headers, priority, unique key and group. It has no exclusive key or batch.",
         ),
-        _ if operation.is_object() => {
+        _ if operation.is_object() && !is_moved_out_of_reach => {
             let (queue, act) = (data.queue, &operation["act"]);
             let undo = act_button(
                 &format!("/q/{queue}/undo?act={act}"),
@@ -331,7 +336,8 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             "It was removed at " (clock.to_the_second(at)) " by " bdi { (operation["role"].as_str().unwrap_or_default()) }
             @if let Some(queue) = operation["sent_to"]["queue"].as_str() {
                 @let name = format!("{queue}/{}", operation["sent_to"]["msg_id"]);
-                ", and became " a href=(format!("/q/{name}")) { (name) }
+                ", and became "
+                @if visitor.access.allows(Scope::View, queue) { a href=(format!("/q/{name}")) { (name) } } @else { "a job in another queue" }
             }
             ". The operation can be undone until " (clock.when(until)) "."
         }

@@ -10,12 +10,14 @@ pub(crate) mod family;
 mod findings;
 mod health;
 pub(crate) mod history;
+pub(crate) mod keys;
 mod kinds;
 pub(crate) mod message;
 pub(crate) mod now;
 pub(crate) mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_list;
+pub(crate) mod restart;
 mod running;
 pub(crate) mod schedules;
 pub(crate) mod search;
@@ -118,8 +120,9 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                         }
                     }
                     form.jump role="search" aria-label="Go to" action="/go" {
-                        label.sr for="j" { "Go to a queue or a message, or search for a value" }
-                        input #j name="to" placeholder="Find 4711 or orders/42" autocomplete="off" spellcheck="false" required;
+                        label.sr for="j" { "Go to a queue or a message" @if visitor.rights.may_read { ", or search for a value" } }
+                        @let example = if visitor.rights.may_read { "Find 4711 or orders/42" } else { "Go to orders/42" };
+                        input #j name="to" placeholder=(example) autocomplete="off" spellcheck="false" required;
                         kbd { "/" }
                     }
                     span.clock #clock { (visitor.clock.now()) }
@@ -165,6 +168,14 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
 /// Renders the name of a queue as a link to its page.
 fn queue_link(queue: &str) -> Markup {
     html! { a.m href=(format!("/q/{queue}")) { (queue) } }
+}
+
+/// Names a batch. A token that is limited to some queues cannot open its page, so it gets no link.
+fn batch_link(id: i64, visitor: &Visitor) -> Markup {
+    html! {
+        @if visitor.access.queues().is_none() { a href=(format!("/batches/{id}")) { "batch " (id) } }
+        @else { "batch " (id) }
+    }
 }
 
 /// Renders the beginning of the breadcrumbs of a page below a queue: `Overview / orders`.

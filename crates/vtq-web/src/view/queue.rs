@@ -22,6 +22,8 @@ pub(crate) struct PageData<'a> {
     pub(crate) dlq_summary: Option<&'a DlqSummary>,
     /// The recent operations that can be undone.
     pub(crate) acts: &'a [Act],
+    /// The IDs of those that the visitor's token may not undo.
+    pub(crate) foreign_acts: &'a [i64],
     pub(crate) jobs: &'a crate::watch::jobs::QueueJobs,
     pub(crate) history: Option<&'a History>,
     pub(crate) selection: &'a Selection,
@@ -47,12 +49,13 @@ pub(crate) fn view(
             @if metrics.is_paused || metrics.is_partially_paused { (super::act_button(&format!("/q/{name}/resume"), "Resume the queue", dead == 0, &format!("vtq resume {name}"), visitor)) }
             @if !metrics.is_paused { (super::pause_button(name, false, visitor)) }
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
+            a.btn.quiet href=(format!("/q/{name}/keys")) { "View keys in use" }
         }
         (flow(queue))
         @if let Some(counts) = &data.jobs.waiting { (super::waiting::section(name, counts, visitor)) }
         (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
-        (recent_acts(name, data.acts, visitor))
+        (recent_acts(name, data.acts, data.foreign_acts, visitor))
         @if let Some(history) = data.history {
             (history::section(name, history, data.selection, &kinds::table(queue, history, data.selection, visitor), visitor))
         }
@@ -104,7 +107,7 @@ fn lead(queue: &QueueSnapshot) -> String {
 }
 
 /// Lists the operations of the last day, each with an undo button.
-fn recent_acts(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
+fn recent_acts(queue: &str, acts: &[Act], foreign_acts: &[i64], visitor: &Visitor) -> Markup {
     html! {
         @if !acts.is_empty() {
             section #acts {
@@ -117,7 +120,9 @@ fn recent_acts(queue: &str, acts: &[Act], visitor: &Visitor) -> Markup {
                                 (describe_act(act)) " by " span.m { (act.role) } "."
                                 " " span { "Can be undone until " (visitor.clock.when(act.kept_until)) "." }
                             }
-                            (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Undo", false, &format!("vtq undo {queue}/{}", act.id), visitor))
+                            @if !foreign_acts.contains(&act.id) {
+                                (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Undo", false, &format!("vtq undo {queue}/{}", act.id), visitor))
+                            }
                         }
                     }
                 }

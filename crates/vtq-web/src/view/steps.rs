@@ -56,18 +56,19 @@ pub(super) fn signal_forms(name: &str, steps: &[Value], visitor: &Visitor) -> Ma
     }
 }
 
-/// Renders the form that retries the dead letter `name` from one of its steps. Their names need read access.
+/// Renders the form that leads to a retry of the dead letter `name` from a saved step. The names need read access.
 pub(super) fn retry_form(name: &str, steps: &[Value], visitor: &Visitor) -> Markup {
-    let names: Vec<&str> = steps.iter().rev().filter_map(|step| step["name"].as_str()).collect();
+    let saved = steps.iter().filter(|step| step["is_unsaved"] != true);
+    let names: Vec<&str> = saved.rev().filter_map(|step| step["name"].as_str()).collect();
     html! {
         @if visitor.rights.may_act && !names.is_empty() {
-            form.inline.release method="post" action=(format!("/q/{name}/restart")) {
+            form.inline.release action=(format!("/q/{name}/restart")) {
                 select name="step" aria-label="The first step to repeat" required {
-                    // With a preselected step, one click could repeat a charge.
+                    // A preselected step would suggest repeating a charge.
                     option value="" { "Choose a step" }
                     @for step in names { option value=(step) { (error_text::cut(step, 60)) } }
                 }
-                button.btn.quiet { "Retry from this step" }
+                button.btn.quiet { "Retry from this step…" }
             }
         }
     }
@@ -98,8 +99,9 @@ fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
                 @if let Some(at) = time("due_at").filter(|_| state == "open") { span { " until " (clock.when(at)) } }
                 @if let Some(error) = step["error"].as_str().filter(|_| state == "failed" || kind == "failure") { ": " (error_text::cut(error, 300)) }
                 @else if let Some(tries @ 1..) = step["failed_tries"].as_u64() { ": try " (tries) " of " (step["attempts"]) " failed" }
+                @if step["is_unsaved"] == true { " · " span { "a retry continues here" } }
                 @if step["stays_after_retry"] == true { " · " span { "a retry keeps this failure" } }
-                @if let Some(id) = step["batch_id"].as_i64() { " · " a href=(format!("/batches/{id}")) { "batch " (id) } }
+                @if let Some(id) = step["batch_id"].as_i64() { " · " (super::batch_link(id, visitor)) }
             }
             span.w { (kind) }
         }

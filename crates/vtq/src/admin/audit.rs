@@ -116,4 +116,17 @@ impl Vtq {
             .on(self.first().await?)
             .await
     }
+
+    /// Records a use of `--reveal`. Returns `false` if the session may not write. For the CLI.
+    #[doc(hidden)]
+    pub async fn audit_reveal(
+        &self,
+        queue: Option<&str>,
+        ids: &[MessageId],
+        details: &Value,
+    ) -> Result<bool> {
+        let params: Params<'_> = &[&queue, &ids, details];
+        let query = Query::new(self, "write the audit log", "SELECT vtq._audit_reveal($1, $2, $3)", params);
+        query.on(self.first().await?).await
+    }
 }

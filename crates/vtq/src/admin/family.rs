@@ -1,4 +1,4 @@
-//! The tree of a job's parents and children, and the retry of a dead child with its ancestors.
+//! The tree of a job's parents and children, and the retry of its dead letters.
 
 use serde::Deserialize;
 use tokio_postgres::Row;
@@ -7,6 +7,7 @@ use crate::admin::query::FromRow;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::queue::Queue;
+use crate::shards::merge::listed;
 use crate::sql::call::column;
 
 /// A row of `vtq.family`. Only the web UI uses it.
@@ -28,6 +29,11 @@ pub struct Relative {
     pub child_ct: usize,
     pub is_blocker: bool,
     pub is_awaited: bool,
+    /// Why a dead letter was dead-lettered.
+    pub reason: Option<String>,
+    pub error_class: Option<String>,
+    pub error_code: Option<String>,
+    pub error_message: Option<String>,
 }
 
 impl FromRow for Relative {
@@ -43,12 +49,35 @@ impl FromRow for (String, MessageId) {
     }
 }
 
+listed!((String, MessageId): |job| job.clone());
+
+/// A row of `vtq._awaited_family`, for the CLI and the web UI.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct AwaitedJob {
+    pub queue: String,
+    pub id: MessageId,
+    pub is_dead: bool,
+}
+
+impl FromRow for AwaitedJob {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        Ok(Self {
+            queue: column(row, "queue", what)?,
+            id: column(row, "msg_id", what)?,
+            is_dead: column(row, "is_dead", what)?,
+        })
+    }
+}
+
 /// Families of jobs.
 impl Queue {
     /// Returns the family of a job, each job before its children.
     #[doc(hidden)]
     pub async fn family(&self, id: MessageId) -> Result<Vec<Relative>> {
-        let statement = "SELECT to_jsonb(f) FROM vtq.family($1, $2) AS f";
+        let statement = "SELECT to_jsonb(f) || vtq._error_of_job(f.queue_name, f.job_id, f.location) \
+            FROM vtq.family($1, $2) AS f";
         self.query("show the family of a message of", statement, &[&self.name.as_str(), &id])
             .on_shard_of(id)
             .await
@@ -62,5 +91,33 @@ impl Queue {
     pub async fn redrive_with_ancestors(&self, id: MessageId) -> Result<Vec<(String, MessageId)>> {
         let statement = "SELECT queue_name, job_id FROM vtq.redrive_with_ancestors($1, $2)";
         self.query("retry dead letters of", statement, &[&self.name.as_str(), &id]).on_shard_of(id).await
+    }
+
+    /// Retries the dead letters among a job, the ancestors that wait for it, and all descendants that these wait for, in
+    /// one transaction. Returns the queue and the ID of each, children first.
+    ///
+    /// # SQL
+    /// `vtq.redrive_family`
+    pub async fn redrive_family(&self, id: MessageId) -> Result<Vec<(String, MessageId)>> {
+        let statement = "SELECT queue_name, job_id FROM vtq.redrive_family($1, $2)";
+        self.query("retry dead letters of", statement, &[&self.name.as_str(), &id]).on_shard_of(id).await
+    }
+
+    /// Returns the jobs that [`redrive_family`](Self::redrive_family) retries if they are dead, the topmost first.
+    #[doc(hidden)]
+    pub async fn awaited_family(&self, id: MessageId) -> Result<Vec<AwaitedJob>> {
+        let statement = "SELECT queue, msg_id, is_dead FROM vtq._awaited_family($1, $2)";
+        self.query("show the family of a message of", statement, &[&self.name.as_str(), &id])
+            .on_shard_of(id)
+            .await
+    }
+
+    /// Returns the child jobs, in all queues, that were cancelled by an operation and have not been restored.
+    #[doc(hidden)]
+    pub async fn saved_children(&self, act: i64) -> Result<Vec<(String, MessageId)>> {
+        let statement = "SELECT queue, msg_id FROM vtq._saved_children($1)";
+        // A purge or a restart saves them under the next ID.
+        let acts: &[i64] = &[act, act.saturating_add(1)];
+        self.query("look up an operation on", statement, &[&acts]).on_all().await
     }
 }

@@ -106,6 +106,11 @@ impl MessageFilter {
         self.with("error_contains", text.into())
     }
 
+    /// Matches the messages in which [`Vtq::search`](crate::Vtq::search) finds this value.
+    pub fn search(self, value: impl Into<String>) -> Self {
+        self.with("search", value.into())
+    }
+
     /// Matches messages with this header.
     pub fn header(mut self, key: impl Into<String>, value: impl Into<Value>) -> Self {
         add_header(&mut self.0, key.into(), value.into());
@@ -231,6 +236,11 @@ impl RedriveFilter {
         self.0.remove("message");
         self.1 = Some(part.to_owned());
         self
+    }
+
+    /// Matches the dead letters in which [`Vtq::search`](crate::Vtq::search) finds this value.
+    pub fn search(self, value: impl Into<String>) -> Self {
+        self.with("search", value.into())
     }
 
     /// Matches dead letters with this header.

@@ -102,8 +102,8 @@ impl Merge for SearchResult {
 }
 
 impl Vtq {
-    /// Finds the queued, dead-lettered and archived messages that have a value in their payload, headers or keys, or as
-    /// their ID. It searches the given queues, or all queues if none is given.
+    /// Finds the queued, dead-lettered and archived messages that have a value in their payload, headers, keys or last
+    /// error, or as their ID. It searches the given queues, or all queues if none is given.
     ///
     /// Each shard stops after `qty` (1 to 1000) matches, or after `time_limit`. That must be shorter than the
     /// [statement limit](crate::ConnectOptions::statement_limit).

@@ -177,4 +177,24 @@ impl Queue {
         let statement = "SELECT restored, taken FROM vtq.undo($1, $2, $3)";
         self.query("restore messages to", statement, &[&self.name.as_str(), &act]).in_turn(qty).await
     }
+
+    /// Like [`cancel`](Self::cancel), but keeps a copy for [`restore`](Self::restore) and [`undo`](Self::undo).
+    ///
+    /// # SQL
+    /// `vtq.cancel_with_undo`
+    pub async fn cancel_with_undo(&self, id: MessageId, undo: Undo) -> Result<bool> {
+        let statement = "SELECT vtq.cancel_with_undo($1, $2, $3)";
+        self.query("cancel messages in", statement, &[&self.name.as_str(), &id, &undo.act()])
+            .on_shard_of(id)
+            .await
+    }
+
+    /// Restores one cancelled message and its child jobs. Both counts are 0 if no copy of it is kept.
+    ///
+    /// # SQL
+    /// `vtq.restore`
+    pub async fn restore(&self, id: MessageId) -> Result<MovedReport> {
+        let statement = "SELECT restored, taken FROM vtq.restore($1, $2)";
+        self.query("restore messages to", statement, &[&self.name.as_str(), &id]).on_shard_of(id).await
+    }
 }

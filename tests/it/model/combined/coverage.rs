@@ -12,7 +12,7 @@ pub(super) const STEPS: &str = "
     vtq.defer vtq.release vtq.dead_letter vtq.sweep vtq.set_queue vtq.run_now vtq.run_now_all vtq.cancel vtq.cancel_all
     vtq.move_all vtq.redrive vtq.redrive_all vtq.redrive_batch vtq.redrive_to vtq.redrive_with vtq.dlq_purge
     vtq.dlq_purge_all vtq.undo vtq.fan_out vtq.batch_create vtq.batch_seal vtq.batch_cancel vtq.batch_finish
-    pgmq.read pgmq.pop pgmq.delete pgmq.archive pgmq.set_vt";
+    vtq.restore pgmq.read pgmq.pop pgmq.delete pgmq.archive pgmq.set_vt";
 
 /// The further steps of the seeds from `FIRST_COPYING_SEED`.
 pub(super) const COPYING_STEPS: &str = "vtq.publish vtq.publish_batch vtq.resend";
@@ -50,6 +50,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
     ("vtq.redrive_with_ancestors", "it calls vtq.redrive"),
+    ("vtq.redrive_family", "it calls vtq.redrive_batch, and reopens waits as vtq.step_give_up does"),
+    ("vtq.cancel_with_undo", "it locks the message, and calls vtq.cancel_all"),
     ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),

@@ -116,6 +116,19 @@ impl Statement {
         (self.entries[self.queue as usize].name, self.entries[self.queue.opposite() as usize].name)
     }
 
+    /// For an operation that has cancelled one message, `vtq.restore` must follow the rules of an undo.
+    fn undo_sql(&self, operation: i64, qty: usize, world: &World) -> String {
+        let (q, act) = (self.names().0, operation_id(operation));
+        let saved: Vec<_> =
+            world.saved.iter().filter(|((by, id), _)| *by == act && id.0 == self.queue).collect();
+        match saved[..] {
+            [((_, id), only)] if operation % 2 == 0 && only.became.is_none() && !only.message.is_dead => {
+                format!("vtq.restore('{q}', {})", id.1)
+            }
+            _ => format!("vtq.undo('{q}', {act}, {qty})"),
+        }
+    }
+
     /// The function call, such as `vtq.sweep('q')`.
     pub(super) fn sql(&self, setup: &Setup, world: &World) -> String {
         let (q, other) = self.names();
@@ -181,7 +194,7 @@ impl Statement {
                 format!("vtq.batch_cancel({batch}, act => {})", operation_id(*operation))
             }
             Call::Batch(_, BatchCall::Finish) => "vtq.batch_finish()".into(),
-            Call::Undo { operation, qty } => format!("vtq.undo('{q}', {}, {qty})", operation_id(*operation)),
+            Call::Undo { operation, qty } => self.undo_sql(*operation, *qty, world),
             Call::PurgeQueue => format!("pgmq.purge_queue('{q}')"),
             Call::DropQueue => format!("vtq.drop_queue('{q}')"),
             Call::CreateQueue => {

@@ -8,6 +8,7 @@ mod breaker;
 mod dead_letter;
 mod dead_letter_counts;
 mod fail_many;
+mod family_page;
 mod front;
 mod interrupt;
 mod isolation;

@@ -165,7 +165,7 @@ async fn list_continues_after_the_last_row_of_a_page() {
 async fn invalid_filter_is_rejected() {
     let s = Session::with_queue("{}").await;
     let known = "the valid keys are reason, error_class, error_code, error_contains, cause, msg_id, batch_id, headers, message, dead_before, dead_after, \
-        min_attempts, unique_key, group_key, exclusive_key";
+        min_attempts, unique_key, group_key, exclusive_key, search";
 
     for (filter, refusal) in [
         (json!({"body": 1}), format!("22023 filter key \"body\" is not known: {known}")),

@@ -1,4 +1,4 @@
-//! `vtq.family` shows a job's relatives and its blocker, and `vtq.redrive_with_ancestors` releases them.
+//! `vtq.family` shows a job's relatives and its blocker, and the retries of a family release them.
 
 use serde_json::Value;
 use tokio_postgres::AsyncMessage;
@@ -6,7 +6,7 @@ use tokio_postgres::AsyncMessage;
 use crate::sql::session::Session;
 
 /// Starts `qty` children in queue `q` for a ready job, and suspends it on them. The other ready jobs are left leased.
-async fn start(s: &Session, id: i64, qty: u32) {
+pub(in crate::sql) async fn start(s: &Session, id: i64, qty: u32) {
     s.run(&format!(
         r#"SELECT vtq.read('q', '1 h', 100);
         SELECT vtq.step_start('q', {id}, 1, 'parts', (SELECT jsonb_agg('{{"queue": "q", "payload": 1}}'::jsonb) FROM generate_series(1, {qty})));
@@ -79,6 +79,86 @@ async fn ancestor_that_has_gone_on_is_neither_blocked_nor_retried() {
     assert_eq!(s.values::<i64>("SELECT job_id FROM vtq.redrive_with_ancestors('q', 4)").await, [4, 3]);
 }
 
+const FAIL_READY: &str = "SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q', qty => 10000);";
+
+async fn retry_family(s: &Session, id: i64) -> Vec<i64> {
+    s.values(&format!("SELECT job_id FROM vtq.redrive_family('q', {id})")).await
+}
+
+/// Job 1 has the unique key `k` and the children 2 and 3. Those have the children 4 to 7. All are dead letters.
+async fn dead_family() -> Session {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '1', unique_key => 'k')").await;
+    for id in 1..=3 {
+        start(&s, id, 2).await;
+    }
+    s.run(&format!(
+        "SELECT vtq.dead_letter('q', 4, 1), vtq.dead_letter('q', 5, 1); {FAIL_READY} {}",
+        GIVE_UP.repeat(3)
+    ))
+    .await;
+    s
+}
+
+#[tokio::test]
+async fn one_retry_from_any_member_completes_the_family() {
+    for id in [1, 7] {
+        let s = dead_family().await;
+
+        assert_eq!(retry_family(&s, id).await, [4, 5, 6, 7, 2, 3, 1]);
+        assert_eq!(retry_family(&s, id).await, [0; 0]);
+
+        s.run(&SUSPEND_OR_ACK.repeat(4)).await;
+        assert_eq!(s.count("vtq.q_archive").await, 7);
+    }
+}
+
+#[tokio::test]
+async fn family_is_retried_entirely_or_not_at_all() {
+    let s = dead_family().await;
+    let retry = "SELECT vtq.redrive_family('q', 4)";
+    let other = s.another().await;
+
+    other.run("BEGIN; SELECT FROM vtq.q_dlq WHERE msg_id = 3 FOR UPDATE").await;
+    s.run("SET lock_timeout = '10ms'").await;
+    assert_eq!(s.code(retry).await, "55P03");
+    s.run("RESET lock_timeout").await;
+    other.run("SELECT vtq.send('q', '2', unique_key => 'k'); COMMIT").await;
+    assert_eq!(s.code(retry).await, "VT007");
+
+    assert_eq!(s.count("vtq.q_dlq").await, 7);
+}
+
+#[tokio::test]
+async fn family_ends_at_a_parent_that_has_gone_on() {
+    let s = three_generations().await;
+    s.run(&format!(
+        "SELECT vtq.dead_letter('q', 4, 1); {GIVE_UP} SELECT vtq.batch_finish(); SELECT vtq.read('q');
+        SELECT vtq.step_save('q', 1, 2, 'refund'); SELECT vtq.step_give_up('q', 1, 2, 'parts')"
+    ))
+    .await;
+    s.run("BEGIN").await;
+
+    assert_eq!(retry_family(&s, 1).await, [1]);
+    s.run("ROLLBACK").await;
+    assert_eq!(retry_family(&s, 4).await, [4, 3]);
+}
+
+#[tokio::test]
+async fn family_includes_failed_children_that_the_parent_has_not_reached() {
+    let s = Session::with_queue("{}").await;
+    s.send().await;
+    s.run(r#"SELECT vtq.step_start('q', 1, read_ct, 'later', '[{"queue": "q", "payload": 1}]') FROM vtq.read('q')"#).await;
+    start(&s, 1, 1).await;
+    s.run(&format!("SELECT vtq.dead_letter('q', 2, 1); {FAIL_READY} {GIVE_UP}")).await;
+    let states = "SELECT state FROM vtq.steps('q', 1)";
+    assert_eq!(s.values::<String>(states).await, ["failed", "open"]);
+
+    assert_eq!(retry_family(&s, 2).await, [2, 3, 1]);
+
+    assert_eq!(s.values::<String>(states).await, ["open", "open"]);
+}
+
 #[tokio::test]
 async fn cancelled_grandchild_is_the_blocker_instead_of_its_dead_parent() {
     let s = three_generations().await;
@@ -113,7 +193,7 @@ async fn batches_of_children_are_listed_only_on_request() {
 }
 
 /// The rows that the nodes of a plan have returned or discarded.
-fn rows_read(node: &Value) -> f64 {
+pub(in crate::sql) fn rows_read(node: &Value) -> f64 {
     let number = |key: &str| node[key].as_f64().unwrap_or(0.0);
     let per_loop =
         number("Actual Rows") + number("Rows Removed by Filter") + number("Rows Removed by Join Filter");

@@ -154,7 +154,7 @@ async fn invalid_filter_is_rejected() {
         (
             r#"'{"body": 1}'"#,
             "filter key \"body\" is not known: the valid keys are state, msg_id, batch_id, is_due, min_attempts, sent_before, sent_after, unique_key, \
-                group_key, exclusive_key, error_class, error_code, error_contains, headers, message, wait_reason, step"
+                group_key, exclusive_key, error_class, error_code, error_contains, headers, message, wait_reason, step, search"
                 .into(),
         ),
         (r#"'{"state": "dead"}'"#, format!("filter key \"state\" is \"dead\", but must be {states}")),

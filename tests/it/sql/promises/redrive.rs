@@ -235,7 +235,7 @@ async fn invalid_filter_is_rejected() {
     let s = with_dead_letters(1).await;
     let object = r#"give an object such as {"reason": "worker_died"}"#;
     let keys = "the valid keys are reason, error_class, error_code, error_contains, cause, msg_id, batch_id, headers, message, dead_before, dead_after, \
-        min_attempts, unique_key, group_key, exclusive_key";
+        min_attempts, unique_key, group_key, exclusive_key, search";
     let cases = [
         ("NULL", format!("filter null is not allowed: {object}")),
         ("'[]'", format!("filter [] is not allowed: {object}")),

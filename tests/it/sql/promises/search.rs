@@ -29,6 +29,7 @@ async fn value_is_found_in_every_queue_state_and_part() {
 
     let expected = ["q 1 archive", "q 2 dead_letter", "q 3 live ok", "q 4 live", "r 1 live", "r 2 live"];
     assert_eq!(found(&s, "4711").await, expected);
+    assert_eq!(filtered(&s, "4711").await, [2, 1, 1]);
     assert_eq!(found(&s, " ORDER_4711 ").await, ["q 3 live ok"]);
     assert_eq!(found(&s, "3").await, ["q 3 live ok", "r 3 live"]);
     assert_eq!(s.value::<i32>("SELECT jsonb_array_length(vtq.search('4711', '{r}') -> 'matches')").await, 2);
@@ -90,4 +91,34 @@ async fn invalid_arguments_are_rejected() {
         assert_eq!(s.code(&format!("SELECT vtq.search({arguments})")).await, "22023", "{arguments}");
     }
     assert_eq!(s.code("SELECT vtq.search('x', '{missing}')").await, "VT001");
+}
+
+/// Counts the queued messages, dead letters and archived messages of `q` that the filter key `search` selects.
+async fn filtered(s: &Session, value: &str) -> Vec<i64> {
+    s.value(&format!(
+        r#"SELECT ARRAY[vtq.count('q', f), vtq.dlq_count('q', f), vtq.count('q', f || '{{"state": "done"}}')]
+        FROM jsonb_build_object('search', '{value}') AS f"#
+    ))
+    .await
+}
+
+#[tokio::test]
+async fn last_error_is_found_by_the_search_and_by_the_filter() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        r#"SELECT vtq.send('q', '{}', max_attempts => n) FROM generate_series(1, 4) AS n;
+        SELECT vtq.fail('q', msg_id, read_ct, '{"class": "OSError", "code": "E2", "message": "a font is missing"}', '1 h')
+        FROM vtq.read('q', qty => 3);
+        SELECT vtq.read('q'); SELECT vtq.run_now('q', 3); SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q')"#,
+    )
+    .await;
+
+    for value in ["Font is", "OSError: a font", "E2"] {
+        assert_eq!(found(&s, value).await, ["q 1 dead_letter", "q 2 live", "q 3 archive"], "{value}");
+        assert_eq!(filtered(&s, value).await, [1, 1, 1], "{value}");
+    }
+    assert_eq!(filtered(&s, "fon").await, [0, 0, 0]);
+    for value in ["\" \"", "7", "null"] {
+        assert_eq!(s.code(&format!(r#"SELECT vtq.cancel_all('q', '{{"search": {value}}}')"#)).await, "22023");
+    }
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use vtq::admin::{RedriveFilter, RedriveOptions, RedrivePlan, RedriveState, Undo};
 use vtq::{Queue, QueueName};
 
-use super::{paced, trial};
+use super::{dry_run, family, paced, trial};
 use crate::args::dlq::{PatchArgs, RetryAllArgs, RetryArgs};
 use crate::args::{Global, name};
 use crate::exit::Exit;
@@ -36,6 +36,9 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
         || args.from_start
         || args.from_step.is_some()
         || args.reopen.is_some();
+    if args.family {
+        return family::run(&vtq, output, names, args.dry_run).await;
+    }
     if args.with_ancestors {
         let with_ancestors = async |queue: &Queue, id| {
             let retried = queue.redrive_with_ancestors(id).await?;
@@ -52,7 +55,7 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
         };
         return each_of(&vtq, output, names, words, with_ancestors).await;
     }
-    if args.to.is_none() && !is_changed {
+    if args.to.is_none() && !is_changed && !args.dry_run {
         let plain = async |queue: &Queue, id| queue.redrive(id, args.delay).await;
         return each_of(&vtq, output, names, words, plain).await;
     }
@@ -60,6 +63,9 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
     let mut options =
         changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref()).together(now);
     options = reopening(output, options, args.reopen.as_deref());
+    if args.dry_run {
+        return dry_run::by_id(&vtq, output, names, &options).await;
+    }
     if let Some(body) = body {
         options = options.message(body);
     }
@@ -121,9 +127,9 @@ pub(super) async fn all(
     let options = changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref());
     let options = reopening(output, options, args.reopen.as_deref());
     let options = if args.no_undo { options.no_undo() } else { options.together(start) };
+    let discards_steps = args.from_start || args.from_step.is_some() || args.reopen.is_some();
     // Mention `vtq undo` only when bodies or steps are changed, so that a plain redrive from cron stays silent.
-    let is_changed = args.patch.patch.is_some()
-        || (args.from_start || args.from_step.is_some() || args.reopen.is_some()) && !args.no_undo;
+    let is_changed = args.patch.patch.is_some() || discards_steps && !args.no_undo;
     let undo = if is_changed && !args.dry_run { Undo::Together(start) } else { Undo::Never };
     if let (Some(qty), Some(name)) = (args.trial, &args.queue) {
         let (exit, number) =
@@ -145,7 +151,13 @@ pub(super) async fn all(
     for queue in queues {
         let (mut number, mut stayed) = (0, 0);
         let left = args.limit.unwrap_or(u64::MAX) - total;
-        if args.dry_run {
+        let mut repeated = Vec::new();
+        if args.dry_run && discards_steps {
+            match queue.redrive_preview(left, &filter, &options).await {
+                Ok(preview) => (number, repeated) = (preview.dead_letters, preview.steps),
+                Err(error) => errors.keep(error)?,
+            }
+        } else if args.dry_run {
             match queue.dlq_count(&filter).await {
                 Ok(found) => number = found.min(left),
                 Err(error) => errors.keep(error)?,
@@ -196,6 +208,10 @@ pub(super) async fn all(
         let mut document = json!({"queue": queue.name().as_str(), key: number});
         if stayed > 0 {
             document["key_taken"] = json!(stayed);
+        }
+        if !repeated.is_empty() {
+            dry_run::list_steps(output, queue.name(), &repeated);
+            document["would_repeat"] = json!(repeated);
         }
         documents.push(document);
     }

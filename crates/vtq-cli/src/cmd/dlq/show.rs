@@ -13,6 +13,7 @@ use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, timestamp, unquoted};
 use crate::support::locate::is_at;
+use crate::support::reveal::{self, Shown};
 use crate::support::{attempts, locate, steps};
 
 /// The fields of the dead-letter block, in display order.
@@ -66,7 +67,8 @@ struct Steps {
 
 pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> anyhow::Result<Exit> {
     let (name, id) = locate::resolve(global, &args.words, locate::DEAD).await?;
-    let queue = global.connect().await?.queue(&name)?;
+    let vtq = global.connect().await?;
+    let queue = vtq.queue(&name)?;
     let Some(letter) = queue.dlq_show(id).await? else {
         let instead = match is_at(&queue, id, locate::LIVE).await {
             true => format!("; it is queued: `vtq explain {name}/{id}` shows its state"),
@@ -75,6 +77,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> any
         output.remark(&format!("{name}/{id} is not in the dead-letter queue{instead}"));
         return Ok(Exit::Nothing);
     };
+    let shown = Shown { command: "dlq show", queue: Some(&name), ids: &[id] };
+    reveal::record(&vtq, output, args.secrets, shown).await;
     let attempts = queue.attempts(id).await?;
     let is_whole = args.payload || args.secrets.reveal;
     let mut facts: Map<String, Value> = serde_json::from_str(queue.explain(id).await?.get())?;
@@ -83,6 +87,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &ShowArgs) -> any
     if output.is_json() {
         output.json(&document(&name, &letter, &attempts, &steps, is_whole))?;
     } else {
+        let steps = Steps { steps: queue.with_unsaved_failures(id, steps.steps.as_ref()).await, ..steps };
         text(output, &name, &letter, &attempts, &steps, is_whole, args.secrets)?;
     }
     Ok(Exit::Done)

@@ -40,7 +40,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         }
         h1 { (title) }
         (bulk::notice(search, data.params, visitor))
-        @if visitor.rights.may_read { (value::form(search.queue.as_deref(), "")) }
+        @if visitor.rights.may_read { (value::form(search.queue.as_deref(), "", false)) }
         (filters::form(search, data.queues, visitor))
         @match data.matches {
             Ok(matches) => (results(data, matches, visitor)),

@@ -1,12 +1,14 @@
 //! The search for a plain value in all states.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use vtq::QueueName;
 use vtq::admin::{SearchMatch, SearchResult};
 
 use crate::access::Field;
-use crate::search::criteria::{Params, Search};
+use crate::search::criteria::{DEAD, Params, Search};
 use crate::view::error_text::cut;
 use crate::view::{Tab, View, Visitor, waiting};
 use crate::words::{duration, pluralize};
@@ -18,8 +20,10 @@ const MAX_UNSEARCHED: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) value: String,
-    /// `None` for all queues.
+    /// The queue in the address of the page.
     pub(crate) queue: Option<String>,
+    /// The queues that were searched. It is empty for all queues, and has several only for a limited token.
+    pub(crate) queues: Vec<QueueName>,
     pub(crate) time_limit: Duration,
     /// The time limit that the visitor can still ask for.
     pub(crate) longer_limit: Option<Duration>,
@@ -31,11 +35,11 @@ pub(crate) fn view(found: &Found, visitor: &Visitor) -> View {
     let body = html! {
         @if let Some(queue) = queue { p.crumb { (crate::view::crumbs(queue)) } }
         h1 { (title) }
-        (form(queue, &found.value))
+        (form(queue, &found.value, found.queues.len() > 1))
         (results(found, visitor))
         p.why.note { a href=(Search::new(queue, None).url()) { "Search with filters" } }
     };
-    let flag = queue.map(|queue| format!(" --queue {queue}")).unwrap_or_default();
+    let flag = found.queues.iter().map(|queue| format!(" --queue {queue}")).collect::<Vec<_>>().concat();
     let separator = if found.value.starts_with('-') { " --" } else { "" };
     let command = format!("vtq search{flag}{separator} {}", vtq::shell_word(&found.value));
     View { tab: Tab::Search, is_live: false, ..View::new(title, body, command) }
@@ -50,11 +54,12 @@ pub(super) fn title(found: &Found) -> String {
     format!("Found {jobs} with “{}”{so_far}.", cut(&found.value, 60))
 }
 
-pub(super) fn form(queue: Option<&str>, value: &str) -> Markup {
+pub(super) fn form(queue: Option<&str>, value: &str, is_for_own_queues: bool) -> Markup {
     html! {
         form.inline.value role="search" aria-label="Value" action=(Search::new(queue, None).url()) {
-            input name="value" value=(value) aria-label="Value" placeholder="An order number, address or key"
+            input name="value" value=(value) aria-label="Value" placeholder="An order number, address, key or error"
                 autocomplete="off" autocapitalize="off" spellcheck="false" required;
+            @if is_for_own_queues { input type="hidden" name="own_queues" value="true"; }
             button.btn.quiet { "Find in all states" }
         }
     }
@@ -63,6 +68,8 @@ pub(super) fn form(queue: Option<&str>, value: &str) -> Markup {
 pub(super) fn results(found: &Found, visitor: &Visitor) -> Markup {
     let SearchResult { matches, unsearched, .. } = &found.result;
     let longer = Params::default().with("value", &found.value).with("longer", true);
+    let longer = if found.queues.len() > 1 { longer.with("own_queues", true) } else { longer };
+    let queues: Vec<&str> = found.queues.iter().map(QueueName::as_str).collect();
     html! {
         @if !unsearched.is_empty() {
             div.notice #unsearched role="status" {
@@ -78,14 +85,42 @@ pub(super) fn results(found: &Found, visitor: &Visitor) -> Markup {
             }
         }
         @if !matches.is_empty() {
+            (lists(found))
             table.matches.first {
                 thead { tr { th { "Message" } th { "Kind" } th { "State" } th { "Sent" } } }
                 tbody { @for one in matches { (row(one, visitor)) } }
             }
         }
         p.why.note {
-            "The search covers the payloads, headers, keys and IDs in " (found.queue.as_deref().unwrap_or("all queues"))
+            "The search covers the payloads, headers, keys, IDs and last errors in "
+            @if queues.is_empty() { "all queues" } @else { (queues.join(", ")) }
             ", for up to " (duration(found.time_limit)) ". It cannot find jobs that were cancelled, or completed without an archive."
+        }
+    }
+}
+
+/// Links to the ordinary lists that have matches, or may have some. They have pages and bulk operations.
+fn lists(found: &Found) -> Markup {
+    let matched = found.result.matches.iter().map(|one| (&one.queue, &one.location));
+    let unfinished = found.result.unsearched.iter().filter(|part| part.why != "unreadable");
+    let places: BTreeSet<_> = matched
+        .chain(unfinished.map(|part| (&part.queue, &part.location)))
+        .map(|(queue, location)| (location.as_str(), found.queue.is_some().then_some(queue.as_str())))
+        .collect();
+    let lists = [
+        ("dead_letter", Some(DEAD), "dead letters"),
+        ("live", None, "queued messages"),
+        ("archive", Some("done,superseded"), "archived messages"),
+    ];
+    html! {
+        div.act #lists {
+            @for (location, state, noun) in lists {
+                @for (_, queue) in places.iter().filter(|place| place.0 == location) {
+                    a.btn.quiet href=(Search::new(*queue, state).with("search", &found.value).url()) {
+                        "List the matching " (noun) @if let Some(queue) = queue { " of " (queue) }
+                    }
+                }
+            }
         }
     }
 }
