@@ -40,12 +40,13 @@ groups:
           summary: "Queue {{ $labels.queue }} is paused on some shards only"
           description: "Run vtq pause {{ $labels.queue }} or vtq resume {{ $labels.queue }} again."
       - alert: VtqMessagesWait
-        expr: vtq_oldest_ready_seconds > 300 and on (queue) vtq_paused == 0
+        # A queue stays healthy while its backlog advances at its limit and ends within two hours.
+        expr: vtq_oldest_ready_seconds > 300 and on (queue) vtq_paused == 0 unless on (queue) vtq_health{state="healthy"} == 1
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "The oldest ready message in queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}"
-          description: "Workers are stopped, stalled or too few. For details, run: vtq doctor {{ $labels.queue }}"
+          description: "Workers are stopped, stalled or too few, or a limit is too low. For details, run: vtq doctor {{ $labels.queue }}"
       - alert: VtqMessagesDie
         expr: vtq_died_last_minute > 0
         for: 3m

@@ -235,6 +235,34 @@ BEGIN
 END;
 $$;
 
+-- vtq._check_inspector: raises an error unless the owner may read shared tables on behalf of a role.
+--   role     vtq._caller()
+--   raises   42501 if the role has neither the grant `read` nor `operate`, or a table has row-level security or another owner
+-- vtq.grant stores no purposes. Both of these include the names of the schedules, as do `plan` and `fire`.
+CREATE OR REPLACE FUNCTION vtq._check_inspector(role name, tables regclass[])
+RETURNS void
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    obstacle text;
+BEGIN
+    IF NOT has_column_privilege(role, 'vtq._schedule', 'name', 'SELECT') THEN
+        RAISE EXCEPTION 'permission denied: role "%" has the grant read on no queue', role
+            USING ERRCODE = '42501', HINT = format('Grant it: SELECT vtq.grant(''QUEUE'', %L, ''read'');', role);
+    END IF;
+    SELECT format('table %s has %s', c.oid::regclass, CASE WHEN c.relrowsecurity THEN 'row-level security' ELSE 'another owner' END)
+    INTO obstacle
+    FROM pg_catalog.pg_class AS c
+    WHERE c.oid = ANY (tables) AND (c.relrowsecurity OR pg_get_userbyid(c.relowner) <> current_user)
+    LIMIT 1;
+    IF FOUND THEN
+        RAISE EXCEPTION 'permission denied: %, so role "%" needs its own privilege to read it', obstacle, role USING ERRCODE = '42501';
+    END IF;
+END;
+$$;
+
 -- vtq._caller: the role that called a SECURITY DEFINER function.
 --   returns  the role chosen by SET ROLE, otherwise the session user
 --   raises   42501 for a role that already has the owner's privileges
@@ -281,15 +309,39 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    tables regclass[];
-    triggered regclass[];
-    -- These tables are only read, but a read can also run code, in policies and in index functions.
-    others regclass[] := ARRAY[to_regclass(format('vtq.%I', queue || '_dlq')), to_regclass(format('vtq.%I', queue || '_archive'))];
+    used record;
 BEGIN
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         RAISE EXCEPTION 'a role that does not own queue "%" can only do this under READ COMMITTED', queue
             USING ERRCODE = '25001';
     END IF;
+    used := vtq._tables_used_as_owner(queue, written, current_user);
+    EXECUTE format('LOCK TABLE %s IN ROW EXCLUSIVE MODE', array_to_string(used.tables, ', '));
+    PERFORM vtq._check_no_foreign_code(queue, used.tables || used.others, used.triggered);
+END;
+$$;
+
+-- vtq._tables_used_as_owner: the tables that vtq._lock_tables_as_owner checks.
+--   queue, written   as in that function
+--   returns  tables: those that may be written · triggered: those that must have no foreign triggers · others: those that
+--            are only read. A read can also run code, in policies and in index functions
+CREATE OR REPLACE FUNCTION vtq._tables_used_as_owner(
+    queue text,
+    written text[],
+    owner_name name,
+    OUT tables regclass[],
+    OUT triggered regclass[],
+    OUT others regclass[]
+)
+RETURNS record
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    throttle regclass;
+BEGIN
+    others := ARRAY[to_regclass(format('vtq.%I', queue || '_dlq')), to_regclass(format('vtq.%I', queue || '_archive'))];
     SELECT array_agg(r.relation), array_agg(r.relation) FILTER (WHERE coalesce(t.name = ANY (written), t.is_always))
     INTO tables, triggered
     FROM (
@@ -304,13 +356,14 @@ BEGIN
         SELECT FROM pg_catalog.pg_trigger AS t
         JOIN pg_catalog.pg_proc AS p ON p.oid = t.tgfoid
         WHERE t.tgrelid = to_regclass(format('vtq.%I', queue)) AND p.pronamespace = to_regnamespace('pgmq')
-            AND p.proname = 'notify_queue_listeners' AND pg_get_userbyid(p.proowner) = current_user
+            AND p.proname = 'notify_queue_listeners' AND pg_get_userbyid(p.proowner) = owner_name
     ) THEN
-        tables := tables || 'pgmq.notify_insert_throttle'::regclass;
-        triggered := triggered || 'pgmq.notify_insert_throttle'::regclass;
+        -- A cast would need USAGE on that schema, which doctor's role may lack.
+        SELECT c.oid INTO STRICT throttle FROM pg_catalog.pg_class AS c
+        WHERE c.relnamespace = to_regnamespace('pgmq') AND c.relname = 'notify_insert_throttle';
+        tables := tables || throttle;
+        triggered := triggered || throttle;
     END IF;
-    EXECUTE format('LOCK TABLE %s IN ROW EXCLUSIVE MODE', array_to_string(tables, ', '));
-    PERFORM vtq._check_no_foreign_code(queue, tables || others, triggered);
 END;
 $$;
 
@@ -330,25 +383,46 @@ AS $$
 DECLARE
     obstacle text;
 BEGIN
-    SELECT o.description INTO obstacle
-    FROM (
-        SELECT format('table %s belongs to role %I', c.oid::regclass, pg_get_userbyid(c.relowner)) AS description
-        FROM pg_catalog.pg_class AS c
-        WHERE c.oid = ANY (owned) AND pg_get_userbyid(c.relowner) <> current_user
-        UNION ALL
-        SELECT format('table %s has trigger %I', t.relation, t.name) FROM vtq._foreign_triggers(triggered) AS t
-        UNION ALL
-        SELECT format('%s may create functions in schema vtq', CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE 'role ' || a.grantee::regrole END)
-        FROM pg_catalog.pg_namespace AS s
-        CROSS JOIN LATERAL aclexplode(s.nspacl) AS a
-        WHERE s.nspname = 'vtq' AND a.privilege_type = 'CREATE' AND a.grantee <> s.nspowner
-            AND (a.grantee = 0 OR NOT pg_has_role(a.grantee, current_user, 'MEMBER'))
-    ) AS o
-    LIMIT 1;
+    SELECT f.description INTO obstacle FROM vtq._foreign_code(current_user, owned, triggered) AS f LIMIT 1;
     IF FOUND THEN
         RAISE EXCEPTION 'only the owner of queue "%" can do this: %, so another role''s code could run as role "%"',
             queue, obstacle, current_user USING ERRCODE = '42501';
     END IF;
+END;
+$$;
+
+-- vtq._foreign_code: the ways in which another role's code could run as the owner. Doctor reports them too.
+--   owned, triggered   as in vtq._check_no_foreign_code
+--   returns  description · remedy: the statement that removes it
+CREATE OR REPLACE FUNCTION vtq._foreign_code(owner_name name, owned regclass[], triggered regclass[])
+RETURNS TABLE (description text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT format('table %s belongs to role %I', c.oid::regclass, pg_get_userbyid(c.relowner)),
+        format('ALTER TABLE %s OWNER TO %I;', c.oid::regclass, owner_name)
+    FROM pg_catalog.pg_class AS c
+    WHERE c.oid = ANY (owned) AND pg_get_userbyid(c.relowner) <> owner_name
+    UNION ALL
+    SELECT format('table %s has trigger %I', t.relation, t.name), 'Run a worker as the owner, or remove the trigger: ' || coalesce(
+        (
+            SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', k.conrelid::regclass, k.conname)
+            FROM pg_catalog.pg_trigger AS g JOIN pg_catalog.pg_constraint AS k ON k.oid = g.tgconstraint
+            WHERE g.tgrelid = t.relation AND g.tgname = t.name AND g.tgisinternal
+        ),
+        format('DROP TRIGGER %I ON %s;', t.name, t.relation)
+    )
+    FROM vtq._foreign_triggers(triggered) AS t
+    UNION ALL
+    SELECT format('%s may create functions in schema vtq', CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE 'role ' || a.grantee::regrole END),
+        format('REVOKE CREATE ON SCHEMA vtq FROM %s;', CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
+    FROM pg_catalog.pg_namespace AS s
+    CROSS JOIN LATERAL aclexplode(s.nspacl) AS a
+    WHERE s.nspname = 'vtq' AND a.privilege_type = 'CREATE' AND a.grantee <> s.nspowner
+        AND (a.grantee = 0 OR NOT pg_has_role(a.grantee, owner_name, 'MEMBER'));
 END;
 $$;
 

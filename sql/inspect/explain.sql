@@ -40,6 +40,8 @@ BEGIN
     EXECUTE format($sql$
         SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
             vtq._is_exhausted(r, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
+            CASE WHEN vtq._awaits_turn(r) THEN r.vt ELSE greatest(r.ready_at, r.vt) END AS visible_at,
+            greatest(r.ready_at, nullif(r.vt, 'infinity')) AS next_at,
             vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
             vtq._explain_steps(%1$L, r.msg_id, vtq._step_run(r), CASE WHEN vtq._is_suspended(r, %1$L, $3) THEN r.read_ct END) AS steps,
             vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
@@ -76,6 +78,10 @@ BEGIN
         'why', CASE
             WHEN limited_by IS NOT NULL THEN limited_by
             WHEN m.steps ? 'waits_for' THEN vtq._explain_wait(m.steps -> 'waits_for', m.due_at, m.deadline, at)
+            WHEN wait_reason = 'unknown_kind' THEN format(
+                'its last worker had no handler for the kind; the next delivery is due at %s, in %s',
+                vtq._iso(m.due_at), vtq._span(m.due_at - at)
+            )
             WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.due_at, at)
             WHEN m.state = 'superseded'
                 THEN format('superseded by message %s; the next sweep will archive it', vtq._superseder(queue, msg_id, m.unique_key))
@@ -85,19 +91,21 @@ BEGIN
             )
             WHEN m.state = 'in_flight' AND m.is_interrupted
                 THEN 'interrupted; it runs again when its worker has stopped the handler, or when its lease expires'
-            ELSE vtq._explain_state(setting, m.state, m.ready_at, m.vt, m.deadline, m.is_leased AND NOT m.is_interrupted, at)
+            ELSE vtq._explain_state(setting, m.state, m.next_at, m.vt, m.deadline, m.is_leased AND NOT m.is_interrupted, at)
         END || CASE
             WHEN m.state = 'ready' AND m.awaits_turn THEN vtq._explain_isolation()
             WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so its worker isolates it from other messages'
             WHEN m.state IN ('delayed', 'retrying', 'waiting') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN
                 '; it must run alone after crashes of handler processes, and too many other jobs wait for that'
+            WHEN m.due_at > at AND m.vt < m.due_at THEN
+                format('. Setting the column vt does not make a message due. To run it now: vtq retry %s/%s', queue, msg_id)
             ELSE ''
         END,
         'next_at', vtq._iso(CASE m.state
             WHEN 'in_flight' THEN m.vt
-            WHEN 'delayed' THEN m.ready_at
-            WHEN 'retrying' THEN m.ready_at
+            WHEN 'delayed' THEN m.next_at
+            WHEN 'retrying' THEN m.next_at
             WHEN 'waiting' THEN CASE WHEN m.due_at > at THEN m.due_at ELSE next_token END
             WHEN 'ready' THEN next_token
         END),
@@ -105,7 +113,7 @@ BEGIN
         'read_ct', m.read_ct,
         'enqueued_at', vtq._iso(m.enqueued_at),
         'ready_at', CASE WHEN isfinite(m.ready_at) THEN vtq._iso(m.ready_at) END,
-        'vt', CASE WHEN isfinite(m.vt) THEN vtq._iso(m.vt) END,
+        'vt', CASE WHEN isfinite(m.visible_at) THEN vtq._iso(m.visible_at) END,
         'group_key', m.group_key,
         'exclusive_key', m.exclusive_key,
         'unique_key', m.unique_key,

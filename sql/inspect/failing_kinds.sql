@@ -10,7 +10,8 @@
 -- The period is the last 5 minutes. For a rare kind, it extends back to the last success, up to an hour. A kind is failing
 -- if more attempts failed than succeeded in it, and at least 5 failures belong to two or more messages that are still
 -- queued or dead-lettered. It has recovered once 5 attempts have succeeded after the last minute with a failure.
--- A message that sleeps or waits has got past its failures. No kind is returned if the whole queue is failing.
+-- A message that sleeps or waits has got past its failures, and its suspension counts like a success.
+-- No kind is returned if the whole queue is failing.
 CREATE OR REPLACE FUNCTION vtq.failing_kinds(queue text)
 RETURNS TABLE (
     kind text,
@@ -55,7 +56,8 @@ BEGIN
                 ) AS kind
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $2 ORDER BY r.ended_at DESC LIMIT 5000) AS a
             WHERE vtq._is_failed_attempt(a.outcome) OR vtq._is_failed_try(a.outcome, coalesce(a.error_class, a.error_message))
-        )
+        ),
+        suspended AS MATERIALIZED (SELECT * FROM vtq._recent_suspensions(%1$L, least($2, $3 - interval '5 min')))
         SELECT s.kind, s.since, s.failed_ct, s.done_ct, l.msg_id, l.class, l.error
         FROM jsonb_to_recordset($1) AS s (kind text, from_at timestamptz, since timestamptz, failed_ct bigint, done_ct bigint)
         CROSS JOIN LATERAL (
@@ -64,7 +66,17 @@ BEGIN
             ORDER BY f.ended_at DESC
             LIMIT 1
         ) AS l
-        WHERE l.ct >= 5 AND l.has_several_messages
+        -- Workers do not count suspensions, so those are compared with the failures in the same rows of the attempts.
+        CROSS JOIN LATERAL (
+            SELECT count(*) AS ct, least($3 - interval '5 min', max(p.ended_at)) AS from_at,
+                count(*) FILTER (WHERE p.ended_at >= $3 - interval '5 min') AS recent_ct
+            FROM suspended AS p WHERE p.kind = s.kind
+        ) AS progress
+        WHERE l.ct >= 5 AND l.has_several_messages AND (progress.ct = 0 OR (
+            -- The successes are scaled to the share of the failures that these rows contain.
+            SELECT vtq._is_failing(count(*), progress.recent_ct + s.done_ct * count(*) / s.failed_ct)
+            FROM unresolved AS u WHERE u.kind = s.kind AND u.ended_at >= progress.from_at
+        ))
         ORDER BY s.failed_ct DESC, s.kind COLLATE "C"
     $sql$, queue, queue || '_dlq', queue || '_attempts') USING suspects, from_at, at;
 END;

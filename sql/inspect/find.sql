@@ -62,7 +62,7 @@ BEGIN
         live_ids := vtq._find_live_ids(queue, filter, qty, coalesce(before_msg_id, 9223372036854775807), criteria);
         branches := branches || format($sql$(
             SELECT m.msg_id, vtq._state(m, %1$L, $3, $2) AS state, m.enqueued_at,
-                CASE WHEN NOT vtq._awaits_turn(m) THEN m.vt WHEN vtq._due_at(m) > $2 THEN vtq._due_at(m) END AS vt,
+                CASE WHEN NOT vtq._awaits_turn(m) THEN greatest(m.ready_at, m.vt) WHEN vtq._due_at(m) > $2 THEN vtq._due_at(m) END AS vt,
                 NULL::timestamptz AS archived_at, vtq._attempt(m) AS attempts, m.read_ct, m.priority, m.unique_key,
                 m.group_key, m.exclusive_key, m.headers, coalesce(m.message, 'null') AS message, m.lane
             FROM vtq.%1$I AS m

@@ -12,10 +12,11 @@
 --                              a job kind keeps failing: see vtq.failing_kinds; or a worker cannot record outcomes; or
 --                              crashes have left more suspects than the workers can hold
 --              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes; or
---                              due messages have waited behind their key for over 15 minutes
---              healthy
+--                              due messages have waited behind their key for over 15 minutes, or for a handler
+--              healthy         this includes a backlog that advances at its limit: see vtq._drains_in_time
 --            since: when the state began; null for healthy and unreadable · detail: one sentence, which never quotes a
---            handler's error; for paused the reason; for healthy null, unless no worker runs · last_error_class, last_error: the class and the text of the latest
+--            handler's error; for paused the reason; for healthy null, unless no worker runs or it has such a backlog ·
+--            last_error_class, last_error: the class and the text of the latest
 --            error, for breaker_open and failing. The text may quote a payload · worker_ct: running workers ·
 --            expired_ct: messages that have expired and are still queued, or were dead-lettered for that in the last
 --            5 minutes, up to 5000. Both counts are null for unreadable
@@ -92,6 +93,10 @@ DECLARE
     first_expired_at timestamptz;
     backlog text;
     has_no_worker boolean;
+    limited record;
+    remaining interval;
+    keyed record;
+    draining text;
 BEGIN
     SELECT m.* INTO counts FROM vtq.metrics(queue) AS m;
     IF setting.on_ack = 'archive' THEN
@@ -168,17 +173,33 @@ BEGIN
             format('%s of the last %s attempts failed', failures.failed_ct, failures.failed_ct + failures.done_ct),
             counts.last_error_class, failures.last_error
         INTO state, since, detail, last_error_class, last_error;
-    ELSIF counts.oldest_ready_age > period OR expired_ct > 0 THEN
-        SELECT 'falling_behind', least(at - counts.oldest_ready_age, first_expired_at), backlog INTO state, since, detail;
-    ELSE
-        IF counts.waiting + counts.delayed > 0 THEN
-            SELECT 'falling_behind', k.since, k.says INTO state, since, detail
-            FROM vtq._starved_keys(setting, at, 1) AS k;
+        RETURN;
+    END IF;
+    IF counts.oldest_ready_age > period OR expired_ct > 0 THEN
+        limited := vtq._queue_pace(setting, at);
+        remaining := vtq._drain_time(counts.ready, limited.pace);
+        IF expired_ct > 0 OR NOT vtq._drains_in_time(counts.oldest_ready_age, remaining) THEN
+            SELECT 'falling_behind', least(at - counts.oldest_ready_age, first_expired_at), backlog INTO state, since, detail;
+            RETURN;
         END IF;
-        IF state IS NULL THEN
-            SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' END INTO state, detail;
+        draining := format('a backlog advances at its limit (%s), and needs about %s more', limited.option, vtq._span(remaining));
+    END IF;
+    IF counts.ready + counts.in_flight + counts.delayed + counts.retrying + counts.waiting > 0 THEN
+        SELECT 'falling_behind', k.since, k.says INTO state, since, detail FROM vtq._unknown_kinds(queue, at) AS k WHERE k.is_lasting;
+        IF FOUND THEN
+            RETURN;
         END IF;
     END IF;
+    IF counts.waiting + counts.delayed > 0 THEN
+        SELECT k.* INTO keyed FROM vtq._key_backlogs(setting, at, 1) AS k;
+        IF NOT keyed.is_in_time THEN
+            SELECT 'falling_behind', keyed.since, keyed.says INTO state, since, detail;
+            RETURN;
+        ELSIF keyed.is_in_time THEN
+            draining := coalesce(draining, 'the backlog of a key advances at its limit');
+        END IF;
+    END IF;
+    SELECT 'healthy', CASE WHEN has_no_worker THEN 'no worker, nothing due' ELSE draining END INTO state, detail;
 END;
 $$;
 
@@ -304,7 +325,7 @@ $$;
 --   queue, setting   the queue name and its catalogue row
 --   from_at          the start of the period. If over 200 attempts have failed since then, it starts at the 200th latest
 --   returns  failed_ct: failed attempts of messages that are dead-lettered, or still queued without having recovered · done_ct:
---            successes · since: when the failures began · last_error: the class and text of the latest one
+--            successes, and suspensions if the queue would otherwise be failing · since: when the failures began · last_error: the class and text of the latest one
 --   index    _<queue>_attempts_age, primary keys
 -- SQL workers report no statistics, so successes come from the archive. Without a readable archive, they are estimated
 -- from the ids: a message that was sent along with the failed ones and no longer exists has succeeded.
@@ -368,6 +389,11 @@ BEGIN
         FROM vtq._figure AS f
         WHERE f.queue = _recent_failures.queue AND f.minutes = 1 AND f.began_at > from_at - interval '1 min';
     END IF;
+    IF vtq._is_failing(failed_ct, done_ct) THEN
+        done_ct := done_ct + (
+            SELECT count(*) FROM vtq._recent_suspensions(queue, CASE WHEN latest.ct = max_rows THEN latest.first_at ELSE from_at END)
+        );
+    END IF;
     IF done_ct > 0 THEN
         RETURN;
     END IF;
@@ -388,6 +414,41 @@ BEGIN
         SELECT min(s.at) FROM (SELECT * FROM stepped LIMIT 300) AS s
     $sql$, queue || '_attempts') INTO since
     USING since, coalesce(archived.last_done_at, (SELECT m.last_done_at FROM vtq._last_minute(queue) AS m));
+END;
+$$;
+
+-- vtq._recent_suspensions: the queued jobs whose last outcome is a suspension, which counts like a success.
+--   from_at  the start of the period
+--   returns  one row per job: its kind, and when it was suspended
+--   index    _<queue>_attempts_age, _step_pk, primary key
+-- A job counts once, and only until it fails, so its sleeps cannot outweigh its failures. Waiting to try a failed step
+-- again does not count. It examines the latest 5000 deliveries.
+CREATE OR REPLACE FUNCTION vtq._recent_suspensions(queue text, from_at timestamptz)
+RETURNS TABLE (kind text, ended_at timestamptz)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN;
+    END IF;
+    RETURN QUERY EXECUTE format($sql$
+        SELECT j.kind, a.ended_at
+        FROM (SELECT r.* FROM vtq.%2$I AS r WHERE r.ended_at >= $1 ORDER BY r.ended_at DESC LIMIT 5000) AS a
+        CROSS JOIN LATERAL (
+            SELECT m.headers ->> 'vtq_kind' AS kind FROM vtq.%1$I AS m
+            WHERE m.msg_id = a.msg_id AND m.read_ct - vtq._is_leased(m)::integer = a.read_ct AND (
+                SELECT bool_or(s.parked_ct = a.read_ct) FROM %3$s AS s
+                WHERE s.queue = %1$L AND s.msg_id = m.msg_id AND s.run = vtq._step_run(m)
+            )
+            OFFSET 0
+        ) AS j
+        WHERE a.outcome = 'deferred' AND NOT vtq._is_failed_try(a.outcome, coalesce(a.error_class, a.error_message))
+    $sql$, queue, queue || '_attempts', vtq._visible_steps_sql()) USING from_at;
 END;
 $$;
 

@@ -3,6 +3,7 @@
 --   suspended       on a step: a sleep, a signal or child jobs
 --   delayed         it is not due yet
 --   retrying        its next attempt is not due yet
+--   unknown_kind    it is not due yet, because its last worker had no handler for its kind
 --   key             it is due, and waits for its turn in a group or for an exclusive key
 --   key_rate        it is the next of its key, and the queue's key_rate holds it back
 --   paused, max_in_flight, rate, breaker_open   it is ready, and this holds back its whole queue
@@ -32,8 +33,8 @@ COMMENT ON FUNCTION vtq.wait_reasons(text, bigint[])
 -- vtq.wait_counts: counts the queued messages that are not running, by reason.
 --   queue    queue name
 --   returns  one row per wait_reason, and for suspended messages one per job kind and step, the largest count first.
---            since: when the longest wait began; null for delayed, retrying and sweep · is_estimated: whether the row
---            is from a sample
+--            since: when the longest wait began; null for delayed, retrying, unknown_kind and sweep ·
+--            is_estimated: whether the row is from a sample
 --   index    _step_pk
 --   raises   VT001; 55P03 where another session has locked the table for over a second
 -- Suspended messages are always counted exactly. The others are sampled in a table of over 500 pages, so a rare reason
@@ -79,7 +80,7 @@ BEGIN
         GROUP BY w.kind, w.name, w.step_kind
         UNION ALL
         SELECT r.reason, NULL, NULL, NULL, round(count(*) / $1)::bigint,
-            min(r.since) FILTER (WHERE r.reason NOT IN ('delayed', 'retrying', 'sweep') AND isfinite(r.since)), $1 < 1
+            min(r.since) FILTER (WHERE r.reason NOT IN ('delayed', 'retrying', 'unknown_kind', 'sweep') AND isfinite(r.since)), $1 < 1
         FROM (
             SELECT %3$s AS reason, vtq._due_since(m) AS since
             FROM vtq.%1$I AS m TABLESAMPLE SYSTEM (100 * $1) REPEATABLE (0)
@@ -140,6 +141,7 @@ SET search_path = pg_catalog
 AS $$
     SELECT format($sql$CASE
         WHEN m.read_ct > 0 AND vtq._due_at(m) > $2 AND EXISTS %4$s THEN 'suspended'
+        WHEN m.refunded_ct > 0 AND vtq._due_at(m) > $2 AND %7$s THEN 'unknown_kind'
         WHEN vtq._awaits_turn(m) AND vtq._due_at(m) > $2
             THEN CASE vtq._attempt(m) WHEN 0 THEN 'delayed' ELSE 'retrying' END
         ELSE CASE vtq._state(m, %1$L, %2$s, $2, %3$s)
@@ -160,7 +162,7 @@ AS $$
         END
     END$sql$,
         setting.queue, setting.max_attempts, vtq._next_ids_sql(setting.queue, next_ids),
-        vtq._awaited_step_sql(setting.queue), setting.key_rate_limit IS NOT NULL, lanes
+        vtq._awaited_step_sql(setting.queue), setting.key_rate_limit IS NOT NULL, lanes, vtq._lacked_handler_sql(setting.queue)
     )
 $$;
 
@@ -171,7 +173,7 @@ LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT '{suspended,delayed,retrying,key,key_rate,paused,max_in_flight,rate,breaker_open,worker,sweep}'::text[]
+    SELECT '{suspended,delayed,retrying,key,key_rate,paused,max_in_flight,rate,breaker_open,worker,sweep,unknown_kind}'::text[]
 $$;
 
 -- vtq._wait_condition: the part of a filter's condition for the keys wait_reason and step.
@@ -192,7 +194,7 @@ BEGIN
     IF reason IS NOT NULL THEN
         -- The first test only spares most other messages the whole rule.
         condition := format(' AND CASE WHEN %s THEN %s = %L END', CASE
-            WHEN reason = 'suspended' THEN 'm.read_ct > 0 AND vtq._due_at(m) > $2'
+            WHEN reason IN ('suspended', 'unknown_kind') THEN 'm.read_ct > 0 AND vtq._due_at(m) > $2'
             WHEN reason = 'retrying' THEN 'vtq._attempt(m) > 0'
             WHEN reason = 'delayed' THEN 'vtq._due_at(m) > $2'
             WHEN reason = 'key' THEN 'vtq._awaits_turn(m)'

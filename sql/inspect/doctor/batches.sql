@@ -15,7 +15,7 @@ DECLARE
     at timestamptz := clock_timestamp();
     drained_ids bigint[];
 BEGIN
-    IF has_table_privilege(to_regclass('vtq._batch'), 'SELECT') IS NOT TRUE THEN
+    IF to_regclass('vtq._batch') IS NULL THEN
         RETURN;
     END IF;
     drained_ids := vtq._drained_batches(ARRAY(SELECT DISTINCT c.batch_id FROM vtq._batch_count AS c WHERE c.is_pending LIMIT 10000));
@@ -79,6 +79,7 @@ SET search_path = pg_catalog
 SET jit = off
 AS $$
 BEGIN
+    -- vtq._doctor_batches fails for such a role, which doctor reports.
     IF has_table_privilege(to_regclass('vtq._batch'), 'SELECT') IS NOT TRUE THEN
         RETURN;
     END IF;

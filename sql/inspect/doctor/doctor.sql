@@ -57,7 +57,7 @@ BEGIN
             SELECT 0 AS position, p.position AS part_position, p.part, NULL AS queue
             FROM unnest(
                 '{server,lock_table,replication,sequences,search_path,changes,isolation,locks,vacuum,shared_storage}'::text[]
-                    || '{workers,schedules,members,batches,grants,citus}'
+                    || '{workers,schedules,members,batches,grants,refusals,citus}'
             ) WITH ORDINALITY AS p (part, position)
             UNION ALL
             SELECT q.position, p.position, p.part, q.queue
@@ -130,7 +130,14 @@ EXCEPTION
                 WHEN 'health' THEN 'it is unreadable, so its health could not be checked: '
                 ELSE format('the check "%s" could not be completed: ', replace(part, '_', ' '))
             END || coalesce(f.cause, SQLERRM),
-            f.remedy, NULL
+            CASE
+                WHEN SQLSTATE <> '42501' OR cardinality(queues) = 0 THEN f.remedy
+                WHEN vtq._missing_grants(coalesce(queue, queues[1]), current_user, 'read') IS NOT NULL THEN f.remedy
+                WHEN vtq._missing_grants(NULL, current_user, 'read') IS NOT NULL THEN f.remedy
+                -- The role already has the grant.
+                ELSE 'Fix the cause of the error, or run the check as the owner'
+            END,
+            NULL
         FROM vtq._doctor_failure(SQLSTATE, coalesce(queue, queues[1], 'QUEUE')) AS f;
 END;
 $$;

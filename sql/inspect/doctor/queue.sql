@@ -16,6 +16,8 @@ DECLARE
     health record := vtq._assess_health(queue);
     counts record;
     failing_kind text;
+    limited record;
+    remaining interval;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
     error_class text := coalesce('. Error class: ' || health.last_error_class, '');
     -- The database does not know whether the workers of a queue use a library or run a command.
@@ -30,7 +32,16 @@ DECLARE
     -- vtq bench puts this comment on its queues. It drops them unless it is killed.
     is_benchmark boolean := coalesce(obj_description(to_regclass(format('vtq.%I', queue)), 'pg_class') LIKE 'Made by vtq bench%', false);
 BEGIN
-    IF health.state = 'healthy' THEN
+    IF health.state = 'healthy' AND vtq._is_plainly_empty(queue) THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT 'queue.unknown_kind', CASE WHEN k.is_lasting THEN 'warning' ELSE 'note' END, format('queue %s', queue),
+        k.says || '. Such jobs begin to fail after about an hour',
+        format('Deploy the handler, or cancel or move the jobs. List them: vtq messages %s --wait-reason unknown_kind', queue), NULL
+    FROM vtq._unknown_kinds(queue, at) AS k;
+    -- A healthy queue has a detail if a backlog advances at its limit.
+    IF health.state = 'healthy' AND health.detail IS NULL THEN
         RETURN;
     END IF;
     SELECT m.* INTO counts FROM vtq.metrics(queue) AS m;
@@ -51,18 +62,22 @@ BEGIN
     -- Failures do not hide this finding, because the head of the key may be what fails.
     IF health.state NOT IN ('paused', 'no_worker') THEN
         RETURN QUERY
-        SELECT 'queue.key_starved', 'warning', object, starved.says,
+        SELECT 'queue.key_starved', CASE WHEN starved.is_in_time THEN 'note' ELSE 'warning' END, object, starved.says,
             CASE starved.cause
                 WHEN 'key_rate' THEN format(
                     'If the handlers can take more load, raise or remove the limit: vtq queue set %s -o key_rate=null',
                     queue
                 )
+                WHEN 'exclusive_limit' THEN format(
+                    'If the handlers can take more load, raise the limit: vtq queue set %s -o exclusive_limit=%s',
+                    queue, 2 * setting.exclusive_limit::bigint
+                )
                 WHEN 'dead' THEN format('Retry or purge it: vtq dlq retry %s/%s', queue, starved.blocker_id)
                 ELSE format('Check what the first message does: vtq explain %s/%s', queue, starved.blocker_id)
             END,
             substr(starved.lane, 3)
-        FROM vtq._starved_keys(setting, at, 5) AS starved;
-        IF health.state = 'falling_behind' AND health.expired_ct = 0
+        FROM vtq._key_backlogs(setting, at, 5) AS starved;
+        IF health.state IN ('healthy', 'falling_behind') AND health.expired_ct = 0
             AND (counts.oldest_ready_age > interval '5 min') IS NOT TRUE
         THEN
             RETURN;
@@ -104,9 +119,18 @@ BEGIN
                     queue, replace(failing_kind, $q$'$q$, $q$'\''$q$)
                 )
             END;
-        WHEN 'falling_behind' THEN
+        WHEN 'falling_behind', 'healthy' THEN
+            limited := vtq._queue_pace(setting, at);
+            remaining := vtq._drain_time(counts.ready, limited.pace);
             says := format('falling behind%s: it has %s. ', since, health.detail);
-            IF counts.in_flight >= setting.max_in_flight THEN
+            IF health.expired_ct = 0 AND vtq._drains_in_time(counts.oldest_ready_age, remaining) THEN
+                severity := 'note';
+                says := format('it has %s ready (the oldest for %s). ', vtq._number(counts.ready, 'message'), vtq._span(counts.oldest_ready_age));
+            ELSIF health.state = 'healthy' THEN
+                -- The queue has changed since its health was decided.
+                RETURN;
+            END IF;
+            IF coalesce(limited.option = 'max_in_flight', counts.in_flight >= setting.max_in_flight) THEN
                 code := 'queue.in_flight_limited';
                 says := says || format('Its limit of %s in flight is reached', setting.max_in_flight);
                 remedy := format(
@@ -116,7 +140,10 @@ BEGIN
             ELSIF setting.rate_limit IS NOT NULL THEN
                 code := 'queue.rate_limited';
                 says := says || format(
-                    'Either its rate limit of %s per %s is too low, or it has too few workers',
+                    CASE limited.option
+                        WHEN 'rate' THEN 'It advances at its rate limit of %s per %s'
+                        ELSE 'Either its rate limit of %s per %s is too low, or it has too few workers'
+                    END,
                     setting.rate_limit, vtq._span(setting.rate_interval)
                 );
                 remedy := format('If the handlers can take more load, raise or remove the limit: vtq queue set %s -o rate=null', queue);
@@ -125,6 +152,7 @@ BEGIN
                 says := says || 'There are too few workers, or their handlers are stuck';
                 remedy := add_capacity;
             END IF;
+            says := says || coalesce(', and the backlog needs about ' || vtq._span(remaining) || ' more', '');
     END CASE;
     -- If expired messages are the only sign of falling behind, the finding below covers it.
     IF code IS NOT NULL THEN
@@ -245,12 +273,15 @@ BEGIN
             ) AS parked
             CROSS JOIN LATERAL (
                 -- A delivery without vt dead-lettered the message. Earlier ones belong to the time before its redrive.
-                SELECT a.read_ct, a.outcome, a.reason, a.ended_at,
+                SELECT a.read_ct, a.outcome, a.reason, a.ended_at, a.lacked_handler,
                     bool_or(a.vt IS NULL AND a.outcome !~ '^late_') OVER (ORDER BY a.read_ct DESC) AS is_before_redrive
-                FROM (SELECT r.* FROM vtq.%2$I AS r WHERE r.msg_id = s.msg_id ORDER BY r.read_ct DESC LIMIT 1000) AS a
+                FROM (
+                    SELECT r.*, vtq._lacked_handler(r) AS lacked_handler FROM vtq.%2$I AS r
+                    WHERE r.msg_id = s.msg_id ORDER BY r.read_ct DESC LIMIT 1000
+                ) AS a
             ) AS d
             WHERE NOT d.is_before_redrive AND NOT s.is_suspended AND (d.read_ct = ANY (parked.read_cts)) IS NOT TRUE
-                AND d.reason IS DISTINCT FROM vtq._postponement_reason()
+                AND d.reason IS DISTINCT FROM vtq._postponement_reason() AND NOT d.lacked_handler
             GROUP BY s.msg_id, d.outcome
             HAVING count(*) >= CASE d.outcome WHEN 'released' THEN $3 WHEN 'deferred' THEN $4 END
         )

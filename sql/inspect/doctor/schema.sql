@@ -317,9 +317,46 @@ $$;
 --   returns  as vtq._diagnose
 CREATE OR REPLACE FUNCTION vtq._doctor_sequences()
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
-LANGUAGE sql
+LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF EXISTS (
+        SELECT FROM vtq._id_columns(NULL) AS c
+        WHERE NOT has_sequence_privilege(c.sequence, 'SELECT') OR NOT has_table_privilege(to_regclass(c.relation), 'SELECT')
+    ) THEN
+        RETURN QUERY SELECT f.* FROM vtq._sequences_as_owner() AS f;
+    ELSE
+        RETURN QUERY SELECT f.* FROM vtq._sequences_behind() AS f;
+    END IF;
+END;
+$$;
+
+-- vtq._sequences_as_owner: runs vtq._sequences_behind for a role with the grant `read` or `operate`.
+--   raises   as vtq._check_inspector
+-- As in vtq._schedules_as_owner, all calls have the exact types of their arguments.
+CREATE OR REPLACE FUNCTION vtq._sequences_as_owner()
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM vtq._check_inspector(vtq._caller(), ARRAY(
+        SELECT to_regclass(unnest(ARRAY[c.relation, c.sequence])) FROM vtq._id_columns(NULL::text) AS c
+    ));
+    RETURN QUERY SELECT f.* FROM vtq._sequences_behind() AS f;
+END;
+$$;
+
+-- vtq._sequences_behind: vtq._doctor_sequences for a role that may read the sequences and their tables.
+CREATE OR REPLACE FUNCTION vtq._sequences_behind()
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT 'sequence.behind', 'error', 'sequence ' || s.sequence,
         format(
@@ -327,8 +364,8 @@ AS $$
             i.next_id, i.highest_id
         ),
         'Run: vtq migrate'
-    FROM (SELECT DISTINCT c.sequence FROM vtq._id_columns(NULL) AS c WHERE has_sequence_privilege(c.sequence, 'SELECT') ORDER BY 1) AS s
-    CROSS JOIN LATERAL vtq._sequence_state(s.sequence, NULL) AS i
+    FROM (SELECT DISTINCT c.sequence FROM vtq._id_columns(NULL::text) AS c ORDER BY 1) AS s
+    CROSS JOIN LATERAL vtq._sequence_state(s.sequence, NULL::text) AS i
     WHERE i.next_id <= i.highest_id
 $$;
 

@@ -117,6 +117,7 @@ BEGIN
             ELSE 'no worker has picked it up since ' || vtq._minute(s.added_at)
         END AS overdue
     ) AS o
+    LEFT JOIN LATERAL (SELECT * FROM vtq._refusals(s.queue, NULL) LIMIT 1) AS r ON true
     CROSS JOIN LATERAL (
         SELECT c.*
         FROM (VALUES
@@ -132,17 +133,25 @@ BEGIN
                 'Fix the cause of the error. Workers retry the schedule within 5 minutes'
             ),
             (
-                3, s.queue = ANY (with_vtq_worker), 'schedule.worker_lacks_grants',
+                3, s.queue = ANY (with_vtq_worker) AND r.description IS NOT NULL, 'schedule.refused',
+                format(
+                    '%s. Workers with only the grant work may not send it: %s, so another role''s code could run as the owner',
+                    o.overdue, r.description
+                ),
+                r.remedy
+            ),
+            (
+                4, s.queue = ANY (with_vtq_worker), 'schedule.worker_lacks_grants',
                 o.overdue || '. A worker of its queue is running, but its role probably lacks privileges',
                 format('Grant them to the role of the worker, and restart it: vtq grant ROLE --to work --queue %s', s.queue)
             ),
             (
-                4, cardinality(with_vtq_worker) > 0, 'schedule.no_fire_grant',
+                5, cardinality(with_vtq_worker) > 0, 'schedule.no_fire_grant',
                 o.overdue || '. Its queue has no vtq worker, and SQL workers do not send schedules',
                 format('Allow the role of a worker of another queue to send it, and restart that worker: vtq grant ROLE --to fire --queue %s', s.queue)
             ),
             (
-                5, true, 'schedule.no_worker',
+                6, true, 'schedule.no_worker',
                 o.overdue || '. No vtq worker is running, and SQL workers do not send schedules',
                 'Start a worker as the owner of the queues. An empty queue is enough: vtq queue create scheduler && vtq start --queues scheduler --exec true'
             )
@@ -167,7 +176,6 @@ $$;
 --   returns  as vtq._diagnose, in order of name
 --   index    _<queue>_unique, _tick_pk
 -- A few skipped runs are what the key is for. It takes 10 in a row, or a job that was over an hour old at the last one.
--- The skipped runs are counted only for a role that may read vtq._tick.
 CREATE OR REPLACE FUNCTION vtq._doctor_overlaps(queue text)
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
 LANGUAGE plpgsql
@@ -182,14 +190,17 @@ DECLARE
     holder record;
     skipped_ct bigint;
 BEGIN
-    -- The grants read and operate do not include the keys of schedules.
-    IF NOT has_table_privilege('vtq._schedule', 'SELECT') THEN
+    -- vtq._doctor_schedules fails for such a role, which doctor reports once for all queues.
+    IF NOT has_column_privilege('vtq._schedule', 'queue', 'SELECT') THEN
+        RETURN;
+    END IF;
+    IF NOT EXISTS (SELECT FROM vtq._schedule AS s WHERE s.queue = _doctor_overlaps.queue) THEN
         RETURN;
     END IF;
     FOR schedule IN
-        SELECT s.name, s.unique_key, s.last_overlap_at, coalesce(s.last_tick_at, '-infinity') AS last_tick_at
-        FROM vtq._schedule AS s
-        WHERE s.queue = _doctor_overlaps.queue AND s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
+        SELECT s.name, s.unique_key, s.last_overlap_at, s.skipped_cts
+        FROM (SELECT (v.schedule).*, v.skipped_cts FROM vtq._visible_schedules(_doctor_overlaps.queue) AS v) AS s
+        WHERE s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
             AND (s.paused_until > at) IS NOT TRUE
         ORDER BY s.name COLLATE "C"
         LIMIT 20
@@ -198,10 +209,7 @@ BEGIN
             'SELECT m.msg_id, m.enqueued_at FROM vtq.%I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)', queue
         ) INTO holder USING schedule.unique_key;
         CONTINUE WHEN holder.msg_id IS NULL;
-        IF has_table_privilege('vtq._tick', 'SELECT') THEN
-            SELECT count(*) INTO skipped_ct FROM vtq._tick AS t
-            WHERE t.name = schedule.name AND t.tick_at > schedule.last_tick_at AND t.msg_id = holder.msg_id;
-        END IF;
+        skipped_ct := schedule.skipped_cts ->> holder.msg_id::text;
         CONTINUE WHEN coalesce(skipped_ct, 0) < 10 AND holder.enqueued_at >= schedule.last_overlap_at - interval '1 h';
         RETURN QUERY
         SELECT 'schedule.blocked', 'warning', format('schedule %s', schedule.name),
@@ -214,6 +222,7 @@ BEGIN
                 queue, holder.msg_id, vtq._span(at - holder.enqueued_at), CASE
                     WHEN w.wait_reason IS NULL THEN 'running'
                     WHEN w.wait_reason IN ('suspended', 'delayed', 'retrying') THEN w.wait_reason
+                    WHEN w.wait_reason = 'unknown_kind' THEN 'waiting for a handler'
                     ELSE 'waiting to run'
                 END
             ),

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
+use vtq::{Error, ErrorKind};
 
 use super::changes::done;
 use super::page::render;
@@ -20,10 +21,27 @@ pub(super) async fn list(
     visitor: Visitor,
     Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
-    let schedules = watch.vtq.schedules().await?;
+    let schedules = watch.vtq.schedules().await.map_err(needs("read"))?;
     let ran = schedules.iter().find(|schedule| params.get("ran") == Some(&schedule.name));
     let sent = ran.zip(params.get("id").and_then(|id| id.parse().ok()));
     Ok(render(&watch, &visitor, &view::schedules::view(&schedules, sent, &visitor)))
+}
+
+/// Converts an error. If a privilege is missing, it advises this grant, because `operate` does not cover schedules.
+fn needs(grant: &str) -> impl FnOnce(Error) -> Rejection {
+    move |error| {
+        if error.kind() != ErrorKind::PermissionDenied {
+            return error.into();
+        }
+        let title = "The web UI's database role lacks a required privilege.";
+        let text = "Viewing schedules needs the grant read. Changing one needs plan, and running one also needs operate on its queue.";
+        Rejection::new(
+            StatusCode::FORBIDDEN,
+            title,
+            text,
+            &format!("vtq grant ROLE --to {grant} --queue QUEUE"),
+        )
+    }
 }
 
 /// The name is a form field, because it may contain slashes and periods that proxies change in a path.
@@ -48,7 +66,8 @@ pub(super) async fn change(
     Form(form): Form<ScheduleForm>,
 ) -> Result<Response, Rejection> {
     let (vtq, name) = (&watch.vtq, form.schedule.as_str());
-    let Some(schedule) = vtq.schedules().await?.into_iter().find(|schedule| schedule.name == name) else {
+    let schedules = vtq.schedules().await.map_err(needs("plan"))?;
+    let Some(schedule) = schedules.into_iter().find(|schedule| schedule.name == name) else {
         let (title, text) = (format!("Schedule “{name}” does not exist."), "It may have been removed.");
         return Err(Rejection::new(StatusCode::NOT_FOUND, &title, text, "vtq schedule list"));
     };
@@ -60,9 +79,13 @@ pub(super) async fn change(
     visitor.access.act(action, &schedule.queue, &[], json!({ "schedule": name })).await?;
     let mut report = Params::default();
     match form.action {
-        Action::Pause => _ = vtq.schedule_pause(name, Some(PAUSE_REASON), None).await?,
-        Action::Resume => _ = vtq.schedule_resume(name).await?,
-        Action::Run => report = report.with("ran", name).with("id", vtq.schedule_run(name).await?),
+        Action::Pause => {
+            _ = vtq.schedule_pause(name, Some(PAUSE_REASON), None).await.map_err(needs("plan"))?
+        }
+        Action::Resume => _ = vtq.schedule_resume(name).await.map_err(needs("plan"))?,
+        Action::Run => {
+            report = report.with("ran", name).with("id", vtq.schedule_run(name).await.map_err(needs("plan"))?)
+        }
     }
     Ok(done(&watch, &report.url("/schedules")))
 }

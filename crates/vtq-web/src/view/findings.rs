@@ -113,7 +113,9 @@ fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor)
                 "View failed messages",
             )
         }
-        ("queue.key_starved", Some(name), _) => link(&format!("/q/{name}#waiting"), "View waiting jobs"),
+        ("queue.key_starved" | "queue.unknown_kind", Some(name), _) => {
+            link(&format!("/q/{name}#waiting"), "View waiting jobs")
+        }
         ("batch.stalled", ..) => link(
             &format!("/batches/{}", finding.object.split(' ').nth(1).unwrap_or_default()),
             "View the batch",

@@ -56,6 +56,7 @@ fn words<'a>(reason: &'a str, step_kind: Option<&str>) -> &'a str {
         ("suspended", Some("signal")) => "waiting for a signal",
         ("suspended", Some("children")) => "waiting for child jobs",
         ("suspended", Some("any")) => "waiting for one of several steps",
+        ("unknown_kind", _) => "waiting for a handler",
         ("key", _) => "waiting behind its key",
         ("key_rate", _) => "held by key_rate",
         ("paused", _) => "held by the pause",

@@ -23,6 +23,7 @@ pub const WAIT_REASONS: &[&str] = &[
     "breaker_open",
     "worker",
     "sweep",
+    "unknown_kind",
 ];
 
 /// The messages of a queue that wait for the same thing.

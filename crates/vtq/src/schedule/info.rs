@@ -85,7 +85,7 @@ pub struct ScheduleInfo {
     #[debug(skip)]
     #[serde(skip)]
     pub headers: Box<RawValue>,
-    /// Its message, as JSON text.
+    /// Its message, as JSON text. This and the headers are `null` for a role with only the grant `read` or `operate`.
     #[debug(skip)]
     #[serde(skip)]
     pub body: Box<RawValue>,
@@ -182,7 +182,7 @@ pub(super) async fn list<C: Caller>(client: &C) -> Result<Vec<ScheduleInfo>> {
             error: column(row, "error", what)?,
             error_at: column(row, "error_at", what)?,
             headers: column::<Option<RawJson>>(row, "headers", what)?.unwrap_or_else(null).0,
-            body: column::<RawJson>(row, "message", what)?.0,
+            body: column::<Option<RawJson>>(row, "message", what)?.unwrap_or_else(null).0,
         })
     };
     call::rows(client, what, sql::SCHEDULE_LIST, &[]).await?.iter().map(schedule).collect()

@@ -362,6 +362,8 @@ async fn security_definer_functions_search_pg_temp_last() {
         "_fire_as_owner",
         "_maintain_tables_as_owner",
         "_outcomes_as_owner",
+        "_schedules_as_owner",
+        "_sequences_as_owner",
     ];
     assert_eq!(
         s.values::<String>(sql).await,
