@@ -18,10 +18,11 @@ CREATE OR REPLACE FUNCTION vtq._drain_time(message_ct bigint, pace interval)
 RETURNS interval
 LANGUAGE sql
 IMMUTABLE
-STRICT
 SET search_path = pg_catalog
 AS $$
-    SELECT make_interval(secs => least(message_ct * extract(epoch FROM pace), 36500 * 86400.0))
+    SELECT make_interval(secs => least(t.seconds, 36500 * 86400.0))
+    FROM (SELECT message_ct * extract(epoch FROM pace)) AS t (seconds)
+    WHERE t.seconds IS NOT NULL
 $$;
 
 -- vtq._queue_pace: the limit at which the ready messages of a queue advance.
@@ -116,10 +117,10 @@ CREATE OR REPLACE FUNCTION vtq._slot_time(run_time interval, held_for interval)
 RETURNS interval
 LANGUAGE sql
 IMMUTABLE
-STRICT
 SET search_path = pg_catalog
 AS $$
     SELECT CASE
+        WHEN run_time IS NULL THEN NULL
         WHEN held_for <= interval '1 min' THEN run_time
         WHEN held_for <= greatest(interval '15 min', 2 * run_time) THEN greatest(run_time, held_for)
     END

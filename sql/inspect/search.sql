@@ -136,7 +136,6 @@ CREATE OR REPLACE FUNCTION vtq._search_id(value text)
 RETURNS bigint
 LANGUAGE sql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$

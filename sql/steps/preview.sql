@@ -35,9 +35,11 @@ BEGIN
             SELECT jsonb_build_object('name', s.name, 'kind', s.kind, 'state', s.state, 'dead_letters', count(*))
             FROM selected AS l
             CROSS JOIN LATERAL (
-                SELECT t.* FROM vtq._readable_step AS t WHERE t.queue = $4 AND t.msg_id = l.msg_id AND t.run = l.run OFFSET 0
+                SELECT t.* FROM vtq._readable_step AS t
+                WHERE t.queue = $4 AND t.msg_id = l.msg_id AND t.run = l.run AND ($6 IS NULL OR vtq._is_reopenable(t, $6))
+                OFFSET 0
             ) AS s
-            WHERE $8 AND ($5 IS NULL OR s.name = ANY (l.names)) AND ($6 IS NULL OR vtq._is_reopenable(s, $6))
+            WHERE $8 AND ($5 IS NULL OR s.name = ANY (l.names))
             GROUP BY s.name, s.kind, s.state
             ORDER BY min(s.created_at), s.name
         ))

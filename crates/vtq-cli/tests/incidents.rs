@@ -307,3 +307,67 @@ async fn errors_and_warnings_of_doctor_raise_one_alert_each() {
     ];
     assert_alerts(&world, &[last], &expected);
 }
+
+/// Each queue's name, options and backlog: its size, the arguments of its sends, and its age.
+const HEALTHY_QUEUES: [(&str, &str, u32, &str, &str); 10] = [
+    ("newsletter", r#"{"rate": {"limit": 30, "interval": "1 min"}}"#, 1000, "", "30 min"),
+    ("reports", r#"{"max_in_flight": 1}"#, 500, "", "30 min"),
+    ("tenants", r#"{"exclusive_limit": 2}"#, 1000, ", exclusive_key => 'large'", "30 min"),
+    ("ledger", "{}", 500, ", group_key => 'account'", "30 min"),
+    (
+        "partners",
+        r#"{"key_rate": {"limit": 5, "interval": "10 s"}}"#,
+        300,
+        ", exclusive_key => 'api'",
+        "30 min",
+    ),
+    ("indexing", "{}", 60, ", unique_key => (n % 20)::text", "0"),
+    ("reminders", "{}", 60, ", delay => n * interval '1 s'", "0"),
+    ("flaky", "{}", 60, "", "0"),
+    ("trials", "{}", 60, "", "0"),
+    ("ticks", "{}", 0, "", "0"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_healthy_busy_queues_raise_no_warning_and_no_alert() {
+    let cluster = own_cluster(|builder| builder.durable());
+    install(&cluster.url()).await;
+    let stage =
+        Stage { world: World::new().await, url: cluster.url(), client: connect(&cluster.url()).await };
+    for (queue, options, count, arguments, age) in HEALTHY_QUEUES {
+        stage.sql(&format!("SELECT vtq.create_queue('{queue}', '{options}')")).await;
+        stage.send(queue, count, arguments).await;
+        let make_older = format!(
+            "UPDATE vtq.{queue} SET enqueued_at = enqueued_at - a.age, ready_at = ready_at - a.age, vt = vt - a.age,
+                arrives_at = arrives_at - a.age, lane_place = lane_place - extract(epoch FROM a.age) * 1e6
+            FROM (SELECT interval '{age}') AS a (age)"
+        );
+        stage.sql(&make_older).await;
+    }
+    let sleeps_and_schedule = "SELECT vtq.schedule_add('tick', '* * * * * *', 'ticks', '1');
+        SELECT vtq.fail('trials', msg_id, read_ct, '\"timeout\"', '10 min') FROM vtq.read('trials', qty => 6);
+        SELECT vtq.suspend('trials', msg_id, read_ct, 'trial', 'sleep', '14 days') FROM vtq.read('trials', qty => 60)";
+    stage.sql(sleeps_and_schedule).await;
+    let queues = HEALTHY_QUEUES.map(|(queue, ..)| format!("{queue}: 3")).join("; ");
+    // A tenth of the first attempts fails, in every queue.
+    let handler = "sleep 0.5; case $VTQ_ATTEMPT/$VTQ_MSG_ID in 1/*7) exit 1; esac";
+    let _worker = stage.vtq(&["start", "--queues", &queues, "--exec", handler]);
+    stage.until("SELECT count(*) >= 55 FROM vtq.flaky_archive").await;
+    stage.until("EXISTS (SELECT FROM vtq.ticks_archive) AND EXISTS (SELECT FROM vtq.flaky_attempts)").await;
+
+    for _ in 0..5 {
+        let ended = stage.vtq(&["doctor"]).ended().await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
+
+    let server = stage.vtq(&["serve", "127.0.0.1:0"]);
+    let address = server.http_address().await.parse().unwrap();
+    let mut last = BTreeMap::new();
+    wait_until(LIMIT, "a scrape with the findings", async || {
+        last = scrape(address);
+        last.keys().any(|series| series.starts_with(r#"vtq_doctor_findings{code="queue.rate_limited""#))
+    })
+    .await;
+    assert!(HEALTHY_QUEUES.iter().all(|(queue, ..)| has_state(&last, queue, "healthy")), "{last:#?}");
+    assert_alerts(&stage.world, &[last], &[firing("", 0)]);
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use vtq::admin::{MigrateOptions, SchemaState};
 use vtq::{ConnectOptions, Vtq};
 
-use super::dumps::{Dump, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, RELEASE_0_2_0, restore};
+use super::dumps::{Dump, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, RELEASE_0_2_0, restore};
 use super::released::{CATALOGUE, TABLES};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
@@ -116,6 +116,7 @@ async fn script_upgrades_its_release_and_later_ones_as_migrate_does() {
         (FORMAT_4, "0.2.0"),
         (RELEASE_0_2_0, "0.2.0"),
         (FORMAT_5, "0.3.0"),
+        (FORMAT_7, "0.4.0"),
         (FORMAT_6, "none"),
     ] {
         compare_with_migrate(dump, release).await;

@@ -79,7 +79,11 @@ impl Step {
     pub(super) const CLOSING: [Self; 3] = [Self::Install, Self::CleanUp, Self::RepairCatalog];
 
     pub(super) fn of_migration(migration: &'static Migration) -> impl Iterator<Item = Self> {
-        migration.files.iter().map(|file| Self::RunFile(migration, file)).chain([Self::Record(migration)])
+        migration
+            .files
+            .iter()
+            .map(move |file| Self::RunFile(migration, file))
+            .chain([Self::Record(migration)])
     }
 
     /// Completes the sentence "cannot …".

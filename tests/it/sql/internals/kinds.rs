@@ -297,3 +297,17 @@ async fn maintenance_samples_the_backlog_without_a_worker_and_gaps_stay_empty() 
     assert_eq!(history("7 days", "3 h").await.into_iter().flatten().collect::<Vec<_>>(), [6]);
     assert_eq!(s.count("vtq._backlog").await, 2);
 }
+
+#[tokio::test]
+async fn kind_whose_jobs_mostly_go_to_sleep_is_not_failing() {
+    let s = with_failing_kind().await;
+    assert_eq!(state(&s).await, "failing");
+
+    s.run(
+        r#"SELECT vtq.send('q', '1', '{"vtq_kind": "sync"}') FROM generate_series(1, 40);
+        SELECT vtq.suspend('q', msg_id, read_ct, 'trial', 'sleep', '14 days') FROM vtq.read('q', qty => 40)"#,
+    )
+    .await;
+
+    assert_eq!(state(&s).await, "healthy");
+}

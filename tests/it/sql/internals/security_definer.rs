@@ -7,7 +7,8 @@ use crate::sql::session::Session;
 
 /// Functions that run as their owner, but for the one that makes partitions, and a call of each that asks for queue `other`
 /// or its schedule `theirs`.
-const CALLS: [&str; 4] = [
+const CALLS: [&str; 5] = [
+    "SELECT vtq._is_declared_as_owner('other', '{}')",
     "SELECT vtq._maintain_tables_as_owner('other')",
     "SELECT * FROM vtq._due_as_owner('{other}', 10)",
     "SELECT * FROM vtq._fire_as_owner('theirs', (SELECT max(n) FROM generate_series(1, 2) AS n), '2020-01-01 00:00+00',
@@ -360,6 +361,7 @@ async fn security_definer_functions_search_pg_temp_last() {
         "_due_as_owner",
         "_failed_as_owner",
         "_fire_as_owner",
+        "_is_declared_as_owner",
         "_maintain_tables_as_owner",
         "_outcomes_as_owner",
         "_schedules_as_owner",

@@ -53,6 +53,7 @@ mod outcomes;
 mod paced_redrive;
 mod patch;
 mod privileges;
+mod progress;
 mod races;
 mod read;
 mod redrive;

@@ -1,5 +1,7 @@
 //! Findings about work that stands still although no message is ready and no attempt fails.
 
+use vtq::worker::{Outcome, select_kind};
+
 use super::Site;
 
 /// Makes the messages three hours old, including their positions in their lanes.
@@ -150,4 +152,28 @@ async fn queue_is_unhealthy_while_postponed_suspects_wait() {
     let _worker = site.shell("vtq start --queues q --exec true");
     site.gone(&finding).await;
     site.until(IS_HEALTHY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn kind_without_a_handler_is_a_warning_once_no_deployment_explains_it() {
+    let site = Site::new("{}").await;
+    site.sql(r#"SELECT vtq.send('q', '1', '{"vtq_kind": "reset"}')"#).await;
+    let queue = vtq::Vtq::connect(&site.url).await.unwrap().queue("q").unwrap();
+    let message = queue.read(&vtq::ReadOptions::new()).await.unwrap().remove(0);
+    // The reason is the one that workers store.
+    let Err(Outcome::Deferred { reason, .. }) = select_kind(&message, [Some("other")].into_iter()) else {
+        panic!("the message must be deferred");
+    };
+    site.admin.execute("SELECT vtq.defer('q', 1, 1, '1 h', $1)", &[&reason]).await.unwrap();
+    site.until("SELECT wait_reason = 'unknown_kind' FROM vtq.wait_reasons('q', '{1}')").await;
+    site.until(IS_HEALTHY).await;
+
+    site.sql("UPDATE vtq.q_attempts SET ended_at = ended_at - interval '20 min'").await;
+
+    let finding = site.finding("queue.unknown_kind").await;
+    assert!(finding.severity == "warning" && finding.text.contains(r#"the kind "reset""#), "{finding:?}");
+    site.apply(&finding.fix).await;
+    site.sql(r#"SELECT vtq.cancel_all('q', '{"wait_reason": "unknown_kind"}')"#).await;
+    site.gone(&finding).await;
 }

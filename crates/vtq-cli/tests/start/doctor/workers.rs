@@ -153,3 +153,22 @@ async fn a_failing_schedule_is_retried_after_its_cause_is_fixed() {
     assert!(finding.text.contains("closed"), "{finding:?}");
     site.gone(&finding).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn broad_grant_is_named_as_the_cause_of_stopped_schedules_and_retention() {
+    let site = Site::new("{}").await;
+    let (role, url) = site.role().await;
+    site.sql(&format!(
+        "SELECT vtq.grant('q', '{role}', 'work'); GRANT ALL ON SCHEMA vtq TO {role}; {OVERDUE}"
+    ))
+    .await;
+    let _worker = running(&site, &format!("vtq start --database-url '{url}' --queues q --exec true")).await;
+    let maintenance = site.finding("maintenance.refused").await;
+
+    let schedule = site.fix("schedule.refused").await;
+
+    assert_eq!(schedule.fix, format!("REVOKE CREATE ON SCHEMA vtq FROM {role};"));
+    assert_eq!(maintenance.fix, schedule.fix);
+    site.gone(&maintenance).await;
+}
