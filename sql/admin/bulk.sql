@@ -176,6 +176,7 @@ DECLARE
     matching_sql CONSTANT text := format(
         'SELECT m.msg_id FROM vtq.%I AS m WHERE %s', queue, vtq._queued_condition(queue, filter, criteria.next_ids)
     );
+    query text;
     found bigint[];
 BEGIN
     PERFORM vtq._check_qty(qty);
@@ -183,18 +184,18 @@ BEGIN
         RAISE EXCEPTION 'filter key "state" is %, but must select queued messages: archived messages cannot be changed',
             filter -> 'state' USING ERRCODE = '22023';
     END IF;
-    EXECUTE format('SELECT ARRAY(%s AND m.msg_id > $8 ORDER BY m.msg_id LIMIT $9)', matching_sql) INTO found
-    USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before,
-        coalesce(after_msg_id, -9223372036854775808), qty;
+    query := format('SELECT ARRAY(%s AND m.msg_id > $8 ORDER BY m.msg_id LIMIT %s)', matching_sql, qty);
+    SELECT r.ids INTO found
+    FROM vtq._query_filtered(query, filter, criteria, coalesce(after_msg_id, -9223372036854775808)) AS r (ids bigint[]);
     last_msg_id := found[cardinality(found)];
     -- The filter is applied again, since a message may have changed before it was locked.
-    EXECUTE format('SELECT ARRAY(%s ORDER BY m.msg_id FOR UPDATE SKIP LOCKED)', matching_sql) INTO msg_ids
-    USING filter, criteria.at, criteria.max_attempts, criteria.states, found, criteria.sent_after, criteria.sent_before;
+    criteria.few := found;
+    query := format('SELECT ARRAY(%s ORDER BY m.msg_id FOR UPDATE SKIP LOCKED)', matching_sql);
+    SELECT r.ids INTO msg_ids FROM vtq._lock_filtered(query, filter, criteria) AS r (ids bigint[]);
     locked_ids := '{}';
     IF cardinality(msg_ids) < cardinality(found) THEN
-        EXECUTE format('SELECT ARRAY(%s AND m.msg_id <> ALL ($8))', matching_sql) INTO locked_ids
-        USING filter, criteria.at, criteria.max_attempts, criteria.states, found, criteria.sent_after, criteria.sent_before,
-            msg_ids;
+        query := format('SELECT ARRAY(%s AND m.msg_id <> ALL ($9))', matching_sql);
+        SELECT r.ids INTO locked_ids FROM vtq._query_filtered(query, filter, criteria, NULL, msg_ids) AS r (ids bigint[]);
     END IF;
 END;
 $$;

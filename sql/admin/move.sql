@@ -104,13 +104,14 @@ DECLARE
         WHEN m.unique_key IS NULL THEN true
         ELSE NOT vtq._is_superseded(m, %L) AND vtq._key_conflict(%L, m.unique_key, 'moved', NULL) IS NULL
     END$sql$, queue, to_queue);
+    query text;
 BEGIN
-    EXECUTE format($sql$
+    query := format($sql$
         WITH batch AS MATERIALIZED (
             SELECT m.msg_id, CASE WHEN m.group_key IS NOT NULL THEN m.lane END AS lane, vtq._position(m) AS lane_place,
                 vtq._is_in_flight(m, $2) AS is_in_flight, %2$s AS is_movable
             FROM vtq.%1$I AS m
-            WHERE m.msg_id = ANY ($8)
+            WHERE m.msg_id = ANY ($9)
         ),
         groups AS MATERIALIZED (
             SELECT b.lane, count(*) AS ct, max(b.lane_place) AS lane_place FROM batch AS b
@@ -122,7 +123,7 @@ BEGIN
             UNION ALL
             SELECT w.* FROM groups AS g CROSS JOIN LATERAL (
                 SELECT m.msg_id, m.lane, vtq._position(m) FROM vtq.%1$I AS m
-                WHERE m.lane = g.lane AND vtq._is_admitted(m) AND vtq._lane_position(m) < g.lane_place AND m.msg_id > $9 AND %3$s AND %2$s
+                WHERE m.lane = g.lane AND vtq._is_admitted(m) AND vtq._lane_position(m) < g.lane_place AND m.msg_id > $8 AND %3$s AND %2$s
                 ORDER BY vtq._lane_position(m), m.msg_id
                 LIMIT g.ct
                 FOR UPDATE SKIP LOCKED
@@ -131,7 +132,7 @@ BEGIN
             SELECT a.* FROM groups AS g CROSS JOIN LATERAL (
                 SELECT m.msg_id, m.lane, vtq._position(m) FROM vtq.%1$I AS m
                 WHERE m.lane BETWEEN g.lane AND g.lane AND m.arrives_at < vtq._arrival_time(g.lane_place, 'infinity')
-                    AND vtq._position(m) < g.lane_place AND m.msg_id > $9 AND %3$s AND %2$s
+                    AND vtq._position(m) < g.lane_place AND m.msg_id > $8 AND %3$s AND %2$s
                 ORDER BY m.lane, m.arrives_at, m.msg_id
                 LIMIT g.ct
                 FOR UPDATE SKIP LOCKED
@@ -147,10 +148,10 @@ BEGIN
         )
         SELECT array_agg(r.msg_id ORDER BY r.turn, r.lane_place, r.msg_id) FILTER (WHERE r.is_picked),
             ARRAY(SELECT b.msg_id FROM batch AS b WHERE b.is_in_flight),
-            least($9, min(r.msg_id) FILTER (WHERE NOT r.is_picked) - 1)
+            least($8, min(r.msg_id) FILTER (WHERE NOT r.is_picked) - 1)
         FROM ranked AS r
-    $sql$, queue, is_movable, vtq._queued_condition(queue, filter, wanted.next_ids))
-    INTO msg_ids, in_flight_ids, last_msg_id
-    USING filter, wanted.at, wanted.max_attempts, wanted.states, wanted.few, wanted.sent_after, wanted.sent_before, batch_ids, batch_end;
+    $sql$, queue, is_movable, vtq._queued_condition(queue, filter, wanted.next_ids));
+    SELECT r.* INTO msg_ids, in_flight_ids, last_msg_id
+    FROM vtq._lock_filtered(query, filter, wanted, batch_end, batch_ids) AS r (picked bigint[], in_flight bigint[], last_id bigint);
 END;
 $$;

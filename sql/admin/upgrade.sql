@@ -99,27 +99,6 @@ AS $$
     )
 $$;
 
--- vtq._revoke_retired_privileges: revokes the privileges that only the functions of release 0.1.0 need.
---   writes   the privileges on vtq._writable_result
--- Like a function, a privilege stays for one release, because a call that began before the upgrade may still need it.
-CREATE OR REPLACE FUNCTION vtq._revoke_retired_privileges()
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    role text;
-BEGIN
-    FOR role IN
-        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-        FROM pg_catalog.pg_class AS c CROSS JOIN LATERAL aclexplode(c.relacl) AS a
-        WHERE c.oid = to_regclass('vtq._writable_result') AND a.privilege_type = 'INSERT' AND a.grantee <> c.relowner
-    LOOP
-        EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);
-    END LOOP;
-END;
-$$;
-
 -- vtq._replace_migration_record: the trigger that lets a replicated row of vtq._migration replace the subscriber's own.
 -- Both sides of a logical subscription run `vtq migrate`. A duplicate key would stop the subscription, for all of its tables.
 CREATE OR REPLACE FUNCTION vtq._replace_migration_record()

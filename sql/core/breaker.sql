@@ -117,16 +117,6 @@ BEGIN
 END;
 $$;
 
--- vtq._untried: the probe position for workers from before migration 8, which may still run during an upgrade.
-CREATE OR REPLACE FUNCTION vtq._untried(queue text)
-RETURNS timestamptz[]
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-AS $$
-    SELECT p.after_ready_at FROM vtq._untried_position($1, false) AS p
-$$;
-
 -- vtq._overdue: finds the ready messages that an open breaker must not delay any longer.
 --   queue    queue name
 --   age      how long a message must have been due

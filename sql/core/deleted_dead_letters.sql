@@ -45,29 +45,3 @@ BEGIN
     RETURN greatest(least(absent_ct, gone_ct - vtq._recorded_successes(batch_id)), 0);
 END;
 $$;
-
--- vtq._count_old_dead_members: records the members that a release before 0.4.0 has dead-lettered.
---   queue    queue name
---   writes   vtq._batch_count
---   index    _<queue>_dlq_members, _batch_count_pk
-CREATE OR REPLACE FUNCTION vtq._count_old_dead_members(queue text)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF vtq._is_subscriber(queue) OR NOT vtq._may_read_members(ARRAY[queue]) THEN
-        RETURN;
-    END IF;
-    EXECUTE format($sql$
-        INSERT INTO vtq._batch_count (batch_id, queue, dead_ct, is_pending, counted_at)
-        SELECT s.batch_id, $1, s.dead_ct - r.dead_ct, false, r.counted_at
-        FROM (SELECT d.batch_id, count(*) AS dead_ct FROM vtq.%I AS d WHERE d.batch_id IS NOT NULL GROUP BY d.batch_id) AS s
-        CROSS JOIN LATERAL (
-            SELECT sum(c.dead_ct) AS dead_ct, max(c.counted_at) AS counted_at FROM vtq._batch_count AS c
-            WHERE c.batch_id = s.batch_id AND c.queue = $1
-        ) AS r
-        WHERE s.dead_ct > r.dead_ct
-    $sql$, queue || '_dlq') USING queue;
-END;
-$$;

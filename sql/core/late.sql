@@ -84,22 +84,6 @@ BEGIN
 END;
 $$;
 
--- vtq._held_keys: the keys that messages hold, so that a worker knows them even after a message is cancelled.
---   queue, msg_ids   the messages
---   returns  those that hold a key · key: the lane, or else the unique key · has_lane
---            · key_limit: how many messages of the queue may hold it at once
---   index    primary key
---   raises   VT001
-CREATE OR REPLACE FUNCTION vtq._held_keys(queue text, msg_ids bigint[])
-RETURNS TABLE (msg_id bigint, key text, has_lane boolean, key_limit integer)
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-AS $$
-    SELECT d.msg_id, d.key, d.has_lane, d.key_limit FROM vtq._describe_deliveries($1, $2, false) AS d
-    WHERE d.key IS NOT NULL
-$$;
-
 -- vtq._renew: extends a worker's leases, and returns the state of each.
 --   arguments   as in vtq.extend
 --   returns  a row for each lease · place: its position in the arrays · state: held, interrupted (extended too),

@@ -97,6 +97,7 @@ DECLARE
     criteria record := vtq._filter(queue, filter);
     page_ct bigint := pg_relation_size(format('vtq.%I', queue)::regclass) / current_setting('block_size')::integer;
     share numeric := CASE WHEN criteria.few IS NULL AND page_ct > 2000 THEN 1000.0 / page_ct ELSE 1 END;
+    query text;
 BEGIN
     IF 'done' = ANY (criteria.states) THEN
         RAISE EXCEPTION 'filter key "state" is %, but must select queued messages', filter -> 'state' USING ERRCODE = '22023';
@@ -105,13 +106,13 @@ BEGIN
         IF share = 1 AND criteria.next_ids IS NULL THEN
             criteria := vtq._filter(queue, filter, is_exhaustive => true);
         END IF;
-        EXECUTE format($sql$
+        query := format($sql$
             WITH matched AS MATERIALIZED (SELECT m.msg_id FROM vtq.%I AS m %s WHERE %s)
             SELECT ARRAY(SELECT s.msg_id FROM matched AS s ORDER BY hashint8(s.msg_id) LIMIT 1000), (SELECT count(*) FROM matched)
         $sql$, queue, CASE WHEN share < 1 THEN format('TABLESAMPLE SYSTEM (%s) REPEATABLE (0)', 100 * share) END,
             vtq._queued_condition(queue, filter, criteria.next_ids)
-        ) INTO msg_ids, checked_ct
-        USING filter, criteria.at, criteria.max_attempts, criteria.states, criteria.few, criteria.sent_after, criteria.sent_before;
+        );
+        SELECT r.* INTO msg_ids, checked_ct FROM vtq._query_filtered(query, filter, criteria) AS r (ids bigint[], ct bigint);
         EXIT WHEN share = 1 OR checked_ct >= 100;
         share := least(1, share * 200 / greatest(checked_ct, 0.001));
     END LOOP;

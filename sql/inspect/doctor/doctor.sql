@@ -23,10 +23,9 @@ COMMENT ON FUNCTION vtq.doctor(text[])
     IS 'Problems with the server, the workers and the queues, each with a fix. No rows means that all is well: SELECT * FROM vtq.doctor().';
 
 -- vtq._diagnose: the findings of vtq.doctor, with two more columns.
---   returns  code: identifies the kind of finding, as "<subject>.<problem>". Every code needs a test that applies its fix ·
+--   returns  code: identifies the kind of finding, as "<subject>.<problem>". Every code needs a line "Finding" in its file, and a test ·
 --            error_message: a handler's last error, or the key for queue.key_starved. It is separate because it
 --            may quote a payload
--- Each vtq._doctor_<part> runs one group of checks.
 CREATE OR REPLACE FUNCTION vtq._diagnose(queues text[])
 RETURNS TABLE (code text, severity text, object text, says text, remedy text, error_message text)
 LANGUAGE plpgsql
@@ -54,17 +53,12 @@ BEGIN
     WITH collected AS MATERIALIZED (
         SELECT s.queue, s.position, s.part_position, f.*
         FROM (
-            SELECT 0 AS position, p.position AS part_position, p.part, NULL AS queue
-            FROM unnest(
-                '{server,lock_table,replication,sequences,search_path,changes,isolation,locks,vacuum,shared_storage}'::text[]
-                    || '{workers,schedules,members,batches,grants,refusals,citus}'
-            ) WITH ORDINALITY AS p (part, position)
+            SELECT 0 AS position, p.ordinality AS part_position, p.part, NULL AS queue
+            FROM vtq._doctor_parts() WITH ORDINALITY AS p WHERE NOT p.is_per_queue
             UNION ALL
-            SELECT q.position, p.position, p.part, q.queue
+            SELECT q.position, p.ordinality, p.part, q.queue
             FROM unnest(known) WITH ORDINALITY AS q (queue, position)
-            CROSS JOIN unnest(
-                '{tables,ids,health,overlaps,dead_letters,unfinished,steps,visibility,storage,settings}'::text[]
-            ) WITH ORDINALITY AS p (part, position)
+            CROSS JOIN vtq._doctor_parts() WITH ORDINALITY AS p WHERE p.is_per_queue
         ) AS s
         CROSS JOIN LATERAL vtq._doctor_check(s.part, known, s.queue)
             WITH ORDINALITY AS f (code, severity, object, says, remedy, error_message, row_position)
@@ -89,7 +83,45 @@ BEGIN
 END;
 $$;
 
--- vtq._doctor_check: runs one vtq._doctor_<part>, releases its locks, and turns its error into a finding.
+-- vtq._doctor_parts: the groups of checks, in the order of their findings.
+--   returns  part: its name · call: with $1 for all checked queues, and $2 for one of them
+CREATE OR REPLACE FUNCTION vtq._doctor_parts()
+RETURNS TABLE (part text, is_per_queue boolean, call text)
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    VALUES
+        ('server', false, 'vtq._doctor_server()'),
+        ('lock_table', false, 'vtq._doctor_lock_table()'),
+        ('replication', false, 'vtq._doctor_replication()'),
+        ('sequences', false, 'vtq._doctor_sequences()'),
+        ('search_path', false, 'vtq._doctor_search_path()'),
+        ('changes', false, 'vtq._doctor_changes($1)'),
+        ('isolation', false, 'vtq._doctor_isolation($1)'),
+        ('locks', false, 'vtq._doctor_locks($1)'),
+        ('vacuum', false, 'vtq._doctor_vacuum($1)'),
+        ('shared_storage', false, 'vtq._doctor_shared_storage()'),
+        ('workers', false, 'vtq._doctor_workers($1)'),
+        ('schedules', false, 'vtq._doctor_schedules($1)'),
+        ('members', false, 'vtq._doctor_members($1)'),
+        ('batches', false, 'vtq._doctor_batches($1)'),
+        ('grants', false, 'vtq._doctor_grants($1)'),
+        ('refusals', false, 'vtq._doctor_refusals($1)'),
+        ('citus', false, 'vtq._doctor_citus($1)'),
+        ('tables', true, 'vtq._doctor_tables($2)'),
+        ('ids', true, 'vtq._doctor_ids($2)'),
+        ('health', true, 'vtq._doctor_health($2)'),
+        ('overlaps', true, 'vtq._doctor_overlaps($2)'),
+        ('dead_letters', true, 'vtq._doctor_dead_letters($2)'),
+        ('unfinished', true, 'vtq._doctor_unfinished($2)'),
+        ('steps', true, 'vtq._doctor_steps($2)'),
+        ('visibility', true, 'vtq._doctor_visibility($2)'),
+        ('storage', true, 'vtq._doctor_storage($2)'),
+        ('settings', true, 'vtq._doctor_settings($2)')
+$$;
+
+-- vtq._doctor_check: runs one of vtq._doctor_parts, releases its locks, and turns its error into a finding.
 --   part     the name of the part
 --   queues   names of queues
 --   queue    the queue to check; null for a part that checks the server or all queues
@@ -101,14 +133,10 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    argument text := CASE
-        WHEN queue IS NOT NULL THEN '$2'
-        WHEN part IN ('server', 'lock_table', 'replication', 'sequences', 'search_path', 'shared_storage') THEN ''
-        ELSE '$1'
-    END;
+    call CONSTANT text := (SELECT p.call FROM vtq._doctor_parts() AS p WHERE p.part = _doctor_check.part);
     found jsonb;
 BEGIN
-    EXECUTE format('SELECT jsonb_agg(f) FROM vtq.%I(%s) AS f', '_doctor_' || part, argument) INTO found USING queues, queue;
+    EXECUTE format('SELECT jsonb_agg(f) FROM %s AS f', call) INTO found USING queues, queue;
     -- The error rolls back this block, which releases its locks. With hundreds of queues they would fill the server's
     -- lock table.
     RAISE EXCEPTION USING ERRCODE = 'VT999';

@@ -1,4 +1,4 @@
--- Converting the rows of releases before 0.3.0.
+-- Converting what earlier releases have stored. Unless a function names a release, it serves those before 0.3.0.
 --
 -- Calls that began before an upgrade still write the old form, and a subscriber keeps it until its cutover. So every
 -- `vtq migrate` runs these functions, and not a migration.
@@ -71,20 +71,7 @@ BEGIN
         SELECT * FROM vtq._batch AS b
         WHERE b.state IN ('open', 'sealed', 'ended') AND vtq._has_old_members(b.batch_id)
     LOOP
-        CONTINUE WHEN vtq._has_replaced_storage(batch.batch_id);
-        is_doubtful := NULL;
-        BEGIN
-            queues := vtq._lock_batch_queues(batch.batch_id);
-            IF vtq._missing_member_table(queues) IS NULL THEN
-                SELECT c.succeeded - vtq._recorded_successes(batch.batch_id) INTO unrecorded_ct
-                FROM vtq._count_members(batch.batch_id) AS c;
-                is_doubtful := unrecorded_ct > 0
-                    AND EXISTS (SELECT FROM unnest(queues) AS q (name) WHERE vtq._may_lack_restored_rows(q.name, batch));
-            END IF;
-            -- Rolling back the block releases the locks of these queues, which would otherwise add up.
-            RAISE EXCEPTION USING ERRCODE = 'VT999';
-        EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege THEN
-        END;
+        SELECT u.* INTO unrecorded_ct, queues, is_doubtful FROM vtq._count_unrecorded_successes(batch) AS u;
         CONTINUE WHEN is_doubtful IS NULL;
         IF is_doubtful THEN
             doubtful_ids := doubtful_ids || batch.batch_id;
@@ -113,32 +100,39 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET jit = off
 AS $$
-DECLARE
-    unfinished_id bigint;
-    unrecorded_ct bigint;
 BEGIN
     IF vtq._is_subscriber(NULL) THEN
         RETURN;
     END IF;
-    FOR unfinished_id IN
-        SELECT b.batch_id FROM vtq._batch AS b
+    WITH unfinished AS MATERIALIZED (
+        SELECT b AS batch FROM vtq._batch AS b
         WHERE b.state IN ('open', 'sealed', 'ended') AND NOT vtq._has_old_members(b.batch_id)
-    LOOP
-        unrecorded_ct := 0;
-        BEGIN
-            IF vtq._missing_member_table(vtq._lock_batch_queues(unfinished_id)) IS NULL
-                AND NOT vtq._has_replaced_storage(unfinished_id)
-            THEN
-                SELECT c.succeeded - vtq._recorded_successes(unfinished_id) INTO unrecorded_ct
-                FROM vtq._count_members(unfinished_id) AS c;
-            END IF;
-            -- Rolling back the block releases the locks.
-            RAISE EXCEPTION USING ERRCODE = 'VT999';
-        EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege THEN
-        END;
-        CONTINUE WHEN unrecorded_ct <= 0;
-        INSERT INTO vtq._batch_success (batch_id, member_ct) VALUES (unfinished_id, unrecorded_ct);
-    END LOOP;
+    )
+    INSERT INTO vtq._batch_success (batch_id, member_ct)
+    SELECT (f.batch).batch_id, u.ct
+    FROM unfinished AS f CROSS JOIN LATERAL vtq._count_unrecorded_successes(f.batch) AS u
+    WHERE u.ct > 0;
+END;
+$$;
+
+-- vtq._count_unrecorded_successes: counts the members of a batch that are in no table, and have no record of a success.
+--   returns  ct · queues: those of its members · is_doubtful: whether the database may be an incomplete restore. The count
+--            and is_doubtful are null if a table is missing, replaced or not readable
+CREATE OR REPLACE FUNCTION vtq._count_unrecorded_successes(batch vtq._batch, OUT ct bigint, OUT queues text[], OUT is_doubtful boolean)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    queues := vtq._lock_batch_queues(batch.batch_id);
+    IF vtq._missing_member_table(queues) IS NULL AND NOT vtq._has_replaced_storage(batch.batch_id) THEN
+        SELECT c.succeeded - vtq._recorded_successes(batch.batch_id) INTO ct FROM vtq._count_members(batch.batch_id) AS c;
+        is_doubtful := ct > 0 AND EXISTS (SELECT FROM unnest(queues) AS q (name) WHERE vtq._may_lack_restored_rows(q.name, batch));
+    END IF;
+    -- Rolling back the block releases the locks of these queues, which would otherwise add up.
+    RAISE EXCEPTION USING ERRCODE = 'VT999';
+EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege THEN
+    RETURN;
 END;
 $$;
 
@@ -167,4 +161,51 @@ LANGUAGE sql
 SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT pg_relation_filenode($1) = $1::oid AND pg_relation_size($1) = 0
+$$;
+
+-- vtq._count_old_dead_members: records the members that a release before 0.4.0 has dead-lettered.
+--   queue    queue name
+--   writes   vtq._batch_count
+--   index    _<queue>_dlq_members, _batch_count_pk
+CREATE OR REPLACE FUNCTION vtq._count_old_dead_members(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF vtq._is_subscriber(queue) OR NOT vtq._may_read_members(ARRAY[queue]) THEN
+        RETURN;
+    END IF;
+    EXECUTE format($sql$
+        INSERT INTO vtq._batch_count (batch_id, queue, dead_ct, is_pending, counted_at)
+        SELECT s.batch_id, $1, s.dead_ct - r.dead_ct, false, r.counted_at
+        FROM (SELECT d.batch_id, count(*) AS dead_ct FROM vtq.%I AS d WHERE d.batch_id IS NOT NULL GROUP BY d.batch_id) AS s
+        CROSS JOIN LATERAL (
+            SELECT sum(c.dead_ct) AS dead_ct, max(c.counted_at) AS counted_at FROM vtq._batch_count AS c
+            WHERE c.batch_id = s.batch_id AND c.queue = $1
+        ) AS r
+        WHERE s.dead_ct > r.dead_ct
+    $sql$, queue || '_dlq') USING queue;
+END;
+$$;
+
+-- vtq._revoke_retired_privileges: revokes the privileges that only the functions of release 0.1.0 need.
+--   writes   the privileges on vtq._writable_result
+-- Like a function, a privilege stays for one release, because a call that began before the upgrade may still need it.
+CREATE OR REPLACE FUNCTION vtq._revoke_retired_privileges()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    role text;
+BEGIN
+    FOR role IN
+        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+        FROM pg_catalog.pg_class AS c CROSS JOIN LATERAL aclexplode(c.relacl) AS a
+        WHERE c.oid = to_regclass('vtq._writable_result') AND a.privilege_type = 'INSERT' AND a.grantee <> c.relowner
+    LOOP
+        EXECUTE format('REVOKE INSERT ON vtq._writable_result FROM %s CASCADE', role);
+    END LOOP;
+END;
 $$;
