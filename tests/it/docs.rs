@@ -13,6 +13,7 @@ macro_rules! page {
     };
 }
 
+mod catalogs;
 mod clock;
 mod developing;
 mod examples;

@@ -14,6 +14,7 @@
 mod cluster;
 mod database;
 mod events;
+pub mod findings;
 mod log;
 mod markdown;
 mod message;

@@ -25,6 +25,9 @@ pub mod batch;
 mod client;
 mod duration;
 mod error;
+// For `vtq start` and the manual.
+#[doc(hidden)]
+pub mod events;
 mod failure;
 #[doc(hidden)]
 pub mod input;

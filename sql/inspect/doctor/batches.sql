@@ -1,5 +1,12 @@
 -- Doctor findings about batches, and the problems that a worker logs about them.
 
+-- Finding batch.open: A batch gets no new members, and has not been sealed.
+-- Finding batch.follow_up_failed: A batch's follow-up cannot be sent.
+-- Finding batch.not_finished: A batch has no queued members, and nothing has finished it.
+-- Finding batch.stalled: A batch's remaining members make no progress.
+-- Finding batch.members_missing: Members are missing, so an operator must decide their outcome.
+-- Finding batch.counts_missing: A batch's counts are missing after an incomplete restore.
+
 -- vtq._doctor_batches: reports batches that stay open, that are stalled, or that should have ended.
 --   queues   names of queues; batches that use only other queues are ignored
 --   returns  as vtq._diagnose; one row per problem, however many batches have it

@@ -1,5 +1,9 @@
 -- Doctor findings about a shard that is a node of a Citus cluster.
 
+-- Finding citus.no_front_end: The front end for Citus is not installed.
+-- Finding citus.copied: Citus copies the schema `vtq` to other nodes.
+-- Finding citus.worker_listens: A worker waits for notifications, which forwarded messages do not send.
+
 -- vtq._doctor_citus: reports what keeps the coordinator from forwarding messages to this node, or delays them.
 --   queues   names of queues
 --   returns  as vtq._diagnose

@@ -1,5 +1,25 @@
 -- The doctor, and its findings about the server, roles and sessions.
 
+-- Finding role.cannot_list_queues: The role may not list the queues.
+-- Finding catalog.locked: Another session has locked the list of queues.
+-- Finding queue.unreadable: The queue's health cannot be checked.
+-- Finding check.failed: A check could not run.
+-- Finding server.standby: The server is a standby.
+-- Finding setting.read_only: Transactions are read-only by default.
+-- Finding setting.fsync: `fsync` is off.
+-- Finding setting.full_page_writes: `full_page_writes` is off.
+-- Finding setting.synchronous_commit: `synchronous_commit` is off.
+-- Finding setting.autovacuum: `autovacuum` is off.
+-- Finding setting.track_counts: `track_counts` is off, which disables autovacuum.
+-- Finding server.connections: At least 90% of the server's connections are in use.
+-- Finding database.wraparound: A database approaches transaction ID wraparound.
+-- Finding setting.isolation: The default isolation level keeps SQL readers from messages with keys.
+-- Finding role.missing_schema_grants: A role lacks privileges that all queues require.
+-- Finding role.missing_queue_grants: A role has only a part of a grant on a queue.
+-- Finding check.rows_hidden: Row-level security hides rows from the checks.
+-- Finding lock.prepared_transaction: A prepared transaction blocks a queue.
+-- Finding lock.session: A session blocks a queue.
+
 -- vtq.doctor: lists problems with the server, the workers and the queues, each with its consequence and a fix.
 --   queues   names of queues; default: all
 --   returns  severity: error, messages are lost or not processed; warning, action is needed; note, for information ·

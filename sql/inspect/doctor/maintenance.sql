@@ -1,5 +1,18 @@
 -- Doctor findings about maintenance and table growth.
 
+-- Finding table.no_retention: A large table has no retention.
+-- Finding table.mostly_empty: Most of a table is unused space.
+-- Finding table.not_vacuumed: A table has many dead rows.
+-- Finding maintenance.step_failed: A step of maintenance has failed.
+-- Finding maintenance.subscribed: A logical subscription keeps retention from being applied.
+-- Finding maintenance.overdue: Maintenance does not run, so retention is not applied.
+-- Finding maintenance.ddl_pending: Automatic DDL is suspended, and the archive has no overflow partition yet.
+-- Finding maintenance.ddl_suspended: Automatic DDL is suspended, so the archive grows.
+-- Finding maintenance.compaction_skipped: Compaction is enabled, but cannot run.
+-- Finding setting.lock_table: `max_locks_per_transaction` is too low for the number of queues.
+-- Finding vacuum.blocked: A transaction, a replication slot or a standby keeps vacuum from removing rows.
+-- Finding vacuum.cause_not_visible: The role may not see what blocks vacuum.
+
 -- vtq._doctor_storage: tables of a queue that grow: no retention, no maintenance, no vacuum.
 --   queue    queue name
 --   returns  as vtq._diagnose

@@ -1,5 +1,23 @@
 -- Doctor findings about the messages of a queue.
 
+-- Finding queue.unknown_kind: No worker has had a handler for the kind of some jobs.
+-- Finding queue.outcomes_not_recorded: A worker cannot record outcomes, so finished jobs stay in flight.
+-- Finding queue.suspects_waiting: Crashes have left more jobs to run alone than the workers can hold.
+-- Finding queue.key_starved: Due messages have waited behind one key for 15 minutes.
+-- Finding queue.paused: Reads are paused.
+-- Finding queue.left_by_benchmark: `vtq bench` has left a queue with messages.
+-- Finding queue.no_worker: Messages are due, and no worker is running.
+-- Finding queue.breaker_open: The circuit breaker is open in a worker.
+-- Finding queue.failing: Most attempts of the queue, or of one kind, fail.
+-- Finding queue.in_flight_limited: A backlog waits for `max_in_flight`.
+-- Finding queue.rate_limited: A backlog waits in a queue that has a `rate`.
+-- Finding queue.falling_behind: A backlog waits, because workers are too few or stuck.
+-- Finding queue.expiring: Messages expire before a worker completes them.
+-- Finding queue.not_swept: Nothing dead-letters the messages that have expired or have no attempts left.
+-- Finding queue.dead_letters: The queue has new dead letters.
+-- Finding message.interrupted: A message was released five times, which `max_attempts` does not limit.
+-- Finding message.deferred: A message was deferred 20 times, which `max_attempts` does not limit.
+
 -- vtq._doctor_health: reports the state that vtq.health decides for a queue, with a fix.
 --   queue    queue name
 --   returns  as vtq._diagnose

@@ -1,5 +1,7 @@
 -- Doctor findings about workers that may not act as the owner, because another role's code could run.
 
+-- Finding maintenance.refused: Workers may not apply retention, because another role's code could run as the owner.
+
 -- vtq._doctor_refusals: reports what keeps the workers of other roles from maintaining queues.
 --   queues   names of queues
 --   returns  as vtq._diagnose; one row per cause

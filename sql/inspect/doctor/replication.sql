@@ -1,5 +1,9 @@
 -- Doctor findings about synchronous replication.
 
+-- Finding replication.standby_missing: A required synchronous standby is not connected.
+-- Finding replication.stalled: Commits wait for a synchronous standby.
+-- Finding replication.not_visible: The role may not check synchronous replication.
+
 -- vtq._doctor_replication: reports a synchronous standby that is missing or does not confirm commits.
 --   returns  as vtq._diagnose
 -- A session that waits for a standby keeps its locks, so it looks like the cause of a lock wait. Terminating it does not

@@ -1,5 +1,32 @@
 -- Doctor findings about the tables and functions of queues.
 
+-- Finding table.row_security: A table has row-level security.
+-- Finding table.foreign_trigger: A table has a trigger that vtq did not create.
+-- Finding table.no_wake_trigger: The trigger that wakes workers is missing or disabled.
+-- Finding table.foreign_constraint: A table has a constraint that vtq did not create.
+-- Finding table.referenced: A foreign key references the table.
+-- Finding table.required_column: An added column requires a value that vtq does not supply.
+-- Finding table.no_identity: `msg_id` is no longer an identity column.
+-- Finding table.no_primary_key: The primary key is missing.
+-- Finding table.no_replica_identity: A published table has no replica identity.
+-- Finding table.no_autovacuum: Autovacuum is off for the table.
+-- Finding table.unlogged: A table has been made unlogged, so a crash empties it.
+-- Finding table.wrong_owner: A table has an unexpected owner.
+-- Finding table.foreign_index: A table has an index that vtq did not create.
+-- Finding function.altered: A function of the queue has been altered.
+-- Finding table.missing: A table is missing.
+-- Finding table.moved: A table has been moved to another schema.
+-- Finding table.undo_missing: The table that keeps messages for an undo is missing.
+-- Finding table.no_partition: The archive has no partition for today.
+-- Finding queue.incomplete: Some objects of the queue are missing.
+-- Finding index.missing: An index is missing.
+-- Finding index.invalid: An index is invalid, as after an interrupted build.
+-- Finding sequence.behind: A sequence would return IDs that are in use.
+-- Finding sequence.descending: A sequence counts down.
+-- Finding sequence.exhausted: A sequence is near its maximum.
+-- Finding role.default_schema: A role is named `vtq`, so its new tables are created in that schema.
+-- Finding queue.options: `vtq lint` warns about the queue's options.
+
 -- vtq._doctor_changes: external changes to vtq's tables, by security advisors, migration tools, restores or replication.
 --   queues   names of queues; none: all tables of the schema
 --   returns  as vtq._diagnose

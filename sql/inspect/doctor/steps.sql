@@ -1,5 +1,8 @@
 -- Doctor's checks of jobs with steps.
 
+-- Finding step.old_worker: A job has a saved failure, and waits for a worker that is newer than 0.2.0.
+-- Finding step.saved_failure: A job keeps failing with the saved failure of a step.
+
 -- vtq._doctor_steps: reports the queued jobs whose last delivery has got no further than a saved failure.
 --   index    _<queue>_attempts_age, _step_pk, primary key
 -- It examines the latest 1000 unsuccessful deliveries. The names of steps are confidential, so it names only the job.

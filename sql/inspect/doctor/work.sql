@@ -1,5 +1,19 @@
 -- Doctor findings about workers and the schedules that they send.
 
+-- Finding worker.lost: A worker's heartbeat has stopped, and no other worker has replaced it.
+-- Finding worker.stalled: An idle worker does not read.
+-- Finding worker.busy: All slots of a worker are busy with long jobs.
+-- Finding worker.no_notifications: A worker receives no notifications, and polls.
+-- Finding worker.outdated: A worker's version differs from that of the schema.
+-- Finding worker.stuck_handler: A handler ignores its timeout.
+-- Finding schedule.queue_missing: The schedule's queue does not exist.
+-- Finding schedule.failing: The schedule cannot send its message.
+-- Finding schedule.refused: A run is overdue, because another role's code could run as the owner.
+-- Finding schedule.worker_lacks_grants: A run is overdue, although its queue has a worker.
+-- Finding schedule.no_fire_grant: A run is overdue, and only other queues have workers.
+-- Finding schedule.no_worker: A run is overdue, and no vtq worker is running.
+-- Finding schedule.blocked: Runs are skipped, because a job has the schedule's unique key.
+
 -- vtq._doctor_workers: reports workers that are lost, stalled, not receiving notifications or outdated, and stuck handlers.
 --   queues   names of queues; workers of other queues are ignored
 --   returns  as vtq._diagnose; one row per problem, however many workers have it, and one per worker with stuck handlers

@@ -1,7 +1,7 @@
 //! The manual's tables that are generated from the database.
 
 use super::psql::Session;
-use super::{clock, filters, options, send_options};
+use super::{catalogs, clock, filters, options, send_options};
 
 /// The public functions, grouped by task. A function that is missing here fails the test.
 const GROUPS: [(&str, &[&str]); 13] = [
@@ -178,6 +178,8 @@ const POLICIES: [(&str, &str); 4] = [
 pub(super) async fn generated(name: &str, session: &Session) -> String {
     match name {
         "functions" => functions(session).await.trim_end().to_owned(),
+        "events" => catalogs::events(),
+        "doctor findings" => catalogs::doctor_findings(),
         "backoff" => backoff(session).await,
         "herd" => herd(session).await.trim_end().to_owned(),
         "jitter" => jitter(session).await.trim_end().to_owned(),
@@ -232,7 +234,7 @@ fn overload(row: &tokio_postgres::Row) -> String {
     let result = short(&result);
     let result =
         result.strip_prefix("TABLE").map_or_else(|| result.clone(), |columns| format!("rows of {columns}"));
-    let result = result.replace("SETOF bigint", "rows of msg_id bigint");
+    let result = result.replace("SETOF ", "rows of ");
     // Markdown would take a placeholder such as <queue> for an HTML tag.
     let comment = comment.replace('<', "\\<");
     let call = wrapped(&format!("vtq.{name}({arguments})"));

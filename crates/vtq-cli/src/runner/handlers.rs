@@ -1,7 +1,7 @@
 //! Builds a handler for each worker pool from `--exec`, `--pipe`, `--url`, `--socket-fd` or `--spawn`.
 
 use vtq::worker::{Capsule, Handler, Location, Outcome};
-use vtq::{Context, Message};
+use vtq::{Context, Message, events};
 
 use super::child::{Groups, Program};
 use super::exec::Exec;
@@ -163,7 +163,7 @@ impl Handler for Logged {
         if is_too_large && traceparent::remove_telemetry(&mut message.headers) {
             let text =
                 format!("{queue}/{}: telemetry headers are omitted: the headers are too large", lease.id);
-            self.log.emit(Line::warn("telemetry_omitted", text).queue(&queue).with("msg_id", lease.id));
+            self.log.emit(Line::new(events::TELEMETRY_OMITTED, text).queue(&queue).with("msg_id", lease.id));
         }
         let ended = match &self.runner {
             Runner::Exec(exec) => exec.run(message, &context).await,
@@ -173,7 +173,7 @@ impl Handler for Logged {
         };
         let RunResult { outcome, why, warning } = ended;
         if let Some((event, text)) = warning {
-            self.log.emit(Line::warn(event, format!("{queue}/{}: {text}", lease.id)));
+            self.log.emit(Line::new(event, format!("{queue}/{}: {text}", lease.id)));
         }
         if let Some(why) = why {
             self.log.note(queue, lease, why);

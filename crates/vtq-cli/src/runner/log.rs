@@ -14,6 +14,8 @@ use std::time::Duration;
 use crate::args::start::Format;
 use chrono::{SecondsFormat, Utc};
 use serde_json::{Map, Value, json};
+pub(crate) use vtq::events::Level;
+use vtq::events::{self, Event};
 use vtq::{Lease, QueueName};
 
 use crate::output::{clean, clean_lines};
@@ -28,51 +30,30 @@ const FULL_PIPE_PAUSE: Duration = Duration::from_millis(10);
 /// How long the last lines may take to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The severity of a line, in ascending order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Level {
-    Debug,
-    Info,
-    Warn,
-    Error,
-}
-
-impl Level {
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Info => "info",
-            Self::Warn => "warn",
-            Self::Error => "error",
-        }
-    }
-}
-
 /// A line to be written.
 #[derive(Debug, Clone)]
 pub(crate) struct Line {
     pub(super) level: Level,
-    pub(super) event: &'static str,
+    pub(super) event: &'static Event,
     pub(super) text: String,
     pub(super) fields: Map<String, Value>,
     is_forwarded: bool,
 }
 
 impl Line {
-    pub(crate) fn new(level: Level, event: &'static str, text: impl Into<String>) -> Self {
-        Self { level, event, text: text.into(), fields: Map::new(), is_forwarded: true }
+    /// The text includes the values of the fields, because the text format prints nothing else.
+    pub(crate) fn new(event: &'static Event, text: impl Into<String>) -> Self {
+        Self { level: event.level, event, text: text.into(), fields: Map::new(), is_forwarded: true }
     }
 
-    pub(crate) fn debug(event: &'static str, text: impl Into<String>) -> Self {
-        Self::new(Level::Debug, event, text)
+    /// Returns a line with the catalog's text.
+    pub(crate) fn plain(event: &'static Event) -> Self {
+        Self::new(event, event.text)
     }
 
-    pub(crate) fn info(event: &'static str, text: impl Into<String>) -> Self {
-        Self::new(Level::Info, event, text)
-    }
-
-    pub(crate) fn warn(event: &'static str, text: impl Into<String>) -> Self {
-        Self::new(Level::Warn, event, text)
+    /// Replaces the level, in a case that the catalog notes.
+    pub(crate) fn at(self, level: Level) -> Self {
+        Self { level, ..self }
     }
 
     /// Adds the field `queue`.
@@ -82,6 +63,7 @@ impl Line {
 
     /// Adds a field to the JSON form of the line.
     pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+        self.event.check_field(name);
         self.fields.insert(name.to_owned(), value.into());
         self
     }
@@ -97,7 +79,8 @@ impl Line {
         match format {
             Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text)),
             Format::Json => {
-                let mut whole = json!({"time": time, "level": level, "event": self.event, "text": self.text});
+                let mut whole =
+                    json!({"time": time, "level": level, "event": self.event.name, "text": self.text});
                 for (name, value) in &self.fields {
                     whole[name] = value.clone();
                 }
@@ -224,7 +207,7 @@ fn write(requests: &Receiver<Request>, format: Format, lost: &AtomicU64) {
             let missing = lost.swap(0, Ordering::Relaxed);
             if missing > 0 {
                 let text = format!("dropped {missing} log lines because standard error is read too slowly");
-                output.add(&Line::warn("lines_lost", text).with("lines", missing).render(format));
+                output.add(&Line::new(events::LINES_LOST, text).with("lines", missing).render(format));
             }
             match request {
                 Request::Write(line) => output.add(&line.render(format)),
@@ -275,7 +258,7 @@ mod tests {
 
     #[test]
     fn log_entry_is_one_line_in_either_format() {
-        let line = Line::new(Level::Warn, "database_lost", "gone:\nfar away").with("part", "fetch");
+        let line = Line::new(events::DATABASE_LOST, "gone:\nfar away").with("part", "fetch");
 
         let text = line.render(Format::Text);
         assert!(text.ends_with("Z warn  gone: far away\n"), "{text}");
@@ -315,7 +298,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_and_json_stays_exact() {
         let text = "queue q is paused (\u{1b}[31mbank\u{202e}closed)";
-        let line = Line::new(Level::Info, "queue_paused", text).with("reason", "\u{9b}1m\u{202e}");
+        let line = Line::new(events::QUEUE_PAUSED, text).with("reason", "\u{9b}1m\u{202e}");
 
         assert!(line.render(Format::Text).ends_with("paused (\\u001b[31mbank\\u202eclosed)\n"));
         let json = line.render(Format::Json);

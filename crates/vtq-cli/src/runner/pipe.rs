@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use vtq::worker::Outcome;
-use vtq::{Context, Failure, Message};
+use vtq::{Context, Failure, Message, events};
 
 use self::pool::{Pool, Wanted};
 use self::process::{Exited, POLL_INTERVAL, Process, ReplyError, Request};
@@ -119,7 +119,7 @@ impl Pipe {
         if process.has_stray_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
             let text =
                 "a --pipe process wrote a non-reply line to standard output; write logs to standard error";
-            self.log.emit(Line::warn("stray", text));
+            self.log.emit(Line::new(events::STRAY, text));
         }
         match answer.and_then(|reply| self.result_of(&reply, context).map_err(ReplyError::Bad)) {
             Ok(result) => {

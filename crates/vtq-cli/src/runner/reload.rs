@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use tokio::time::sleep;
+use vtq::events;
 use vtq::signals::Signals;
 use walkdir::{DirEntry, WalkDir};
 
@@ -62,8 +63,8 @@ pub(crate) async fn run(
         .context("cannot start the worker command")?;
         let succeeded = async {
             if !child.wait().await?.success() {
-                log.emit(Line::warn(
-                    "reload_waiting",
+                log.emit(Line::new(
+                    events::RELOAD_WAITING,
                     "the worker has failed: waiting for a source file to change",
                 ));
                 std::future::pending::<()>().await;
@@ -77,8 +78,8 @@ pub(crate) async fn run(
             () = &mut stop => None,
         };
         if let Some(path) = &changed {
-            log.emit(Line::info(
-                "reloading",
+            log.emit(Line::new(
+                events::RELOADING,
                 format!("{} has changed: restarting the worker", path.display()),
             ));
         }

@@ -51,7 +51,7 @@ use anyhow::Context as _;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use vtq::worker::{Location, Readiness, Stopped, WorkerHealth};
-use vtq::{MessageId, QueueName};
+use vtq::{MessageId, QueueName, events};
 
 use self::crashes::Crashes;
 use self::frame::{Address, Inbound, Limit, Outbound, Stack};
@@ -231,11 +231,10 @@ impl Remote {
             process.outgoing.cancel();
             let level = if matches!(cause, "stuck" | "blocked") { Level::Warn } else { Level::Info };
             let line = Line::new(
-                level,
-                "process_retired",
+                events::PROCESS_RETIRED,
                 format!("replacing handler process {}: {why}", process.pid),
             );
-            self.0.log.emit(line.with("process_id", process.pid).with("cause", cause));
+            self.0.log.emit(line.at(level).with("process_id", process.pid).with("cause", cause));
         }
     }
 

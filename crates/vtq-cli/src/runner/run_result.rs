@@ -21,8 +21,8 @@ pub(super) struct RunResult {
     pub(super) outcome: Outcome,
     /// Names the kind of the failure. It never quotes an error's text, which may quote the message.
     pub(super) why: Option<String>,
-    /// The name and text of a warning to log, if no handler could be started.
-    pub(super) warning: Option<(&'static str, String)>,
+    /// The event and the text of a warning to log, if no handler could be started.
+    pub(super) warning: Option<(&'static vtq::events::Event, String)>,
 }
 
 impl RunResult {
@@ -60,7 +60,7 @@ impl RunResult {
         let reason = format!("the command cannot be started: {error}");
         let _ = timeout(SPAWN_PAUSE, context.until_cancelled()).await;
         let outcome = Outcome::Deferred { delay: SPAWN_RETRY_DELAY, reason: Some(reason.clone()) };
-        Self { outcome, why: Some(reason.clone()), warning: Some(("not_started", reason)) }
+        Self { outcome, why: Some(reason.clone()), warning: Some((vtq::events::NOT_STARTED, reason)) }
     }
 }
 

@@ -1,5 +1,16 @@
 //! Diagnoses an installation: the findings of `vtq.doctor`, and the checks that only a client can make.
 
+// Finding shard.not_joined: The databases are not joined as the listed shards.
+// Finding shard.unavailable: A shard cannot be reached.
+// Finding schema.too_new: The schema no longer supports this program.
+// Finding server.too_old: PostgreSQL is older than vtq supports.
+// Finding server.untested: PostgreSQL is newer than vtq was tested on.
+// Finding schema.outdated: The schema is missing, or needs `vtq migrate`.
+// Finding schema.newer: The schema is from a newer vtq, and supports this program.
+// Finding schema.functions_changed: Shared functions are missing or were altered.
+// Finding role.no_access: The role may not use vtq.
+// Finding connection.pooled: The connection passes through a pooler.
+
 use serde::Serialize;
 
 use crate::admin::lint::Severity;

@@ -21,10 +21,8 @@ pub(super) fn record(queue: &'static str, job: &'static str, options: &QueueOpti
         if let Some((other, replaced)) =
             earlier.filter(|(other, replaced)| *other != job && replaced != value)
         {
-            tracing::warn!(
-                event = "options_conflict",
-                queue,
-                option,
+            crate::events::log_event!(
+                module_path!(), OPTIONS_CONFLICT, queue, option;
                 "`{job}` has set {option} to {value}, but `{other}` declares {replaced}: the job types of a queue \
                  share its options"
             );

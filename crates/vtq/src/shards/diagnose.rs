@@ -1,5 +1,10 @@
 //! The findings of `vtq doctor` that only exist with shards.
 
+// Finding shard.queue_missing: A queue exists on only some shards.
+// Finding shard.subscription_missing: A subscription exists on only some shards.
+// Finding shard.misplaced_schedule: A schedule is on the wrong shard.
+// Finding shard.settings_differ: A queue's settings differ between shards.
+
 use serde_json::Value;
 
 use super::compare::{DifferenceKind, ShardDifference, shell_word};

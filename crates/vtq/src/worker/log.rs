@@ -8,9 +8,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tracing::{Level, Span, debug, error, error_span, info, warn};
+use tracing::field::display;
+use tracing::{Level, Span, error_span};
 
 use crate::error::{Error, chain};
+use crate::events::log_event;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
 use crate::worker::ending::Ending;
@@ -30,29 +32,25 @@ pub(super) fn run(queue: &QueueName, lease: Lease, attempt: i32) -> Span {
 
 /// Logs that a message has no handler. The attempt's span names the message.
 pub(super) fn unknown_kind(kind: Option<&str>) {
-    warn!(target: TARGET, event = "unknown_kind", kind = kind.map(clean), "message deferred: this worker has no handler for its kind");
+    log_event!(TARGET, UNKNOWN_KIND, kind = kind.map(clean));
 }
 
 /// Logs that the queues for the patterns could not be listed. The next search tries again.
 pub(super) fn search_failed(error: &Error) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
-    warn!(
-        event = "search_failed",
-        error = clean(&chain(error)),
-        "cannot list the queues that match the patterns"
-    );
+    log_event!(module_path!(), SEARCH_FAILED, error = clean(&chain(error)));
 }
 
 /// Logs that a hook for a dead letter did not run or did not finish.
 pub(super) fn hook_failed(queue: &QueueName, id: MessageId, why: &str) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
-    error!(event = "hook_failed", %queue, msg_id = id, id, error = clean(why), "the hook for a dead letter failed");
+    log_event!(module_path!(), HOOK_FAILED, queue = display(queue), msg_id = id, id, error = clean(why));
 }
 
 /// Logs the dead letters whose hooks were lost, because the worker has stopped.
 pub(super) fn hooks_unfinished(queue: &QueueName, ids: &[MessageId]) {
     let (count, msg_ids) = (ids.len(), clean(&format!("{ids:?}")));
-    warn!(event = "hooks_unfinished", %queue, count, %msg_ids, "the worker stopped before the hooks for these dead letters had finished");
+    log_event!(module_path!(), HOOKS_UNFINISHED, queue = display(queue), count, msg_ids = display(msg_ids));
 }
 
 /// Returns whether per-message events are logged.
@@ -119,136 +117,211 @@ impl fmt::Debug for Events {
     }
 }
 
-/// Logs an event. Dead letters, and problems that block messages until an operator intervenes, are errors. Problems
-/// that resolve themselves are warnings.
+/// Logs an event.
 pub(super) fn write(event: &WorkerEvent) {
     use WorkerEvent as E;
     match event {
         E::Started { worker_id } => {
-            info!(target: TARGET, event = "started", worker = %worker_id, "worker started")
+            log_event!(TARGET, STARTED, worker = display(worker_id))
         }
-        E::Stopping { running } => info!(target: TARGET, event = "stopping", running, "worker is stopping"),
-        E::Asleep => debug!(target: TARGET, event = "asleep", "worker is idle"),
+        E::Stopping { running } => log_event!(TARGET, STOPPING, running),
+        E::Asleep => log_event!(TARGET, ASLEEP),
 
         E::RunStarted { queue, lease, attempt } => {
-            debug!(target: TARGET, event = "run_started", %queue, msg_id = lease.id, id = lease.id, attempt, "attempt started");
+            log_event!(
+                TARGET,
+                RUN_STARTED,
+                queue = display(queue),
+                msg_id = lease.id,
+                id = lease.id,
+                attempt
+            );
         }
         E::RunsAlone { queue, id } => {
-            info!(target: TARGET, event = "runs_alone", %queue, msg_id = id, id, "running message in isolation: its last delivery may have crashed a worker");
+            log_event!(TARGET, RUNS_ALONE, queue = display(queue), msg_id = id, id);
         }
         E::AwaitsIsolation { queue, id, running } => {
             let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
             let running = running.join(", ");
-            warn!(target: TARGET, event = "awaits_isolation", %queue, msg_id = id, id, running, "reading is paused: a message must run in isolation, and waits for running handlers");
+            log_event!(TARGET, AWAITS_ISOLATION, queue = display(queue), msg_id = id, id, running);
         }
         E::InvalidTraceHeader { queue, id, header } => {
-            warn!(target: TARGET, event = "invalid_trace_header", %queue, msg_id = id, id, header, "invalid trace header is ignored");
+            log_event!(TARGET, INVALID_TRACE_HEADER, queue = display(queue), msg_id = id, id, header);
         }
         E::Failed { queue, lease, attempt, error, class, ending, visible_at } => {
             let (id, class, error) = (lease.id, class.as_deref(), clean(error));
             match ending {
                 Ending::Dead => {
-                    error!(target: TARGET, event = "dead_lettered", %queue, msg_id = id, id, attempt, class, error, "attempt failed; message dead-lettered");
+                    log_event!(
+                        TARGET,
+                        DEAD_LETTERED,
+                        queue = display(queue),
+                        msg_id = id,
+                        id,
+                        attempt,
+                        class,
+                        error
+                    );
                 }
                 Ending::Retried => {
-                    let due = visible_at.map(tracing::field::display);
-                    warn!(target: TARGET, event = "attempt_failed", %queue, msg_id = id, id, attempt, class, error, due, "attempt failed; message will be retried");
+                    let due = visible_at.map(display);
+                    log_event!(TARGET, ATTEMPT_FAILED, queue = display(queue), msg_id = id, id, attempt, class, error, due; "attempt failed; message will be retried");
                 }
                 _ => {
-                    warn!(target: TARGET, event = "attempt_failed", %queue, msg_id = id, id, attempt, class, error, %ending, "attempt failed")
+                    log_event!(
+                        TARGET,
+                        ATTEMPT_FAILED,
+                        queue = display(queue),
+                        msg_id = id,
+                        id,
+                        attempt,
+                        class,
+                        error,
+                        ending = display(ending)
+                    )
                 }
             }
         }
         // If the attempt failed or its lease was lost, another event has logged that at a higher level.
         E::Settled { queue, lease, attempt, ending, ran } => {
-            debug!(target: TARGET, event = "settled", %queue, msg_id = lease.id, id = lease.id, attempt, %ending, ?ran, "attempt finished");
+            log_event!(
+                TARGET,
+                SETTLED,
+                queue = display(queue),
+                msg_id = lease.id,
+                id = lease.id,
+                attempt,
+                ending = display(ending),
+                ran = debug(ran)
+            );
         }
         E::OutcomesLocked { queue, ids } => {
-            warn!(target: TARGET, event = "outcomes_locked", %queue, msg_id = ids.first(), count = ids.len(), "outcomes wait for open transactions that have locked their messages");
+            log_event!(
+                TARGET,
+                OUTCOMES_LOCKED,
+                queue = display(queue),
+                msg_id = ids.first(),
+                count = ids.len()
+            );
         }
         E::LeaseLost { queue, id } => {
-            warn!(target: TARGET, event = "lease_lost", %queue, msg_id = id, id, "lease lost: the message was redelivered, dead-lettered or cancelled");
+            log_event!(TARGET, LEASE_LOST, queue = display(queue), msg_id = id, id);
         }
         E::Cancelled { queue, id, cause } => {
-            warn!(target: TARGET, event = "cancelled", %queue, msg_id = id, id, ?cause, "attempt cancelled");
+            log_event!(TARGET, CANCELLED, queue = display(queue), msg_id = id, id, cause = debug(cause));
         }
         E::HandlerStuck { queue, lease, attempt, kind, ran } => {
             let (id, kind) = (lease.id, kind.as_deref().map(clean));
-            error!(target: TARGET, event = "handler_stuck", %queue, msg_id = id, id, attempt, kind, ?ran, "handler is stuck: it ignores its timeout");
+            log_event!(
+                TARGET,
+                HANDLER_STUCK,
+                queue = display(queue),
+                msg_id = id,
+                id,
+                attempt,
+                kind,
+                ran = debug(ran)
+            );
         }
         E::FoundDead { queue, reason, dead, ids } => {
-            error!(target: TARGET, event = "found_dead", %queue, reason, dead, msg_ids = ?ids, ?ids, "messages dead-lettered without a handler error");
+            log_event!(
+                TARGET,
+                FOUND_DEAD,
+                queue = display(queue),
+                reason,
+                dead,
+                msg_ids = debug(ids),
+                ids = debug(ids)
+            );
         }
-        // `FoundDead` has already logged these messages, with their ids.
-        E::Swept { queue, dead } => debug!(target: TARGET, event = "swept", %queue, dead, "queue swept"),
+        E::Swept { queue, dead } => log_event!(TARGET, SWEPT, queue = display(queue), dead),
         E::Unburied { queue, id, error } => {
-            error!(target: TARGET, event = "unburied", %queue, msg_id = id, id, error = clean(error), "cannot dead-letter message; it stays hidden in the queue");
+            log_event!(TARGET, UNBURIED, queue = display(queue), msg_id = id, id, error = clean(error));
         }
 
         E::DatabaseLost { part, error } => {
-            warn!(target: TARGET, event = "database_lost", part, error = clean(error), "database is unavailable");
+            log_event!(TARGET, DATABASE_LOST, part, error = clean(error));
         }
         E::DatabaseBack { part, after } => {
-            info!(target: TARGET, event = "database_back", part, ?after, "database is available again")
+            log_event!(TARGET, DATABASE_BACK, part, after = debug(after))
         }
         E::PrimaryChanged { from, to, timeline } => {
-            warn!(target: TARGET, event = "primary_changed", from, to, timeline, "primary changed");
+            log_event!(TARGET, PRIMARY_CHANGED, from, to, timeline);
         }
         E::ConnectionCut { part, error } => {
-            warn!(target: TARGET, event = "connection_cut", part, error = clean(error), "connection lost; reconnecting (repeats suppressed)");
+            log_event!(TARGET, CONNECTION_CUT, part, error = clean(error));
         }
         E::ListenerDeaf { reason } => {
-            warn!(target: TARGET, event = "listener_deaf", error = clean(reason), "not receiving notifications; polling instead");
+            log_event!(TARGET, LISTENER_DEAF, error = clean(reason));
         }
-        E::ListenerHears => info!(target: TARGET, event = "listener_hears", "receiving notifications again"),
+        E::ListenerHears => log_event!(TARGET, LISTENER_HEARS),
 
         E::QueueTrouble { queue, error } => {
-            error!(target: TARGET, event = "queue_trouble", %queue, error = clean(error), "cannot process queue");
+            log_event!(TARGET, QUEUE_TROUBLE, queue = display(queue), error = clean(error));
         }
         E::QueuesChanged { added, removed } => {
-            info!(target: TARGET, event = "queues_changed", added = clean(&format!("{added:?}")), removed = clean(&format!("{removed:?}")), "matching queues changed");
+            log_event!(
+                TARGET,
+                QUEUES_CHANGED,
+                added = clean(&format!("{added:?}")),
+                removed = clean(&format!("{removed:?}"))
+            );
         }
         E::QueueBack { queue } => {
-            info!(target: TARGET, event = "queue_back", %queue, "processing queue again")
+            log_event!(TARGET, QUEUE_BACK, queue = display(queue))
         }
         E::QueuePaused { queue, until, reason } => {
-            let (until, reason) = (until.map(tracing::field::display), reason.as_deref().map(clean));
-            info!(target: TARGET, event = "queue_paused", %queue, until, reason, "queue is paused");
+            let (until, reason) = (until.map(display), reason.as_deref().map(clean));
+            log_event!(TARGET, QUEUE_PAUSED, queue = display(queue), until, reason);
         }
         E::QueueResumed { queue } => {
-            info!(target: TARGET, event = "queue_resumed", %queue, "queue is no longer paused")
+            log_event!(TARGET, QUEUE_RESUMED, queue = display(queue))
         }
         E::QueueRests { queue, error, class } => {
             let (class, error) = (class.as_deref(), clean(error));
-            warn!(target: TARGET, event = "queue_rests", %queue, class, error, "circuit breaker opened; trying one message per second");
+            log_event!(TARGET, QUEUE_RESTS, queue = display(queue), class, error);
         }
         E::QueueGoesOn { queue, after } => {
-            info!(target: TARGET, event = "queue_goes_on", %queue, ?after, "circuit breaker closed")
+            log_event!(TARGET, QUEUE_GOES_ON, queue = display(queue), after = debug(after))
         }
         E::MaintenanceRefused { queue, error } => {
-            warn!(target: TARGET, event = "maintenance_refused", %queue, error = clean(error), "maintenance failed: retention may not be applied");
+            log_event!(TARGET, MAINTENANCE_REFUSED, queue = display(queue), error = clean(error));
         }
 
         E::ScheduleFired { name, tick_at, id } => {
-            debug!(target: TARGET, event = "schedule_fired", schedule = clean(name), tick = %tick_at, msg_id = id, id, "schedule sent a message");
+            log_event!(
+                TARGET,
+                SCHEDULE_FIRED,
+                schedule = clean(name),
+                tick = display(tick_at),
+                msg_id = id,
+                id
+            );
         }
         E::ScheduleOverlap { name, tick_at, id } => {
-            warn!(target: TARGET, event = "schedule_overlap", schedule = clean(name), tick = %tick_at, msg_id = id, id, "schedule skipped a run: its unique key is taken");
+            log_event!(
+                TARGET,
+                SCHEDULE_OVERLAP,
+                schedule = clean(name),
+                tick = display(tick_at),
+                msg_id = id,
+                id
+            );
         }
         E::ScheduleTrouble { name, error } => {
-            error!(target: TARGET, event = "schedule_trouble", schedule = clean(name), error = clean(error), "schedule failed");
+            log_event!(TARGET, SCHEDULE_TROUBLE, schedule = clean(name), error = clean(error));
         }
         E::ScheduleBack { name } => {
-            info!(target: TARGET, event = "schedule_back", schedule = clean(name), "schedule has recovered")
+            log_event!(TARGET, SCHEDULE_BACK, schedule = clean(name))
         }
         E::BatchTrouble { id, error } => {
-            warn!(target: TARGET, event = "batch_trouble", batch_id = id, batch = id, error = clean(error), "cannot finish a batch");
+            log_event!(TARGET, BATCH_TROUBLE, batch_id = id, batch = id, error = clean(error));
         }
         E::FiguresRefused { error } => {
-            warn!(target: TARGET, event = "figures_refused", error = clean(error), "cannot record this worker's statistics");
+            log_event!(TARGET, FIGURES_REFUSED, error = clean(error));
         }
         E::SchedulesRefused { error } => {
-            warn!(target: TARGET, event = "schedules_refused", error = clean(error), "cannot read schedules; another worker must run them");
+            log_event!(TARGET, SCHEDULES_REFUSED, error = clean(error));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Converts the worker's events to log lines.
 
 use vtq::worker::{CancelCause, Ending, Stopped, WorkerEvent};
-use vtq::{Error, Vtq};
+use vtq::{Error, Vtq, events};
 
 use crate::output::{self, brief, millis, timestamp};
 use crate::runner::log::{Level, Line, Log};
@@ -15,7 +15,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// Returns the line that reports the version and the database. It needs no connection, and contains no password.
 pub(super) fn starting(vtq: &Vtq) -> Line {
     let (version, database) = (env!("CARGO_PKG_VERSION"), vtq.redacted());
-    Line::info("starting", format!("starting vtq {version} with database {database}"))
+    Line::new(events::STARTING, format!("starting vtq {version} with database {database}"))
         .with("version", version)
         .with("database", database)
 }
@@ -33,7 +33,8 @@ pub(super) fn summary(stopped: &Stopped) -> Line {
         "stopped: {done} done, {retried} retried, {given_back} released, {dead} dead-lettered, {lost} leases lost, \
          {late} finished late, {interrupted} interrupted{untold}"
     );
-    Line::new(if unrecorded > 0 { Level::Warn } else { Level::Info }, "stopped", text)
+    Line::new(events::STOPPED, text)
+        .at(if unrecorded > 0 { Level::Warn } else { Level::Info })
         .with("done", done)
         .with("retried", retried)
         .with("given_back", given_back)
@@ -53,8 +54,8 @@ pub(super) fn line(
     handler: &str,
 ) -> Option<Line> {
     Some(match event {
-        WorkerEvent::Started { worker_id } => Line::info(
-            "started",
+        WorkerEvent::Started { worker_id } => Line::new(
+            events::STARTED,
             format!("worker {worker_id} started with {handler} for queues {queues} (queues: concurrency)"),
         )
         .with("worker", worker_id.to_string())
@@ -67,12 +68,12 @@ pub(super) fn line(
                 "{queue}/{id}{others}: the outcome cannot be recorded, because an open transaction has locked the \
                  message. Check that handlers and senders of signals commit"
             );
-            Line::warn("outcomes_locked", text).queue(queue).with("msg_id", id).with("count", count)
+            Line::new(events::OUTCOMES_LOCKED, text).queue(queue).with("msg_id", id).with("count", count)
         }
         WorkerEvent::LeaseLost { queue, id } => {
             let text =
                 format!("{queue}/{id}: lease lost; the message was redelivered, dead-lettered or cancelled");
-            Line::warn("lease_lost", text).queue(queue).with("msg_id", *id)
+            Line::new(events::LEASE_LOST, text).queue(queue).with("msg_id", *id)
         }
         // The `settled` line logs the error class. The error text is only stored with the attempt.
         WorkerEvent::Failed { .. } => return None,
@@ -84,7 +85,7 @@ pub(super) fn line(
                 CancelCause::Interrupted => ("interrupted", "an operator has interrupted it"),
                 _ => ("shutdown", "the drain timeout expired"),
             };
-            Line::warn("cancelled", format!("{queue}/{id}: stopping the handler because {text}"))
+            Line::new(events::CANCELLED, format!("{queue}/{id}: stopping the handler because {text}"))
                 .queue(queue)
                 .with("msg_id", *id)
                 .with("cause", cause)
@@ -96,7 +97,7 @@ pub(super) fn line(
                 lease.id,
                 brief(*ran)
             );
-            let line = Line::warn("handler_stuck", text)
+            let line = Line::new(events::HANDLER_STUCK, text)
                 .queue(queue)
                 .with("msg_id", lease.id)
                 .with("attempt", *attempt);
@@ -106,7 +107,7 @@ pub(super) fn line(
             let text = format!(
                 "{queue}/{id}: running in isolation because its last delivery may have caused a crash"
             );
-            Line::info("runs_alone", text).queue(queue).with("msg_id", *id)
+            Line::new(events::RUNS_ALONE, text).queue(queue).with("msg_id", *id)
         }
         WorkerEvent::AwaitsIsolation { queue, id, running, .. } => {
             let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
@@ -114,30 +115,36 @@ pub(super) fn line(
                 "reading is paused: {queue}/{id} must run in isolation, and waits for {}",
                 running.join(", ")
             );
-            Line::warn("awaits_isolation", text).queue(queue).with("msg_id", *id).with("running", running)
+            Line::new(events::AWAITS_ISOLATION, text)
+                .queue(queue)
+                .with("msg_id", *id)
+                .with("running", running)
         }
         WorkerEvent::InvalidTraceHeader { queue, id, header, .. } => {
             let text = format!("{queue}/{id}: the {header} header is invalid and is ignored");
-            Line::warn("invalid_trace_header", text).queue(queue).with("msg_id", *id).with("header", *header)
+            Line::new(events::INVALID_TRACE_HEADER, text)
+                .queue(queue)
+                .with("msg_id", *id)
+                .with("header", *header)
         }
         WorkerEvent::Stopping { running } => {
             let text = format!("stopping: reading no more messages, {running} running");
-            Line::info("stopping", text).with("running", *running)
+            Line::new(events::STOPPING, text).with("running", *running)
         }
-        WorkerEvent::Asleep => Line::debug("asleep", "idle; waiting for messages"),
+        WorkerEvent::Asleep => Line::new(events::ASLEEP, "idle; waiting for messages"),
         WorkerEvent::ScheduleOverlap { name, tick_at, id } => {
             let tick = timestamp(*tick_at);
             let text = format!(
                 "schedule {name}: skipped the run at {tick}, because message {id} has its unique key"
             );
-            Line::warn("schedule_overlap", text)
+            Line::new(events::SCHEDULE_OVERLAP, text)
                 .with("schedule", name.as_str())
                 .with("tick", tick)
                 .with("msg_id", *id)
         }
         WorkerEvent::ScheduleFired { name, tick_at, id } => {
             let tick = timestamp(*tick_at);
-            Line::debug("schedule_fired", format!("schedule {name}: sent message {id} for {tick}"))
+            Line::new(events::SCHEDULE_FIRED, format!("schedule {name}: sent message {id} for {tick}"))
                 .with("schedule", name.as_str())
                 .with("tick", tick)
                 .with("msg_id", *id)
@@ -151,7 +158,7 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
         WorkerEvent::RunStarted { queue, lease, attempt } => {
             let text = format!("{queue}/{} attempt {attempt}: started", lease.id);
             Some(
-                Line::debug("run_started", text)
+                Line::new(events::RUN_STARTED, text)
                     .queue(queue)
                     .with("msg_id", lease.id)
                     .with("read_ct", lease.read_ct)
@@ -173,7 +180,8 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
             };
             let text =
                 format!("{queue}/{} attempt {attempt}: {because}{result} (took {})", lease.id, brief(*ran));
-            let line = Line::new(level, "settled", text)
+            let line = Line::new(events::SETTLED, text)
+                .at(level)
                 .queue(queue)
                 .with("msg_id", lease.id)
                 .with("read_ct", lease.read_ct)
@@ -192,14 +200,15 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
 
 fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
     Some(match event {
-        WorkerEvent::DatabaseLost { part, error } => {
-            Line::warn("database_lost", format!("database{} is unavailable: {error}", shard_suffix(part)))
-                .with("part", *part)
-                .with("error", error.as_str())
-        }
+        WorkerEvent::DatabaseLost { part, error } => Line::new(
+            events::DATABASE_LOST,
+            format!("database{} is unavailable: {error}", shard_suffix(part)),
+        )
+        .with("part", *part)
+        .with("error", error.as_str()),
         WorkerEvent::PrimaryChanged { from, to, timeline } => {
             let text = format!("primary changed from {from} to {to} (timeline {timeline})");
-            let line = Line::warn("primary_changed", text);
+            let line = Line::new(events::PRIMARY_CHANGED, text);
             line.with("from", from.as_str()).with("to", to.as_str()).with("timeline", *timeline)
         }
         WorkerEvent::ConnectionCut { part, error } => {
@@ -207,30 +216,28 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text = format!(
                 "lost a connection to the database{shard}; reconnecting (repeats suppressed): {error}"
             );
-            Line::warn("connection_cut", text).with("part", *part).with("error", error.as_str())
+            Line::new(events::CONNECTION_CUT, text).with("part", *part).with("error", error.as_str())
         }
         WorkerEvent::DatabaseBack { part, after } => {
             let text = format!("database{} is available again after {}", shard_suffix(part), brief(*after));
-            Line::info("database_back", text).with("part", *part).with("away_ms", millis(*after))
+            Line::new(events::DATABASE_BACK, text).with("part", *part).with("away_ms", millis(*after))
         }
-        WorkerEvent::ListenerDeaf { reason } => {
-            Line::warn("listener_deaf", format!("not receiving notifications; polling instead: {reason}"))
-                .with("reason", reason.as_str())
-        }
-        WorkerEvent::ListenerHears => Line::info("listener_hears", "receiving notifications again"),
+        WorkerEvent::ListenerDeaf { reason } => Line::new(
+            events::LISTENER_DEAF,
+            format!("not receiving notifications; polling instead: {reason}"),
+        )
+        .with("reason", reason.as_str()),
+        WorkerEvent::ListenerHears => Line::plain(events::LISTENER_HEARS),
         WorkerEvent::QueueTrouble { queue, error } => {
             let hint = permission_hint(cause, &grant(queue.as_str()));
             let text = format!("cannot process queue {queue}: {error}{hint}");
-            Line::new(Level::Error, "queue_trouble", text).queue(queue).with("error", error.as_str())
+            Line::new(events::QUEUE_TROUBLE, text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::Unburied { queue, id, error } => {
             let text = format!(
                 "{queue}/{id}: cannot dead-letter the message, so it stays hidden in the queue: {error}"
             );
-            Line::new(Level::Error, "unburied", text)
-                .queue(queue)
-                .with("msg_id", *id)
-                .with("error", error.as_str())
+            Line::new(events::UNBURIED, text).queue(queue).with("msg_id", *id).with("error", error.as_str())
         }
         WorkerEvent::QueuesChanged { added, removed, .. } => {
             let parts =
@@ -240,23 +247,23 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text = if parts.is_empty() { "none yet".to_owned() } else { parts.join("; ") };
             let names =
                 |queues: &[vtq::QueueName]| queues.iter().map(ToString::to_string).collect::<Vec<_>>();
-            Line::info("queues_changed", format!("queues that match the patterns: {text}"))
+            Line::new(events::QUEUES_CHANGED, format!("queues that match the patterns: {text}"))
                 .with("added", names(added))
                 .with("removed", names(removed))
         }
         WorkerEvent::QueueBack { queue } => {
-            Line::info("queue_back", format!("processing queue {queue} again")).queue(queue)
+            Line::new(events::QUEUE_BACK, format!("processing queue {queue} again")).queue(queue)
         }
         WorkerEvent::QueuePaused { queue, until, reason } => {
             let end = output::until(*until);
             let why = reason.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
             let text = format!("queue {queue} is paused{end}{why}; resume it with `vtq resume {queue}`");
-            let line = Line::info("queue_paused", text).queue(queue);
+            let line = Line::new(events::QUEUE_PAUSED, text).queue(queue);
             let line = if let Some(at) = until { line.with("until", timestamp(*at)) } else { line };
             if let Some(why) = reason { line.with("reason", why.as_str()) } else { line }
         }
         WorkerEvent::QueueResumed { queue } => {
-            Line::info("queue_resumed", format!("queue {queue} is no longer paused")).queue(queue)
+            Line::new(events::QUEUE_RESUMED, format!("queue {queue} is no longer paused")).queue(queue)
         }
         // The error message is not logged, because it may quote the payload.
         WorkerEvent::QueueRests { queue, class, .. } => {
@@ -264,11 +271,11 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text =
                 format!("circuit breaker opened for queue {queue}; trying one message per second{cause}");
             let class = class.as_deref().unwrap_or("a failure");
-            Line::warn("queue_rests", text).queue(queue).with("class", class)
+            Line::new(events::QUEUE_RESTS, text).queue(queue).with("class", class)
         }
         WorkerEvent::QueueGoesOn { queue, after, .. } => {
             let text = format!("circuit breaker closed for queue {queue} after {}", brief(*after));
-            Line::info("queue_goes_on", text).queue(queue).with("rested_ms", millis(*after))
+            Line::new(events::QUEUE_GOES_ON, text).queue(queue).with("rested_ms", millis(*after))
         }
         WorkerEvent::MaintenanceRefused { queue, error } => {
             let hint = permission_hint(
@@ -278,31 +285,31 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text = format!(
                 "maintenance of queue {queue} failed, so retention may not be applied: {error}{hint}"
             );
-            Line::warn("maintenance_refused", text).queue(queue).with("error", error.as_str())
+            Line::new(events::MAINTENANCE_REFUSED, text).queue(queue).with("error", error.as_str())
         }
         WorkerEvent::ScheduleTrouble { name, error } => {
-            Line::new(Level::Error, "schedule_trouble", format!("schedule {name} failed: {error}"))
+            Line::new(events::SCHEDULE_TROUBLE, format!("schedule {name} failed: {error}"))
                 .with("schedule", name.as_str())
                 .with("error", error.as_str())
         }
         WorkerEvent::ScheduleBack { name } => {
-            Line::info("schedule_back", format!("schedule {name} has recovered"))
+            Line::new(events::SCHEDULE_BACK, format!("schedule {name} has recovered"))
                 .with("schedule", name.as_str())
         }
         WorkerEvent::SchedulesRefused { error } => {
             let hint = permission_hint(cause, &grant("QUEUE"));
             let text = format!("cannot read schedules, so another worker must run them: {error}{hint}");
-            Line::warn("schedules_refused", text).with("error", error.as_str())
+            Line::new(events::SCHEDULES_REFUSED, text).with("error", error.as_str())
         }
         WorkerEvent::BatchTrouble { id, error, .. } => {
-            Line::warn("batch_trouble", format!("cannot finish batch {id}: {error}"))
+            Line::new(events::BATCH_TROUBLE, format!("cannot finish batch {id}: {error}"))
                 .with("batch_id", *id)
                 .with("error", error.as_str())
         }
         WorkerEvent::FiguresRefused { error, .. } => {
             let hint = permission_hint(cause, &grant("QUEUE"));
             let text = format!("cannot record this worker's statistics: {error}{hint}");
-            Line::warn("figures_refused", text).with("error", error.as_str())
+            Line::new(events::FIGURES_REFUSED, text).with("error", error.as_str())
         }
         WorkerEvent::FoundDead { queue, reason, dead, ids, .. } => {
             let names: Vec<String> = ids.iter().take(SHOWN_IDS).map(|id| format!("{queue}/{id}")).collect();
@@ -311,7 +318,7 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
                 more => format!(" and {more} more"),
             };
             let text = format!("dead-lettered ({reason}): {}{more}", names.join(", "));
-            Line::new(Level::Error, "found_dead", text)
+            Line::new(events::FOUND_DEAD, text)
                 .queue(queue)
                 .with("reason", reason.as_str())
                 .with("dead", *dead)
@@ -322,7 +329,7 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
                 "queue {queue}: dead-lettered {} (expired or out of attempts)",
                 output::messages(*dead)
             );
-            Line::warn("swept", text).queue(queue).with("dead", *dead)
+            Line::new(events::SWEPT, text).queue(queue).with("dead", *dead)
         }
         _ => return None,
     })

@@ -14,6 +14,7 @@ use opentelemetry_sdk_0_33::Resource;
 use opentelemetry_sdk_0_33::resource::TelemetryResourceDetector;
 use opentelemetry_sdk_0_33::trace::{BatchSpanProcessor, SdkTracerProvider};
 use tokio::runtime::Handle;
+use vtq::events;
 
 use self::config::Config;
 use crate::environment::variable;
@@ -29,7 +30,7 @@ pub(super) struct Traces(Option<SdkTracerProvider>);
 impl Traces {
     /// Starts tracing if the environment configures an exporter.
     pub(super) fn start(log: &Log) -> Self {
-        let warn = |text| log.emit(Line::warn("traces", text));
+        let warn = |text| log.emit(Line::new(events::TRACES, text));
         let (config, warnings) = Config::read(&variable);
         warnings.into_iter().for_each(warn);
         let Some(config) = config else { return Self(None) };
@@ -104,9 +105,9 @@ impl Collector {
         let was_lost = self.is_lost.swap(problem.is_some(), Ordering::Relaxed);
         let line = match problem {
             Some(why) if !was_lost => {
-                Line::warn("traces_lost", format!("spans cannot be sent to {endpoint}: {why}"))
+                Line::new(events::TRACES_LOST, format!("spans cannot be sent to {endpoint}: {why}"))
             }
-            None if was_lost => Line::info("traces_back", format!("sending spans to {endpoint} again")),
+            None if was_lost => Line::new(events::TRACES_BACK, format!("sending spans to {endpoint} again")),
             _ => return,
         };
         self.log.emit(line);

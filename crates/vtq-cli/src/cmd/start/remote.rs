@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use vtq::admin::SchemaState;
 use vtq::signals::Signals;
 use vtq::worker::Stopped;
-use vtq::{ErrorKind, Vtq};
+use vtq::{ErrorKind, Vtq, events};
 
 use super::service::{Service, exit};
 use crate::args::Global;
@@ -20,7 +20,7 @@ use crate::exit::Exit;
 use crate::manifest::Manifest;
 use crate::report;
 use crate::runner::handlers::Handlers;
-use crate::runner::log::{Level, Line, Log};
+use crate::runner::log::{Line, Log};
 use crate::runner::reload;
 use crate::runner::remote::Remote;
 use crate::runner::remote::children::Starting;
@@ -84,7 +84,10 @@ async fn work_for_parent(
         }
         // Running messages get no outcome. One of them may have crashed the parent, so they must be retried in isolation.
         remote.lose_parent();
-        log.emit(Line::warn("parent_exited", "stopping: the parent process has exited or closed the socket"));
+        log.emit(Line::new(
+            events::PARENT_EXITED,
+            "stopping: the parent process has exited or closed the socket",
+        ));
         shutdown.begin();
         sleep(SETTLE_LIMIT).await;
         Ok(())
@@ -167,8 +170,7 @@ async fn work(
     // A parent logs the `error` frame itself.
     if let (Err(error), Some(_)) = (&stopped, &args.spawn) {
         log.only_forward(&Line::new(
-            Level::Error,
-            "failed",
+            events::FAILED,
             format!("the worker has stopped: {}", report::chain(error)),
         ));
     }
@@ -187,8 +189,8 @@ async fn prepare(manifest: &Manifest, vtq: &Vtq, is_once: bool, log: &Log) -> an
         let text = report::chain(&error);
         // The worker can run with fewer privileges, and must not wait for one shard among several.
         if cause.kind() == ErrorKind::PermissionDenied || (cause.is_retryable() && vtq.shards().len() > 1) {
-            log.emit(Line::warn(
-                "manifest_not_applied",
+            log.emit(Line::new(
+                events::MANIFEST_NOT_APPLIED,
                 format!("queues and schedules were not updated: {text}"),
             ));
             return Ok(());
@@ -197,7 +199,7 @@ async fn prepare(manifest: &Manifest, vtq: &Vtq, is_once: bool, log: &Log) -> an
             return Err(error);
         }
         if !std::mem::replace(&mut has_warned, true) {
-            log.emit(Line::warn("manifest_delayed", format!("waiting for the database: {text}")));
+            log.emit(Line::new(events::MANIFEST_DELAYED, format!("waiting for the database: {text}")));
         }
         sleep(RETRY_INTERVAL).await;
     }

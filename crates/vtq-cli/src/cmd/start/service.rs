@@ -64,7 +64,7 @@ impl<'a> Service<'a> {
     pub(super) async fn until_second_signal(&self, signals: &mut Signals) -> anyhow::Result<()> {
         let name = signals.next().await;
         let text = format!("{name}: stopping; signal again to exit immediately");
-        self.log.emit(Line::info("signal", text).with("signal", name));
+        self.log.emit(Line::new(vtq::events::SIGNAL, text).with("signal", name));
         self.shutdown.begin();
         signals.next().await;
         Ok(())
@@ -118,7 +118,7 @@ impl<'a> Service<'a> {
             ended = async { tokio::try_join!(life, answer(page, drained.cancelled())) } => Ok(ended?.0),
             aborted = abort => {
                 groups.kill_all();
-                log.emit(Line::warn("left", "exiting immediately; unfinished messages are redelivered when their leases expire"));
+                log.emit(Line::new(vtq::events::LEFT, "exiting immediately; unfinished messages are redelivered when their leases expire"));
                 Err(aborted)
             }
         };
@@ -175,7 +175,7 @@ async fn serve(
     let served =
         WebServer::bind(&vtq, address, &PageArgs { token, ..PageArgs::default() }).await.context("--http")?;
     let closed = if needs_token { "; set VTQ_TOKEN to enable the web UI" } else { "" };
-    log.emit(Line::info("http", format!("listening on http://{}/{closed}", served.address)));
+    log.emit(Line::new(vtq::events::HTTP, format!("listening on http://{}/{closed}", served.address)));
     Ok(served.of_worker(worker))
 }
 

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tokio_util::task::TaskTracker;
+use vtq::events;
 
 use super::process::Process;
 use super::starts::{Starts, WorkerControl};
@@ -100,14 +101,14 @@ impl Pool {
                 IdleState::Waiting => return Some(process),
                 // The process exited while idle, so no message is affected.
                 IdleState::Gone => {}
-                IdleState::ExtraReply => self.settings.log.emit(Line::warn(
-                    "unasked",
+                IdleState::ExtraReply => self.settings.log.emit(Line::new(
+                    events::UNASKED,
                     "replacing a --pipe process that replied with more than one line for a message",
                 )),
                 IdleState::UnfinishedLine => {
                     let text =
                         "replacing a --pipe process that printed text without a newline after its reply";
-                    self.settings.log.emit(Line::warn("unasked", text));
+                    self.settings.log.emit(Line::new(events::UNASKED, text));
                     self.retire(process.close());
                 }
             }
@@ -162,7 +163,8 @@ impl Pool {
 /// Returns the log line for a process that is replaced.
 pub(super) fn retired(pid: u32, cause: &'static str, why: &str) -> Line {
     let level = if cause == "blocked" { Level::Warn } else { Level::Info };
-    Line::new(level, "process_retired", format!("replacing --pipe process {pid}: {why}"))
+    Line::new(events::PROCESS_RETIRED, format!("replacing --pipe process {pid}: {why}"))
+        .at(level)
         .with("process_id", pid)
         .with("cause", cause)
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 use vtq::Context;
+use vtq::events;
 
 use super::group_memory::GroupMemory;
 use super::line;
@@ -264,7 +265,7 @@ impl Process {
             let queue = request.context.queue();
             let id = request.context.lease().id;
             request.log.emit(
-                Line::warn("reply_overdue", format!("{queue}/{id}: {NO_REPLY}"))
+                Line::new(events::REPLY_OVERDUE, format!("{queue}/{id}: {NO_REPLY}"))
                     .queue(queue)
                     .with("msg_id", id),
             );

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use vtq::events;
 use vtq::worker::{Readiness, WorkerHealth};
 
 use crate::args::start::StartArgs;
@@ -139,7 +140,7 @@ impl Starts {
             return;
         }
         failures.add();
-        log.emit(Line::warn("process_not_started", format!("a --pipe process failed to start: {why}")));
+        log.emit(Line::new(events::PROCESS_NOT_STARTED, format!("a --pipe process failed to start: {why}")));
         // A program that binds a port can run only once, but that process can handle all messages of its pool.
         if self.worker.is_once && failures.count >= MAX_FAILED_STARTS && self.started.is_empty() {
             self.worker.give_up(format!(

@@ -15,6 +15,7 @@ use tokio::signal::unix;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
+use vtq::events;
 use vtq::worker::Location;
 
 use super::blocking::Verdict;
@@ -197,7 +198,7 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
             "killing handler process {}: it is blocked, and there is no room for another",
             process.pid
         );
-        remote.0.log.emit(Line::warn("process_killed", text).with("process_id", process.pid));
+        remote.0.log.emit(Line::new(events::PROCESS_KILLED, text).with("process_id", process.pid));
     }
     if must_make_room || !process.is_active() && !process.has_work(now) {
         process.dismiss(verdict.end().unwrap_or(End::Replaced));

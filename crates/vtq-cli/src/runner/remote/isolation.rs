@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use vtq::events;
 use vtq::worker::ISOLATED_PROCESSES;
 
 use super::launcher::Launcher;
@@ -55,7 +56,7 @@ impl Extras {
         let text = format!(
             "cannot start an extra handler process for a suspect, so the others must end first: {why}"
         );
-        self.remote.0.log.emit(Line::warn("process_not_started", text));
+        self.remote.0.log.emit(Line::new(events::PROCESS_NOT_STARTED, text));
         let _turn = turn.write().await;
         self.remote.retire_all().await;
         if let Err(why) = self.run(Mode::Alone).await {
@@ -134,6 +135,6 @@ impl Extras {
 
     fn log_failed_start(&self, why: &str) {
         let text = format!("cannot start an extra handler process for a suspect: {why}");
-        self.remote.0.log.emit(Line::warn("process_not_started", text));
+        self.remote.0.log.emit(Line::new(events::PROCESS_NOT_STARTED, text));
     }
 }

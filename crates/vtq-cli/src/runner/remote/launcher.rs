@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use vtq::events;
 
 use super::command::HandlerCommand;
 use super::frame::Address;
@@ -222,7 +223,7 @@ impl Connection {
         let is_dismissed_idle = remote.with(id, |process| process.end.is_some() && !process.has_calls());
         if child.is_running() && is_dismissed_idle == Some(true) {
             let text = format!("killing handler process {}: it has not exited within --grace", child.pid());
-            remote.0.log.emit(Line::warn("process_killed", text).with("process_id", child.pid()));
+            remote.0.log.emit(Line::new(events::PROCESS_KILLED, text).with("process_id", child.pid()));
         }
         let status = child.kill().await;
         if let Some(error) = violation {
@@ -303,15 +304,15 @@ impl Connection {
             End::Crashed(crash) => {
                 let text = format!("handler process {pid} {}", crash.description);
                 let line = match crash.may_be_stopped && self.remote.0.shutdown.has_begun() {
-                    true => Line::info("process_stopped", text),
-                    false => Line::warn("process_crashed", text),
+                    true => Line::new(events::PROCESS_STOPPED, text),
+                    false => Line::new(events::PROCESS_CRASHED, text),
                 };
                 line.with("code", crash.code.as_str())
             }
             End::Conflict(address) => {
                 let text =
                     format!("handler process {pid} has failed to start: {}", describe_conflict(address));
-                Line::warn("process_not_started", text)
+                Line::new(events::PROCESS_NOT_STARTED, text)
             }
             End::Replaced | End::Blocked => return,
         };

@@ -54,7 +54,13 @@ impl Outbox {
         for (id, Line { level, event, text, fields, .. }) in
             (state.first_id..).zip(&state.unconfirmed).skip(state.sent_ct)
         {
-            process.writer.send(&Outbound::Log { id, level: level.as_str(), event, text, fields });
+            process.writer.send(&Outbound::Log {
+                id,
+                level: level.as_str(),
+                event: event.name,
+                text,
+                fields,
+            });
         }
         (state.process, state.sent_ct) = (process.id, state.unconfirmed.len());
     }

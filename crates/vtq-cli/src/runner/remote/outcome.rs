@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use tokio::time::timeout;
 use vtq::admin::DeadLetterDetail;
 use vtq::worker::{Ending, Outcome};
-use vtq::{Context, Lease, Message, MessageId, QueueName};
+use vtq::{Context, Lease, Message, MessageId, QueueName, events};
 
 use super::frame::{Error, Job, Outbound, Recorded};
 use super::process::{Call, Company, Link, Reply, Work};
@@ -177,7 +177,7 @@ impl Remote {
         if error.is_some() {
             let Attempt { queue, msg_id, .. } = attempt;
             let text = format!("{queue}/{msg_id}: the hooks for its outcome ({outcome}) did not finish");
-            self.0.log.emit(Line::warn("hooks_unfinished", text).queue(queue).with("msg_id", *msg_id));
+            self.0.log.emit(Line::new(events::HOOKS_UNFINISHED, text).queue(queue).with("msg_id", *msg_id));
         }
     }
 }

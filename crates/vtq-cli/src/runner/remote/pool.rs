@@ -304,7 +304,7 @@ impl Pool {
 fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
     let warning = match &outcome {
         Outcome::Deferred { reason: Some(reason), .. } if message.lease.read_ct == 1 => {
-            Some(("unknown_kind", format!("deferred because {reason}")))
+            Some((vtq::events::UNKNOWN_KIND, format!("deferred because {reason}")))
         }
         _ => None,
     };

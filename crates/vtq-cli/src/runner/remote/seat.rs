@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, RwLock, RwLockReadGuard, Semaphore};
 use tokio::time::{sleep, timeout};
+use vtq::events;
 
 use super::launcher::{Exit, Launcher, Serving, Started};
 use super::overlap::Overlap;
@@ -95,10 +96,10 @@ impl Seat {
             if may_conflict {
                 remote.with(old_id, |process| remote.retire(process));
             }
-            remote
-                .0
-                .log
-                .emit(Line::warn("process_not_started", format!("cannot replace a handler process: {why}")));
+            remote.0.log.emit(Line::new(
+                events::PROCESS_NOT_STARTED,
+                format!("cannot replace a handler process: {why}"),
+            ));
             let has_predecessor = |state: &State| {
                 let mut processes = state.processes.iter();
                 processes.any(|process| process.id == old_id || may_conflict && !process.accepts_calls())
@@ -119,7 +120,7 @@ impl Seat {
         let address = remote.state().contested_address();
         let Some(address) = address.filter(|_| self.launcher.seat_ct > 1) else { return false };
         let text = format!("running fewer than --processes: only one process can bind {address}");
-        remote.0.log.emit(Line::warn("process_not_started", text));
+        remote.0.log.emit(Line::new(events::PROCESS_NOT_STARTED, text));
         let _ = timeout(CONFLICT_PAUSE, remote.until(|state| !state.ports.is_held(&address))).await;
         true
     }
@@ -139,7 +140,7 @@ impl Seat {
         let is_routine = matches!(self.remote.0.sharing, Sharing::OnlyOne { .. });
         if self.places.available_permits() == 0 && !is_routine {
             let text = "cannot replace a handler process until a retired one has finished its jobs";
-            self.remote.0.log.emit(Line::warn("process_limit", text));
+            self.remote.0.log.emit(Line::new(events::PROCESS_LIMIT, text));
         }
         self.places.clone().acquire_owned().await.ok()
     }

@@ -87,7 +87,7 @@ async fn run_connection(
             if let AsyncMessage::Notice(remark) = message {
                 // A call has succeeded, but has left out a part that its role may not do.
                 if *remark.code() == SqlState::INSUFFICIENT_PRIVILEGE {
-                    tracing::warn!(event = "privilege_missing", hint = remark.hint(), "{}", remark.message());
+                    crate::events::log_event!(module_path!(), PRIVILEGE_MISSING, hint = remark.hint(); "{}", remark.message());
                 }
                 watch.remarked(&remark);
             }
