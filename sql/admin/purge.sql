@@ -132,7 +132,7 @@ BEGIN
         SELECT count(*), array_agg(r.removal) FILTER (WHERE vtq._has_effects(r.removal)) FROM removed AS r
     $sql$, queue || '_dlq') INTO removed_ct, removals USING msg_ids;
     IF removals IS NOT NULL THEN
-        PERFORM vtq._count_dead(queue, ARRAY(SELECT (unnest(removals)).batch_id), -1);
+        PERFORM vtq._count_dead_members(queue, ARRAY(SELECT (unnest(removals)).batch_id), -1);
         PERFORM vtq._after_removal(queue, removals, reason);
     END IF;
     RETURN removed_ct;

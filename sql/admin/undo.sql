@@ -309,7 +309,7 @@ BEGIN
     $sql$, queue || '_dlq')
     USING letters;
     GET DIAGNOSTICS put_ct = ROW_COUNT;
-    PERFORM vtq._count_dead(queue, ARRAY(SELECT (unnest(letters) ->> 'batch_id')::bigint), 1);
+    PERFORM vtq._count_dead_members(queue, ARRAY(SELECT (unnest(letters) ->> 'batch_id')::bigint), 1);
     IF awaited_ids <> '{}' THEN
         PERFORM vtq._end_results(queue, awaited_ids, 'dead_lettered');
     END IF;

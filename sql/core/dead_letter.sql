@@ -256,7 +256,7 @@ BEGIN
         INSERT INTO vtq._dead_letter_count (queue, counted_at, message_ct) VALUES (_move_rows_to_dlq.queue, clock_timestamp(), moved_ct);
     END IF;
     IF removals IS NOT NULL THEN
-        PERFORM vtq._count_dead(queue, ARRAY(SELECT (unnest(removals)).batch_id), 1);
+        PERFORM vtq._count_dead_members(queue, ARRAY(SELECT (unnest(removals)).batch_id), 1);
     END IF;
     PERFORM vtq._after_removal(queue, removals, 'dead_lettered');
     RETURN msg_ids;

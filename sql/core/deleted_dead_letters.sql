@@ -3,13 +3,13 @@
 -- A member that is in no table normally counts as succeeded. So vtq records how many dead letters each batch should have,
 -- and counts the absent ones as dropped.
 
--- vtq._count_dead: records members that have entered or left the dead-letter table.
+-- vtq._count_dead_members: records members that have entered or left the dead-letter table.
 --   queue      queue name
 --   batch_ids  the batch_id of each message, or null
 --   sign       1 if they have entered, -1 if they have left
 --   writes   vtq._batch_count
 -- A role whose privileges were granted by hand may lack this one. That must not keep a message in the queue.
-CREATE OR REPLACE FUNCTION vtq._count_dead(queue text, batch_ids bigint[], sign integer)
+CREATE OR REPLACE FUNCTION vtq._count_dead_members(queue text, batch_ids bigint[], sign integer)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -17,7 +17,7 @@ AS $$
 BEGIN
     IF num_nonnulls(VARIADIC batch_ids) > 0 AND has_table_privilege(to_regclass('vtq._batch_count'), 'INSERT') THEN
         INSERT INTO vtq._batch_count (batch_id, queue, dead_ct, is_pending)
-        SELECT d.batch_id, _count_dead.queue, sign * count(*), false
+        SELECT d.batch_id, _count_dead_members.queue, sign * count(*), false
         FROM unnest(batch_ids) AS d (batch_id)
         WHERE d.batch_id IS NOT NULL
         GROUP BY d.batch_id;

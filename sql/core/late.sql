@@ -242,7 +242,7 @@ BEGIN
                 FROM unnest($1) AS r
             ))
         $sql$, queue) USING done.removals;
-        PERFORM vtq._count_dead(queue, ARRAY(SELECT (unnest(done.removals)).batch_id), -1);
+        PERFORM vtq._count_dead_members(queue, ARRAY(SELECT (unnest(done.removals)).batch_id), -1);
         PERFORM vtq._after_removal(queue, done.removals, 'done');
         -- Their batches may have ended already, and can now succeed.
         PERFORM vtq._mark_pending(r.batch_id, queue) FROM unnest(done.removals) AS r WHERE r.batch_id IS NOT NULL;
