@@ -181,6 +181,20 @@ impl Transaction {
     }
 }
 
+/// Returns a job and its options as the argument of the SQL function `vtq.enqueue`, for drivers that vtq has no methods for.
+///
+/// Bind it as text in `SELECT msg_id FROM vtq.enqueue($1::text::jsonb)`.
+///
+/// # Errors
+/// [`ErrorKind::InvalidPayload`] if the job cannot be serialized to JSON or stored as `jsonb`.
+pub fn job_json<J: Job>(job: &J, options: &SendOptions) -> Result<String> {
+    send::description::standalone(
+        &QueueName::new(J::QUEUE)?,
+        &[Outgoing::new(job)?],
+        &with_kind::<J>(options),
+    )
+}
+
 pub(crate) fn with_kind<J: Job>(options: &SendOptions) -> Cow<'_, SendOptions> {
     J::KIND.map_or(Cow::Borrowed(options), |kind| Cow::Owned(options.clone().header(KIND_HEADER, kind)))
 }

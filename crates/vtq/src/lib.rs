@@ -58,7 +58,7 @@ pub use duration::brief;
 pub use error::join_causes;
 pub use error::{Error, ErrorKind, Result};
 pub use failure::{Failure, Reason};
-pub use job::Job;
+pub use job::{Job, job_json};
 pub use message::payload::MAX_MESSAGE_BYTES;
 pub use message::{KIND_HEADER, Lease, Message, MessageId};
 pub use name::QueueName;

@@ -64,3 +64,28 @@ async fn rolled_back_read_has_no_effect() {
 
     assert_eq!(queue.read(&ReadOptions::new()).await.unwrap()[0].lease.read_ct, 1);
 }
+
+#[tokio::test]
+async fn job_json_enqueues_a_job_with_its_options_through_any_driver() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Charge(u64);
+    impl vtq::Job for Charge {
+        const QUEUE: &str = "q";
+        const KIND: Option<&str> = Some("charge");
+        type State = ();
+        async fn run(self, (): &(), _: vtq::Context) -> Result<(), vtq::Failure> {
+            Ok(())
+        }
+    }
+    let db = vtq_tests::TestDb::with_queue().await;
+    let client = db.client().await;
+
+    let json = vtq::job_json(&Charge(u64::MAX), &vtq::SendOptions::new().unique_key("o'7")).unwrap();
+    client.execute("SELECT msg_id FROM vtq.enqueue($1::text::jsonb)", &[&json]).await.unwrap();
+
+    let stored = "SELECT concat_ws(' ', message, headers ->> 'vtq_kind', unique_key) FROM vtq.q";
+    assert_eq!(
+        client.query_one(stored, &[]).await.unwrap().get::<_, &str>(0),
+        "18446744073709551615 charge o'7"
+    );
+}
