@@ -1,4 +1,4 @@
-//! The files of `sql/per_queue/` are plain SQL that psql runs and `plpgsql_check` accepts.
+//! `plpgsql_check` accepts the files of `sql/per_queue/`, and all others that `.ci/sql-unchecked` does not list.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,6 +45,45 @@ async fn per_queue_files_run_unchanged_in_psql_and_have_no_errors() {
         FROM pg_proc AS p WHERE p.proname ~ 'QUEUE'";
     let checked = client.query(errors, &[]).await.unwrap();
     assert_eq!(checked.len(), files.len());
+    let errors: Vec<String> = checked.iter().flat_map(|row| row.get::<_, Vec<String>>(0)).collect();
+    assert_eq!(errors, Vec::<String>::new());
+}
+
+/// Returns the names of the shared functions that a file defines, or the files below a folder.
+fn function_names(path: &Path, unchecked: &str) -> Vec<String> {
+    if unchecked.lines().chain(["migrations", "per_queue"]).any(|listed| path.ends_with(listed)) {
+        return Vec::new();
+    }
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flat_map(|entry| function_names(&entry.unwrap().path(), unchecked)).collect();
+    }
+    let text = fs::read_to_string(path).unwrap();
+    let heads = text.lines().filter_map(|line| line.strip_prefix("CREATE OR REPLACE FUNCTION "));
+    heads.map(|head| head.split('(').next().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn shared_functions_have_no_errors() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let names =
+        function_names(&root.join("sql"), &fs::read_to_string(root.join(".ci/sql-unchecked")).unwrap());
+    let db = TestDb::new().await;
+    let client = db.client().await;
+    client.batch_execute(&format!("{}; CREATE EXTENSION plpgsql_check", Vtq::pgmq_sql())).await.unwrap();
+
+    // 55000: the checker cannot know the fields of a record that is an argument, or the result of dynamic SQL.
+    // The schema vtq_citus exists only on Citus.
+    let errors = "
+        SELECT ARRAY(
+            SELECT format('%s, line %s: %s', p.proname, c.lineno, c.message)
+            FROM plpgsql_check_function_tb(p.oid, fatal_errors => false) AS c
+            WHERE c.level = 'error' AND c.sqlstate <> '55000' AND c.message !~ 'vtq_citus'
+        )
+        FROM pg_proc AS p JOIN pg_language AS l ON l.oid = p.prolang
+        WHERE l.lanname = 'plpgsql' AND format('%s.%s', p.pronamespace::regnamespace, p.proname) = ANY ($1)";
+    let checked = client.query(errors, &[&names]).await.unwrap();
+
+    assert!(checked.len() > 30, "{names:?}");
     let errors: Vec<String> = checked.iter().flat_map(|row| row.get::<_, Vec<String>>(0)).collect();
     assert_eq!(errors, Vec::<String>::new());
 }
