@@ -23,7 +23,7 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.grant(text, text, text, boolean)
-    IS 'Grants a role the privileges on a queue for one purpose: `send`, `send_unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch`, `serve` or `signal`. Returns the GRANT statements that were missing.';
+    IS 'Grants a role the privileges on a queue for one purpose: `send`, `send-unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch`, `serve` or `signal`. Returns the GRANT statements that were missing.';
 
 -- vtq._grant: vtq.grant for several queues.
 --   queues   names of queues; the purposes plan and serve need none

@@ -12,6 +12,16 @@ AS $$
     SELECT (waited + remaining <= interval '2 h') IS TRUE
 $$;
 
+-- vtq._remaining_clause: the end of a finding about a backlog; empty if its remaining time is unknown.
+CREATE OR REPLACE FUNCTION vtq._remaining_clause(remaining interval)
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE WHEN remaining IS NULL THEN '' ELSE format(', and the backlog needs about %s more', vtq._span(remaining)) END
+$$;
+
 -- vtq._drain_time: the time that messages need at a pace, which is the time from one to the next.
 -- The result is at most a century, because an interval can overflow.
 CREATE OR REPLACE FUNCTION vtq._drain_time(message_ct bigint, pace interval)

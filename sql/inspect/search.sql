@@ -147,7 +147,6 @@ CREATE OR REPLACE FUNCTION vtq._search_pattern(value text)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -160,7 +159,6 @@ CREATE OR REPLACE FUNCTION vtq._search_path(value text)
 RETURNS jsonpath
 LANGUAGE sql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -169,6 +167,7 @@ AS $$
         CASE WHEN value ~ '^-?(0|[1-9][0-9]*)(\.[0-9]+)?$' THEN format('@ == %s || ', value) END,
         to_jsonb(vtq._search_pattern(value))
     )::jsonpath
+    WHERE value IS NOT NULL
 $$;
 
 -- vtq._search_chunk_v2: searches the next rows of one table.

@@ -186,7 +186,7 @@ BEGIN
                 END)
             END,
             vtq._span(at - since)
-        ) || coalesce(', and the backlog needs about ' || vtq._span(worst.remaining) || ' more', '');
+        ) || vtq._remaining_clause(worst.remaining);
         RETURN NEXT;
     END LOOP;
 END;

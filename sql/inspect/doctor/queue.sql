@@ -170,7 +170,7 @@ BEGIN
                 says := says || 'There are too few workers, or their handlers are stuck';
                 remedy := add_capacity;
             END IF;
-            says := says || coalesce(', and the backlog needs about ' || vtq._span(remaining) || ' more', '');
+            says := says || vtq._remaining_clause(remaining);
     END CASE;
     -- If expired messages are the only sign of falling behind, the finding below covers it.
     IF code IS NOT NULL THEN

@@ -286,7 +286,7 @@ async fn checks_that_a_role_cannot_run_are_reported() {
         .iter()
         .filter(|line| line.starts_with("note ") && line.contains(" could not be completed: "));
 
-    assert_eq!((notes.count(), found_now.len()), (2, 3), "{found_now:#?}");
+    assert_eq!((notes.count(), found_now.len()), (4, 5), "{found_now:#?}");
     assert!(found_now[0].starts_with("warning queue q: it is unreadable"), "{found_now:#?}");
     s.run("RESET SESSION AUTHORIZATION").await;
     s.run(remedy(found_now.last().unwrap())).await;
