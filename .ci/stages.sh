@@ -3,8 +3,11 @@
 # fresh clone.
 
 # Cargo resolves features from the selected packages, so -p would build most dependencies again. The steps select all
-# packages or the default members, which have the same features. The benchmark's peers are hundreds of extra crates.
+# packages or the default members, which have the same features.
 workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
+
+# The benchmarks are a separate workspace, because their peers are hundreds of extra crates.
+benchmarks=(--manifest-path crates/vtq-bench/Cargo.toml)
 
 # The SQL tests that depend on plans, locks and errors, which can differ between PostgreSQL releases.
 core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
@@ -44,6 +47,7 @@ build_program() {
 check_sources() {
     step 'tracked files' 1m bash .ci/check-tree
     step 'cargo fmt' 1m cargo fmt --all --check
+    step 'cargo fmt, benchmarks' 1m cargo fmt "${benchmarks[@]}" --check
     step 'cargo clippy' 15m cargo clippy "${workspace[@]}" --all-targets -- -D warnings
 }
 
@@ -62,6 +66,7 @@ stage_lint() {
     step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
     step 'the manual' 4m bash .ci/check-book "$cache"
     step 'Cargo.lock is current' 5m cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
+    step "the benchmarks' Cargo.lock is current" 5m cargo update "${benchmarks[@]}" --workspace --locked
     # Downloads leave cores idle, so a full run does them while it compiles. They finish before the first test starts.
     [[ -z $is_full ]] || aside 'downloads for the later stages' 20m bash .ci/prefetch "$cache" "${versions[@]}"
     check_sources
@@ -70,7 +75,7 @@ stage_lint() {
     aside 'tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos --test http_clients "${client_suites[@]}" -- -D warnings
-    step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --exclude vtq-bench --no-deps
+    step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps
     step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
     rejoin 'tsc and eslint'
 }
@@ -196,8 +201,8 @@ stage_package() {
     packages base
     target=$(target_dir)
 
-    # --examples selects the features of the tests.
-    step 'build the benchmarks without their peers' 20m cargo build "${workspace[@]}" --bins --examples
+    build_program
+    step 'build the benchmarks without their peers' 20m cargo build "${benchmarks[@]}" --locked --target-dir "$target" --no-default-features
     step 'build the SQL tests' 20m cargo test --test it --no-run
     copy_programs "$target"
 
@@ -302,5 +307,5 @@ stage_release() {
 
 stage_bench() {
     packages base
-    step 'vtq-bench with its peers' 30m cargo clippy --locked -p vtq-bench -- -D warnings
+    step 'vtq-bench with its peers' 30m cargo clippy "${benchmarks[@]}" --locked --target-dir "$(target_dir)" --all-targets -- -D warnings
 }

@@ -89,5 +89,5 @@ jobs:
       - uses: actions/checkout@v4
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
-          arguments: --exclude vtq-bench --exclude vtq-sqlx-tests
+          arguments: --exclude vtq-sqlx-tests
           command: check advisories licenses sources

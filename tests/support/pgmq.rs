@@ -20,7 +20,7 @@ pub fn pgmq_itself() -> &'static str {
 }
 
 fn fetch() -> Result<String> {
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/vtq-bench/Cargo.toml");
     let answer = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["metadata", "--format-version", "1", "--locked", "--manifest-path", manifest])
         .output()?;

@@ -1,8 +1,8 @@
 //! The same workloads on vtq and on its peers, in one run on one throwaway cluster.
 //!
 //! ```console
-//! $ cargo run --release -p vtq-bench -- throughput --runs 5 --seconds 10 --out results.md
-//! $ cargo run --release -p vtq-bench -- --quick       # everything, for a second each
+//! $ cargo benchmarks -- throughput --runs 5 --seconds 10 --out results.md
+//! $ cargo benchmarks -- --quick       # everything, for a second each
 //! ```
 //!
 //! A run that errors says so and exits 2; nothing is printed that was not measured.

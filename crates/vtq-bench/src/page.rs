@@ -59,7 +59,7 @@ async fn head(bench: &Bench) -> Result<String> {
             _ => given.push(argument),
         }
     }
-    let command = format!("cargo run --release -p vtq-bench -- {}", given.join(" "));
+    let command = format!("cargo benchmarks -- {}", given.join(" "));
     Ok(format!(
         "## Test setup\n\n```sh\n{}\n```\n\n{machine}\n\n",
         command.trim_end().trim_end_matches(" --")
