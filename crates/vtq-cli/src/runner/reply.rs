@@ -59,6 +59,8 @@ pub(super) struct Reply {
     result: Option<Box<RawValue>>,
     /// Why the handler's return value cannot be written as JSON. It replaces `result`.
     result_error: Option<Value>,
+    /// Whether a deferral follows an error. Any value is accepted, because a command may use this key for itself.
+    has_failed: Option<Value>,
 }
 
 /// Keeps a JSON null, which `Option` would treat as a missing key.
@@ -125,6 +127,15 @@ pub(super) fn set_result(line: &[u8], context: &Context) {
         Ok(Reply { result_error: Some(Value::String(reason)), .. }) => context.reject_result(reason),
         Ok(Reply { result: Some(result), .. }) => context.set_result(&result),
         _ => {}
+    }
+}
+
+/// Passes on the error of a deferral that has `has_failed`.
+pub(super) fn set_caught(line: &[u8], context: &Context) {
+    if let Ok(reply @ Reply { has_failed: Some(Value::Bool(true)), .. }) = parse(line)
+        && let Ok(error_info) = reply.error_info()
+    {
+        context.set_caught(reply.with_other_fields(error_info).into_failure());
     }
 }
 

@@ -374,3 +374,32 @@ async fn process_learns_that_the_drain_has_begun_and_finishes_its_job() {
     package.reply(&job, json!({"outcome": "done"})).await;
     assert_eq!(package.expect_later("stopped").await["done"], 1);
 }
+
+#[tokio::test]
+async fn deferral_with_has_failed_records_its_error_and_uses_no_attempt() {
+    let world = World::new().await;
+    world.send_with("1", KIND_A).await;
+    let mut package = Package::start(&world, &["--queues", "q"]).await;
+    let error = json!({"class": "Busy", "message": "try later", "detail": "line 7"});
+
+    for result in [
+        json!({"outcome": "defer", "delay": 0, "error": error, "has_failed": true}),
+        json!({"outcome": "defer", "delay": 0, "error": error}),
+        json!({"outcome": "done", "has_failed": true}),
+    ] {
+        let job = package.expect("job").await;
+        assert_eq!(job["attempt"], 1);
+        package.reply(&job, result).await;
+    }
+    package.send(&json!({"type": "stop"})).await;
+    assert_eq!(package.exit_code().await, Some(0));
+
+    for rows in [
+        "vtq.attempts('q', 1) WHERE read_ct = 1 AND outcome = 'deferred' AND worker IS NOT NULL
+            AND (error_class, error_message, error_detail) = ('Busy', 'try later', 'line 7')",
+        "vtq.attempts('q', 1) WHERE read_ct = 2 AND error_class IS NULL AND reason = 'try later'",
+        "vtq.kind_figures('q') WHERE (kind, done_ct, failed_ct) = ('a', 1, 1)",
+    ] {
+        assert_eq!(world.count(rows).await, 1, "{rows}");
+    }
+}

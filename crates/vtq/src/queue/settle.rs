@@ -257,6 +257,8 @@ pub(crate) enum Settlement<'a> {
     Defer {
         wait: f64,
         reason: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'a Record>,
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         reopen: &'a [String],
     },
@@ -285,8 +287,14 @@ impl<'a> Settlement<'a> {
         }
     }
 
-    pub(crate) fn defer(delay: Duration, reason: Option<&str>, reopen: &'a [String]) -> Self {
-        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean), reopen }
+    pub(crate) fn defer(
+        delay: Duration,
+        reason: Option<&str>,
+        caught: Option<&'a Failure>,
+        reopen: &'a [String],
+    ) -> Self {
+        let error = caught.map(|failure| &failure.0.error);
+        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean), error, reopen }
     }
 }
 

@@ -276,6 +276,7 @@ impl Pool {
             }
         } else if matches!(ended.outcome, Outcome::Deferred { .. }) {
             steps::note_deferral(line, context);
+            reply::set_caught(line, context);
         } else if matches!(ended.outcome, Outcome::Done)
             && context.cancelled().is_none()
             && !wants_outcome(line)

@@ -73,6 +73,12 @@ impl Context {
         self.max_attempts
     }
 
+    /// Records this error if the delivery ends with a deferral. It is for frameworks that count their own retries.
+    #[doc(hidden)]
+    pub fn set_caught(&self, failure: crate::failure::Failure) {
+        self.record.output().caught = Some(failure);
+    }
+
     /// Returns the raw message in a handler made by [`json`](crate::worker::json) and in a [`Job`](crate::Job). Other handlers
     /// get `None`, because the message is their argument.
     pub fn message(&self) -> Option<&Message> {

@@ -61,6 +61,8 @@ pub(crate) struct Output {
     pub(crate) blame: Option<Blame>,
     /// Whether this worker has no handler for the message's kind.
     pub(crate) lacks_handler: bool,
+    /// The error that the handler has caught before it deferred its job.
+    pub(crate) caught: Option<Failure>,
     /// Where a handler in another process was at its timeout.
     pub(crate) stack: Option<String>,
     /// `None` until the handler uses a step.

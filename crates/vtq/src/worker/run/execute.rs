@@ -100,8 +100,11 @@ pub(crate) async fn execute(
     let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
     let result = wants_result.then(|| record.output().result.take().unwrap_or_default());
+    let caught = record.output().caught.take().filter(|_| matches!(outcome, Outcome::Deferred { .. }));
+    let caught = caught.map(|failure| failure.with_worker(&shared.worker_id));
     let now = Instant::now();
-    let ended = Ended { result, has_steps, suspension, reopen, ..Ended::of(&record, &state, outcome, now) };
+    let ended =
+        Ended { result, has_steps, suspension, reopen, caught, ..Ended::of(&record, &state, outcome, now) };
     shared.report_run(&record, ended, now);
 }
 

@@ -72,8 +72,9 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
         let ran = ran + delivery.earlier_run;
         // The health of a kind comes from these counts, so the failed try of a step must show in them.
         let awaits_try = ended.suspension.as_ref().is_some_and(|wait| wait.kind == "failure");
-        let has_failed =
-            awaits_try && delivery.record.output().steps.as_ref().is_some_and(|steps| steps.has_failed_try);
+        let has_failed = ended.caught.is_some()
+            || awaits_try
+                && delivery.record.output().steps.as_ref().is_some_and(|steps| steps.has_failed_try);
         let ending = if has_failed && ending == Ending::GivenBack { Ending::Retried } else { ending };
         lock(&shared.stats).count(queue, delivery.record.kind.as_deref(), Attempt { ending, waited, ran });
     }

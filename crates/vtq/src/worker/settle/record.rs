@@ -214,7 +214,8 @@ impl<'a> Sorted<'a> {
                 }
                 Outcome::Failed(failure) => sorted.failed.push((ended, Settlement::of_failure(failure))),
                 Outcome::Deferred { delay, reason } => {
-                    let deferral = || Settlement::defer(*delay, reason.as_deref(), &ended.reopen);
+                    let caught = ended.caught.as_ref();
+                    let deferral = || Settlement::defer(*delay, reason.as_deref(), caught, &ended.reopen);
                     sorted
                         .failed
                         .push((ended, ended.suspension.as_deref().map_or_else(deferral, Settlement::Suspend)))

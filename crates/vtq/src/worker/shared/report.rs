@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
+use crate::failure::Failure;
 use crate::message::Lease;
 use crate::queue::result::HandlerResult;
 use crate::queue::step::Suspension;
@@ -47,6 +48,8 @@ pub(crate) struct Ended {
     pub(crate) suspension: Option<Box<Suspension>>,
     /// The steps that run again after a deferral.
     pub(crate) reopen: Box<[String]>,
+    /// The error to record with a deferral.
+    pub(crate) caught: Option<Failure>,
 }
 
 impl Ended {
@@ -67,6 +70,7 @@ impl Ended {
             has_steps,
             suspension,
             reopen,
+            caught: None,
         }
     }
 }
