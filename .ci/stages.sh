@@ -146,15 +146,15 @@ stage_api() {
 }
 
 stage_python() {
-    packages base python
-    step 'install Python 3.13' 4m bash .ci/fetch-python "$cache" 3.13
+    packages base python suites
+    step 'install Python 3.14' 4m bash .ci/fetch-python "$cache" 3.14
     step 'install the package from a git URL' 20m clients/python/tests/install git "$scratch/git"
     step 'install the program from a git URL' 20m bash .ci/check-cargo-install "$scratch/cargo"
     # This must follow cargo install, which moves the program out of the target directory.
     build_program
-    cargo_test 'the Python package' 10m VTQ_PYTHON="$cache/python-3.13/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
+    cargo_test 'the Python package' 10m VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
         VTQ_PAYLOAD_SEEDS=1000 cargo test --test languages python::
-    step 'a Wagtail site' 10m env VTQ_PYTHON="$cache/python-3.13/bin/python" VTQ_CLIENTS="$cache/clients" \
+    step 'a Wagtail site' 10m env VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_CLIENTS="$cache/clients" \
         clients/python/tests/wagtail/run "$(target_dir)/debug/vtq"
 }
 
@@ -169,7 +169,7 @@ stage_chaos() {
     # Each of these tests keeps a cluster busy.
     local -x RUST_TEST_THREADS=3
     local pooler
-    packages base python node chaos
+    packages base python node suites chaos
     step 'build a PgBouncer that supports prepared statements' 4m bash .ci/fetch-pgbouncer "$cache"
     cargo_test 'chaos suite' 20m cargo test --test chaos
     pooler=$(compgen -G "$cache/pgbouncer-*/pgbouncer" | head -n 1 || true)
@@ -181,9 +181,9 @@ stage_chaos() {
     fi
 
     # Since 22.15, Node.js lets the worker command replace itself with the engine.
-    step 'install Node.js 22' 4m bash .ci/fetch-node "$cache" 22
+    step 'install Node.js 24' 4m bash .ci/fetch-node "$cache" 24
     build_program
-    cargo_test 'the TypeScript package on Node.js 22' 15m PATH="$cache/node-22/bin:$PATH" cargo test --test languages typescript::
+    cargo_test 'the TypeScript package on Node.js 24' 15m PATH="$cache/node-24/bin:$PATH" cargo test --test languages typescript::
     cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
 }
 
@@ -275,7 +275,7 @@ stage_citus() {
 }
 
 stage_compatibility() {
-    packages base python node
+    packages base python node suites
     build_program
     step 'build cargo-semver-checks' 20m bash .ci/fetch-semver-checks "$cache"
     step 'earlier releases: package tests, examples and Rust API' 70m env PATH="$cache/semver-checks/bin:$PATH" \
@@ -300,6 +300,7 @@ stage_release() {
     step 'create the environment for the release tools' 1m python3 -m venv "$cache/release-tools"
     step 'install the release tools' 5m "${tools[@]}" pip install --quiet --requirement .ci/release-requirements.txt
     step 'build the archive and the wheel' 30m "${tools[@]}" bash .ci/release program "$scratch/release"
+    step "run a job with the archive's program" 5m bash .ci/check-program "$scratch"/release/vtq-v*.tar.gz
     step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"
     step 'install them, and run the examples' 10m "${tools[@]}" \
         pg_virtualenv -t bash .ci/check-release "$scratch/release"

@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # The release workflow runs these jobs on the tag.
+  workflow_call:
 
 permissions:
   contents: read
@@ -24,19 +26,21 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, clients, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, laravel, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
+        with:
+          # Tests build earlier releases, and Cargo cannot install from a shallow clone.
+          fetch-depth: 0
       - name: Trust the checkout, and add the linters
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      # Debian's Node.js is older than the package requires.
-      - uses: actions/setup-node@v4
+      # Debian's Node.js is older than the package requires. This is the oldest supported one; the stage chaos adds 24.
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        if: startsWith(matrix.stage, 'postgres') || matrix.stage == 'package' || matrix.stage == 'lint' || matrix.stage == 'python' || matrix.stage == 'chaos'
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -55,10 +59,10 @@ jobs:
     steps:
       - name: Install what the actions need
         run: apt-get update && apt-get install --yes --no-install-recommends build-essential ca-certificates curl git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: dtolnay/rust-toolchain@1.95.0
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
       - uses: Swatinem/rust-cache@v2
@@ -67,7 +71,7 @@ jobs:
   oldest-rust:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.88 --profile minimal
       - run: cargo +1.88 check --locked -p vtq-cli
 
@@ -75,7 +79,8 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
       - run: brew install postgresql@17
       - uses: Swatinem/rust-cache@v2
       - name: Run the core tests
@@ -83,10 +88,28 @@ jobs:
           VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --test it -- --include-ignored \
             sql::promises::{dead_letter,fail,fence,read,send}:: worker::{job,outcomes,shutdown}::
 
+  # A release replaces the Dockerfile's compile stage, so only this job builds it.
+  dockerfile:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    services:
+      postgres:
+        image: postgres:18
+        env:
+          POSTGRES_PASSWORD: postgres
+        ports: ["5432:5432"]
+        options: --health-cmd "pg_isready --host 127.0.0.1" --health-interval 2s --health-retries 30
+    env:
+      DATABASE_URL: postgres://postgres:postgres@127.0.0.1:5432/postgres
+    steps:
+      - uses: actions/checkout@v7
+      - run: docker build --tag vtq .
+      - run: docker run --rm --network host --env DATABASE_URL vtq demo
+
   audit:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
           arguments: --exclude vtq-sqlx-tests

@@ -11,11 +11,15 @@ jobs:
   version:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag matches Cargo.toml and package.json
         run: |
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -qxF "  \"version\": \"${GITHUB_REF_NAME#v}\"," clients/typescript/package.json
+
+  tests:
+    needs: version
+    uses: ./.github/workflows/ci.yml
 
   program:
     needs: version
@@ -24,13 +28,23 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.14"
       - run: pip install --requirement .ci/release-requirements.txt
       - run: bash .ci/release program dist
-      - uses: actions/upload-artifact@v4
+      - if: runner.os == 'Linux'
+        run: sudo bash .ci/install-packages base
+      - if: runner.os == 'macOS'
+        run: |
+          brew install postgresql@17
+          echo "VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin" >>"$GITHUB_ENV"
+      - name: Run a job
+        timeout-minutes: 5
+        run: bash .ci/check-program dist/vtq-v*.tar.gz
+      - uses: actions/upload-artifact@v7
         with:
           name: program-${{ matrix.runner }}
           path: dist
@@ -39,29 +53,32 @@ jobs:
     needs: program
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
-      - uses: actions/download-artifact@v4
+          python-version: "3.14"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+      - uses: actions/download-artifact@v8
         with:
           pattern: program-*
           path: dist
           merge-multiple: true
       - run: pip install --requirement .ci/release-requirements.txt
       - run: bash .ci/release packages dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: dist
 
   github:
-    needs: packages
+    needs: [tests, packages, image]
     runs-on: ubuntu-latest
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - name: Create the release
@@ -72,33 +89,44 @@ jobs:
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$IS_PRERELEASE" ./*.tar.gz ./*.whl ./*.tgz SHA256SUMS
 
   image:
-    needs: packages
+    needs: [tests, packages]
     runs-on: ubuntu-latest
     permissions:
       contents: read
       packages: write
+    services:
+      postgres:
+        image: postgres:18
+        env:
+          POSTGRES_PASSWORD: postgres
+        ports: ["5432:5432"]
+        options: --health-cmd "pg_isready --host 127.0.0.1" --health-interval 2s --health-retries 30
+    env:
+      DATABASE_URL: postgres://postgres:postgres@127.0.0.1:5432/postgres
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: dist
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
-      - name: Build and push
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
+      - name: Build and test
+        run: |
+          docker buildx build --build-context build=dist/image --tag vtq --load .
+          docker run --rm --network host --env DATABASE_URL vtq demo
+          docker run --rm --workdir /usr/share/doc/vtq --entrypoint head vtq LICENSE-DEPENDENCIES LICENSE-GLIBC
+      - name: Push
+        if: vars.IMAGE != ''
         env:
           # The repository variable IMAGE is the image's full name, including its registry.
           IMAGE: ${{ vars.IMAGE }}
           PASSWORD: ${{ secrets.IMAGE_PASSWORD || github.token }}
           USERNAME: ${{ vars.IMAGE_USERNAME || github.actor }}
         run: |
-          tag="${IMAGE:?set the repository variable IMAGE}:${GITHUB_REF_NAME#v}"
-          build=(docker buildx build --build-context build=dist/image --tag "$tag")
-          "${build[@]}" --load .
-          docker run --rm "$tag" --version
-          docker run --rm --workdir /usr/share/doc/vtq --entrypoint head "$tag" LICENSE-DEPENDENCIES LICENSE-GLIBC
           docker login --username "$USERNAME" --password-stdin "${IMAGE%%/*}" <<<"$PASSWORD"
-          "${build[@]}" --platform linux/amd64,linux/arm64 --push .
+          docker buildx build --build-context build=dist/image --tag "$IMAGE:${GITHUB_REF_NAME#v}" \
+            --platform linux/amd64,linux/arm64 --push .
 
   # The owner switches on each of these jobs with a repository variable. CONTRIBUTING.md has the steps.
   pypi:
@@ -109,7 +137,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - run: mkdir dist && mv ./*.whl dist
@@ -126,12 +154,12 @@ jobs:
       contents: read
       id-token: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: dist
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 24
       - run: clients/typescript/scripts/publish dist
@@ -145,7 +173,8 @@ jobs:
       contents: read
       id-token: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
       - uses: rust-lang/crates-io-auth-action@v1
         id: auth
       - run: cargo publish --locked -p vtq-connect -p vtq -p vtq-dev -p vtq-web -p vtq-cli
