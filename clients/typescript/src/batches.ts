@@ -54,10 +54,13 @@ const STATUS = `SELECT json_build_object('batchId', s.batch_id::text, 'name', s.
   'succeededAt', s.succeeded_at, 'error', s.error)::text AS value
 FROM vtq.batch_status($1::text::bigint) AS s`;
 
-/** The seal reads the result of the sends, so it runs after them. */
-const FAN_OUT = `WITH b AS MATERIALIZED (SELECT ${NEW_BATCH} AS id)
-SELECT b.id::text AS value FROM b
-WHERE vtq.batch_seal(b.id + 0 * (SELECT count(*) FROM vtq.enqueue($4::text::jsonb, jsonb_build_object('batch_id', b.id)))) IS NOT NULL`;
+/** A materialized row is complete before the next query reads it, so the seal follows the sends. */
+const FAN_OUT = `WITH created AS MATERIALIZED (SELECT ${NEW_BATCH} AS id),
+filled AS MATERIALIZED (
+  SELECT c.id, (SELECT count(*) FROM vtq.enqueue($4::text::jsonb, jsonb_build_object('batch_id', c.id)))
+  FROM created AS c
+)
+SELECT f.id::text AS value FROM filled AS f, vtq.batch_seal(f.id)`;
 
 /** Atomically creates a batch, enqueues the results of `job.prepare` as its members, and seals it. Returns its ID. */
 export async function fanOut(connection: Connection, members: Iterable<Message>, options: BatchOptions = {}): Promise<string> {

@@ -21,13 +21,14 @@ _SEAL = "SELECT vtq.batch_seal($1::text::bigint)::text"
 _CANCEL = "SELECT vtq.batch_cancel($1::text::bigint)::text"
 _STATUS = "SELECT to_jsonb(s)::text FROM vtq.batch_status($1::text::bigint) AS s"
 
-# The seal reads the result of the sends, so it runs after them.
+# A materialized row is complete before the next query reads it, so the seal follows the sends.
 _FAN_OUT = f"""
-WITH b AS MATERIALIZED (SELECT {_NEW_BATCH} AS id, a.messages, a.defaults FROM {_ARGUMENTS})
-SELECT b.id::text FROM b
-WHERE vtq.batch_seal(
-    b.id + 0 * (SELECT count(*) FROM vtq.enqueue(b.messages, b.defaults || jsonb_build_object('batch_id', b.id)))
-) IS NOT NULL
+WITH created AS MATERIALIZED (SELECT {_NEW_BATCH} AS id, a.messages, a.defaults FROM {_ARGUMENTS}),
+filled AS MATERIALIZED (
+    SELECT c.id, (SELECT count(*) FROM vtq.enqueue(c.messages, c.defaults || jsonb_build_object('batch_id', c.id)))
+    FROM created AS c
+)
+SELECT f.id::text FROM filled AS f, vtq.batch_seal(f.id)
 """
 
 
