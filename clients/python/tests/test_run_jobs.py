@@ -1,6 +1,7 @@
 """`testing.run_jobs` on each type of connection. The conformance suite compares its outcomes with a worker's."""
 
 import asyncio
+import contextvars
 import sys
 import threading
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -225,6 +226,34 @@ def test_handlers_middleware_and_hooks_run_in_a_synchronous_test(app, db, adapte
     plain.enqueue(db)
     testing.run_jobs(db, app)
     assert events == [threading.current_thread()]
+
+
+def test_a_function_inside_asynchronous_middleware_shares_its_variables_and_sees_no_loop(app, db, adapter):
+    variable = contextvars.ContextVar("variable")
+    seen = []
+
+    @app.middleware
+    async def around(ctx):
+        token = variable.set("middleware")
+        try:
+            yield
+        except KeyError:
+            seen.append(variable.get())
+            raise
+        finally:
+            variable.reset(token)
+
+    @app.job(max_attempts=1)
+    def job(ctx: vtq.Context):
+        ctx.sleep("pause", 60)
+        seen.append(ctx.step("read", lambda: asyncio.run(asyncio.sleep(0, variable.get()))))
+        variable.set("handler")
+        raise KeyError
+
+    job.enqueue(db)
+
+    assert testing.run_jobs(db, app).dead == 1
+    assert seen == ["middleware", "handler"]
 
 
 def test_synchronous_handlers_and_asynchronous_hooks_run_in_an_asynchronous_test(app, url, adapter):

@@ -18,6 +18,7 @@ from ._channel import Frame
 from ._context import Context
 from ._drivers import Connection
 from ._job import AnyJob
+from ._pausing_loop import PausingLoop, is_in_event_loop
 from ._step_store import Delivery, Store
 from ._worker import Summary
 
@@ -192,19 +193,20 @@ class SyncRun(Run):
     _is_async = False
 
     def run(self) -> Summary:
-        # With a factory, the runner leaves the thread's current event loop as it is.
-        self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self._loop = PausingLoop()
         self._thread_lock = threading.Lock()
         try:
             return _step_callers.run(self.all_jobs())
         finally:
-            self._runner.close()
+            self._loop.close()
 
     def ask(self, ctx: Delivery, request: str) -> Frame:
         with self._thread_lock:
             return _step_callers.run(self._answer(ctx, request))
 
     async def aask(self, ctx: Delivery, request: str) -> Frame:
+        if not _asgiref():
+            return self.ask(ctx, request)
         return cast(Frame, await self._leave_loop(partial(self.ask, ctx, request)))
 
     async def _write(self, sql: str, parameter: str) -> str:
@@ -214,20 +216,14 @@ class SyncRun(Run):
         return function()
 
     async def _call_async(self, function: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
-        if asyncio._get_running_loop():
+        if is_in_event_loop():
             raise RuntimeError("run_jobs cannot run a coroutine inside an event loop: await arun_jobs instead")
         return self._wait(function())
 
     async def _leave_loop(self, function: Callable[[], Any]) -> Any:
         if _asgiref():
             return await super()._leave_loop(function)
-        # As in a worker, the function sees no event loop, so it can call the blocking methods for steps.
-        loop = asyncio.get_running_loop()
-        asyncio._set_running_loop(None)
-        try:
-            return function()
-        finally:
-            asyncio._set_running_loop(loop)
+        return await self._loop.call_outside(function)
 
     def _waiter(self) -> _hooks.Wait:
         return self._wait
@@ -235,7 +231,7 @@ class SyncRun(Run):
     def _wait(self, awaitable: Awaitable[Any]) -> Any:
         if asgiref := _asgiref():
             return asgiref.async_to_sync(_hooks.awaited)(awaitable)
-        return self._runner.run(_hooks.awaited(awaitable), context=contextvars.copy_context())
+        return self._loop.run(_hooks.awaited(awaitable))
 
 
 def _lease(ctx: Delivery) -> str:

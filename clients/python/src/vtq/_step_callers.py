@@ -10,6 +10,7 @@ from . import _atomic, _drivers
 from ._channel import Frame
 from ._drivers import Connection
 from ._errors import InvalidStep
+from ._pausing_loop import is_in_event_loop
 from ._step_store import Delivery, Store
 
 T = TypeVar("T")
@@ -19,7 +20,7 @@ class Blocking:
     """Serves the synchronous methods of `Context`. Its coroutines never suspend, so `run` can run them."""
 
     def check_thread(self, name: str) -> None:
-        if asyncio._get_running_loop():
+        if is_in_event_loop():
             raise RuntimeError(
                 f'step "{name}" would block the event loop: in a coroutine, await astep, asleep, await_for, '
                 "await_any, astart or acall"
