@@ -8,7 +8,7 @@ from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from . import _json, _plain, _unset
-from ._compare import Difference, Findings, Path, check_validated, compare
+from ._compare import Difference, Findings, Path, changed_keys, check_validated, compare
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
 from ._log import logger
@@ -51,6 +51,7 @@ class Codec:
         self._reads_decimals = not self._is_plain and any(word in schema for word in ("decimal", "function", "Mock"))
         self._root = root
         self._owner = owner
+        self._warns_about_keys = True
 
     def encode(self, value: Any) -> Encoded:
         """Returns the first JSON form from which `decode` restores the value."""
@@ -125,14 +126,25 @@ class Codec:
                     problems.append(error)
                     continue
                 if not findings.has_model_as_dict:
+                    self._warn_about_keys(findings)
                     return text, findings
                 # Another form may arrive as the model.
                 inexact.append((text, findings))
         except PayloadError as error:
             problems.append(error)
         if inexact:
+            self._warn_about_keys(inexact[0][1])
             return inexact[0]
         raise problems[0] from None
+
+    def _warn_about_keys(self, findings: Findings) -> None:
+        if changed := findings.changed_key:
+            self._warns_about_keys = False
+            logger.warning(
+                "for %s, %s %s. Use string keys, or annotate their type, as in dict[int, str] (repeats are not logged)",
+                *(self._owner, self._name(changed.path), str(changed)),
+                extra={"event": "keys_changed"},
+            )
 
     def _dumps(self, value: Any, validated: Any, exclude: Any) -> Iterator[_Dump]:
         if exclude:
@@ -164,6 +176,8 @@ class Codec:
         # The comparison has skipped the positions that have no annotation.
         if decimals and (lost := set(self._decimals(validated)).difference(self._decimals(received))):
             raise self._error(f"{min(lost)} is a Decimal, but would arrive as a float or int: annotate it as Decimal")
+        if self._warns_about_keys:
+            findings.changed_key = next(changed_keys(validated, received), None)
         return text
 
     def _decimals(self, value: Any) -> list[str]:
@@ -228,6 +242,8 @@ def _codec(annotation: Any, owner: str) -> Codec | None:
         codec._adapter.rebuild(raise_errors=True)
     except (PydanticUserError, NameError):
         return None
+    # The receiver's annotation, which is unknown here, may restore the keys.
+    codec._warns_about_keys = False
     return codec
 
 

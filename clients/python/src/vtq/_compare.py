@@ -38,6 +38,7 @@ class Findings:
     models: list[tuple[Path, BaseModel]] = dataclasses.field(default_factory=list)
     """The sent models, whose unset fields are not compared."""
     has_model_as_dict: bool = False
+    changed_key: Difference | None = None
 
     def lose(self, path: Path, problem: str) -> None:
         if not self.allows_losses:
@@ -197,3 +198,15 @@ def _is_equal(sent: Any, received: Any) -> bool:
 def _jsonb_order(key: object) -> tuple[int, bytes]:
     encoded = str(key).encode()
     return len(encoded), encoded
+
+
+def changed_keys(sent: Any, received: Any, path: Path = ()) -> Iterator[Difference]:
+    """Yields the keys that would arrive as strings, so that a lookup with the original key finds nothing."""
+    if (items := children(sent)) is None or (arrived := children(received)) is None:
+        return
+    for key, item in items.items():
+        if key in arrived:
+            if not isinstance(item, str | int | float | None):
+                yield from changed_keys(item, arrived[key], (*path, key))
+        elif isinstance(sent, Mapping) and not isinstance(key, str) and any(type(one) is str for one in arrived):
+            yield Difference(path, f"has a key of the type {type(key).__name__}, which arrives as a string")

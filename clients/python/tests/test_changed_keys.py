@@ -1,0 +1,79 @@
+"""JSON has only string keys. The sender hears about those that no annotation restores."""
+
+from dataclasses import dataclass
+from http import HTTPMethod
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+import vtq
+from vtq import testing
+
+
+@dataclass
+class Upload:
+    fields: dict | None = None
+
+
+def warnings(caplog):
+    return [record.getMessage() for record in caplog.records if record.event == "keys_changed"]
+
+
+def job_with(annotation):
+    @vtq.App().job
+    def consume(value: annotation): ...
+
+    return consume
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "problem"),
+    [
+        (dict, {7: "a"}, "value has a key of the type int"),
+        (Any, [{"a": {7: "a"}}], "value.0.a has a key of the type int"),
+        (Upload, Upload({7: "a"}), "value.fields has a key of the type int"),
+        (Any, Upload({7: "a"}), "value.fields has a key of the type int"),
+        (dict[int, Any], {1: {True: "a"}}, "value.1 has a key of the type bool"),
+        (dict[UUID | str, int], {UUID(int=1): 1}, "value has a key of the type UUID"),
+    ],
+)
+def test_a_key_that_becomes_a_string_is_reported_once(caplog, annotation, value, problem):
+    job = job_with(annotation)
+
+    job.prepare(value)
+    job.prepare(value)
+
+    (warning,) = warnings(caplog)
+    assert f"job 'consume', payload.{problem}" in warning
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (dict[int, str], {7: "a"}),
+        (dict[UUID, Any], {UUID(int=1): (1, 2)}),
+        (dict, {HTTPMethod.GET: UUID(int=1)}),
+        (Upload, Upload({"7": {1, 2}})),
+    ],
+)
+def test_a_key_that_arrives_is_not_reported(caplog, annotation, value):
+    job_with(annotation).prepare(value)
+
+    assert warnings(caplog) == []
+
+
+def test_a_publisher_leaves_the_keys_to_the_annotations_of_subscribers(db, caplog):
+    vtq.publish(db, "topic", {"upload": Upload(), "counts": {7: 1}})
+
+    assert warnings(caplog) == []
+
+
+def test_a_result_is_reported_only_if_it_is_kept(app, db, caplog):
+    app.job(kind="ignored")(lambda: {7: 1}).enqueue(db)
+    app.job(kind="kept", keep_result=True)(lambda: {7: 1}).enqueue(db)
+
+    assert testing.run_jobs(db, app).done == 2
+
+    (warning,) = warnings(caplog)
+    assert "job 'kept', result has a key" in warning
