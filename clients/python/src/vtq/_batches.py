@@ -65,12 +65,12 @@ class BatchStatus:
 
 def fan_out(conn: Connection, messages: Iterable[Message], /, **options: Unpack[BatchOptions]) -> int:
     """Atomically creates a batch, enqueues the results of `Job.prepare` as its members, and seals it. Returns its ID."""
-    return int(_drivers.write(conn, _FAN_OUT, _fan_out(list(messages), options)))
+    return int(_drivers.write(conn, _FAN_OUT, _fan_out(list(messages), options), sends="a batch"))
 
 
 async def afan_out(conn: Connection, messages: Iterable[Message], /, **options: Unpack[BatchOptions]) -> int:
     """Like `fan_out`, for an asynchronous connection."""
-    return int(await _drivers.awrite(conn, _FAN_OUT, _fan_out(list(messages), options)))
+    return int(await _drivers.awrite(conn, _FAN_OUT, _fan_out(list(messages), options), sends="a batch"))
 
 
 def create_batch(conn: Connection, /, **options: Unpack[BatchOptions]) -> int:

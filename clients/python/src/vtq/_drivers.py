@@ -38,24 +38,24 @@ async def afetch(conn: Connection, sql: str, parameter: str) -> str:
         raise
 
 
-def write(conn: Connection, sql: str, parameter: str) -> str:
-    """Like `fetch`, for a statement that writes."""
+def write(conn: Connection, sql: str, parameter: str, *, sends: str | None = None) -> str:
+    """Like `fetch`, for a statement that writes. `sends` describes its messages, for a warning if they are lost."""
     try:
-        return _fetch(conn, sql, parameter, is_write=True)
+        return _fetch(conn, sql, parameter, is_write=True, sends=sends)
     except Exception as error:
         _explain_missing_schema(error)
         raise
 
 
-async def awrite(conn: Connection, sql: str, parameter: str) -> str:
+async def awrite(conn: Connection, sql: str, parameter: str, *, sends: str | None = None) -> str:
     try:
-        return await _afetch(conn, sql, parameter, is_write=True)
+        return await _afetch(conn, sql, parameter, is_write=True, sends=sends)
     except Exception as error:
         _explain_missing_schema(error)
         raise
 
 
-def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False) -> str:
+def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False, sends: str | None = None) -> str:
     match sync_driver(conn):
         case "psycopg":
             import psycopg
@@ -68,8 +68,10 @@ def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False
             with underlying(conn).cursor(cursor_factory=plain) as cursor:
                 return _fetch_from_cursor(cursor, sql, parameter)
         case "sqlalchemy":
-            from . import _sqlalchemy
+            from . import _sqlalchemy, _uncommitted
 
+            if sends:
+                return _uncommitted.send(unscoped(conn), sql, parameter, sends)
             return _sqlalchemy.fetch(unscoped(conn), sql, parameter, is_write=is_write)
         case "django":
             with conn.cursor() as cursor:
@@ -82,7 +84,9 @@ def _fetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False
                 return _fetch(pooled, sql, parameter)
 
 
-async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool = False) -> str:
+async def _afetch(
+    conn: Connection, sql: str, parameter: str, *, is_write: bool = False, sends: str | None = None
+) -> str:
     match async_driver(conn):
         case "psycopg":
             import psycopg
@@ -93,7 +97,7 @@ async def _afetch(conn: Connection, sql: str, parameter: str, *, is_write: bool 
         case "asyncpg":
             return cast(str, await conn.fetchval(sql, parameter))
         case "sqlalchemy":
-            return cast(str, await unscoped(conn).run_sync(_fetch, sql, parameter, is_write=is_write))
+            return cast(str, await unscoped(conn).run_sync(_fetch, sql, parameter, is_write=is_write, sends=sends))
         case "django":
             from asgiref.sync import sync_to_async
 

@@ -73,27 +73,29 @@ class Message(Generic[Result]):
 
 
 def send(conn: Connection, message: Message) -> MsgId:
+    sends = _label([message])
     if _is_checked([message]):
-        return _parse_reply([message], _drivers.write(conn, *_checked_statement([message])))[0]
-    return _parse_id(_drivers.write(conn, _SEND, describe(message)))
+        return _parse_reply([message], _drivers.write(conn, *_checked_statement([message]), sends=sends))[0]
+    return _parse_id(_drivers.write(conn, _SEND, describe(message), sends=sends))
 
 
 async def asend(conn: Connection, message: Message) -> MsgId:
+    sends = _label([message])
     if _is_checked([message]):
-        return _parse_reply([message], await _drivers.awrite(conn, *_checked_statement([message])))[0]
-    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message)))
+        return _parse_reply([message], await _drivers.awrite(conn, *_checked_statement([message]), sends=sends))[0]
+    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message), sends=sends))
 
 
 def enqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Enqueues the results of `Job.prepare` atomically, and returns their IDs in input order."""
     messages = list(messages)
-    return _parse_reply(messages, _drivers.write(conn, *_statement(messages)))
+    return _parse_reply(messages, _drivers.write(conn, *_statement(messages), sends=_label(messages)))
 
 
 async def aenqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Like `enqueue_batch`, for an asynchronous connection."""
     messages = list(messages)
-    return _parse_reply(messages, await _drivers.awrite(conn, *_statement(messages)))
+    return _parse_reply(messages, await _drivers.awrite(conn, *_statement(messages), sends=_label(messages)))
 
 
 def to_json(value: object) -> str:
@@ -114,6 +116,13 @@ def describe_all(messages: Sequence[Message]) -> tuple[str, str]:
         pairs = zip(settings, messages, strict=True)
         defaults, descriptions = "{}", [f'{text[:-1]},"payload":{_payload(message)}}}' for text, message in pairs]
     return defaults, f"[{','.join(descriptions)}]"
+
+
+def _label(messages: Sequence[Message]) -> str | None:
+    if not messages:
+        return None
+    first = f"job {messages[0].kind} ({messages[0].queue})"
+    return first if len(messages) == 1 else f"a bulk send that begins with {first}"
 
 
 def _settings(message: Message) -> str:

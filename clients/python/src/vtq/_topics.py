@@ -40,7 +40,7 @@ class Published(NamedTuple):
 
 def publish(conn: Connection, topic: str, payload: object, /, **options: Unpack[PublishOptions]) -> list[Published]:
     """Enqueues one copy for each subscriber, in the current transaction of `conn`. There may be no subscriber."""
-    return _parse(_drivers.write(conn, _PUBLISH, _record(topic, payload, options)))
+    return _parse(_drivers.write(conn, _PUBLISH, _record(topic, payload, options), sends="a published message"))
 
 
 @eager
@@ -52,7 +52,7 @@ def apublish(
 
 
 async def _apublish(conn: Connection, record: str) -> list[Published]:
-    return _parse(await _drivers.awrite(conn, _PUBLISH, record))
+    return _parse(await _drivers.awrite(conn, _PUBLISH, record, sends="a published message"))
 
 
 def _record(topic: str, payload: object, options: PublishOptions) -> str:
