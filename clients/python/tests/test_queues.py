@@ -57,7 +57,7 @@ def test_an_invalid_schedule_names_its_problem(app, db):
     with pytest.raises(TypeError, match="cron expression or a vtq.Schedule, not 5"):
         job.schedule_add(db, 5)
     with pytest.raises(TypeError, match="grace must be a number of seconds"):
-        job.schedule_add(db, vtq.Schedule(YEARLY, grace="1m"))
+        job.schedule_add(db, vtq.Schedule(YEARLY, grace=True))
     with pytest.raises(TypeError, match="select a queue with in_queue"):
         app.job(queue="tenant_*")(lambda: None).schedule_add(db, YEARLY)
     with pytest.raises(psycopg.DataError, match="never"):

@@ -105,7 +105,7 @@ def test_enqueued_lists_a_large_batch(app, db):
     ("options", "message"),
     [
         ({"dealy": 1}, "unknown option 'dealy'"),
-        ({"delay": "5m"}, "delay must be a number of seconds or a timedelta, not '5m'"),
+        ({"delay": True}, "delay must be a number of seconds, a timedelta or text such as '5m', not True"),
         ({"delay": -1}, "delay must be finite and not negative"),
         ({"visible_at": FUTURE.replace(tzinfo=None)}, "visible_at must be a datetime with a time zone"),
         ({"unique_key": 7}, "unique_key must have the type str, not 7"),

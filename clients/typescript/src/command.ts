@@ -77,7 +77,7 @@ async function start(path: string, options: WorkerOptions): Promise<void> {
 
 function migrateOptionsOf(words: string[]): MigrateOptions {
   if (words.length === 0) return {};
-  const timeout = /^--timeout[= ](\S+)$/.exec(words.join(' '))?.[1];
+  const timeout = /^--timeout[= ](.+)$/.exec(words.join(' '))?.[1];
   if (timeout === undefined) throw new UsageError(INVALID);
   try {
     return { timeout: seconds('--timeout', /^[\d.]+$/.test(timeout) ? Number(timeout) : (timeout as Duration)) };

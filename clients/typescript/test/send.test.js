@@ -80,7 +80,7 @@ test('the test helpers find every queued job of a kind', async () => {
 test('an invalid option is named in the error', async () => {
   const cases = [
     [{ dealy: 1 }, /a send has no option 'dealy'/],
-    [{ delay: '5 minutes' }, /delay is '5 minutes': it must be/],
+    [{ delay: '5 moments' }, /delay is '5 moments': it must be/],
     [{ delay: -1 }, /delay is -1/],
     [{ maxAttempts: NaN }, /maxAttempts is NaN/],
     [{ visibleAt: new Date(NaN) }, /visibleAt is Invalid Date/],

@@ -59,6 +59,7 @@ await charge.enqueue(pool, { id: '1' });
 await run(charge, { id: '1' });
 // @ts-expect-error: A send takes the schema's input, not its output.
 await remind.enqueue(pool, { at: new Date() });
+for (const delay of ['90 s', '1h30m', '15 min', '2 days', '00:05:00', 'PT30S', 'P1DT12H'] as const) await charge.enqueue(pool, { id: 1 }, { delay });
 // @ts-expect-error: The duration has no such unit.
 await charge.enqueue(pool, { id: 1 }, { delay: '5 fortnights' });
 // @ts-expect-error: This is not a connection.

@@ -5,8 +5,10 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Literal, TypedDict
 
-Duration = float | timedelta
-"""A number of seconds, or a `timedelta`."""
+from . import _duration
+
+Duration = float | timedelta | str
+"""A number of seconds, a `timedelta`, or text such as `"90 s"` or `"1h30m"`."""
 
 
 class Backoff(TypedDict, total=False):
@@ -47,11 +49,35 @@ class SendOptions(TypedDict, total=False):
 
 def seconds(name: str, duration: object) -> float:
     number = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(duration, str):
+        try:
+            number = _duration.parse(duration)
+        except ValueError as error:
+            raise TypeError(f"{name} cannot be {duration!r}: {error}") from None
     if isinstance(number, bool) or not isinstance(number, int | float):
-        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {duration!r}")
+        raise TypeError(f"{name} must be a number of seconds, a timedelta or text such as '5m', not {duration!r}")
     if not 0 <= number < math.inf:
         raise ValueError(f"{name} must be finite and not negative, not {duration!r}")
     return number
+
+
+def backoff(given: Any) -> dict[str, Any]:
+    """Converts the durations that are text, because the database takes a backoff only in seconds."""
+
+    def convert(name: str, value: object) -> object:
+        if isinstance(value, list | tuple):
+            return [convert(name, item) for item in value]
+        return seconds(f"backoff.{name}", value) if isinstance(value, str) else value
+
+    typed("backoff", given, Mapping)
+    return {name: convert(name, value) if name in ("base", "max", "delays") else value for name, value in given.items()}
+
+
+def of_queue(options: object) -> object:
+    """Converts the backoff in a queue's options. The database parses their other durations, and checks the rest."""
+    if isinstance(options, Mapping) and isinstance(options.get("backoff"), Mapping):
+        return {**options, "backoff": backoff(options["backoff"])}
+    return options
 
 
 def timestamp(name: str, time: object) -> str:
@@ -84,7 +110,9 @@ def to_sql(options: Mapping[str, object]) -> dict[str, Any]:
             arguments[name] = timestamp(name, value)
         elif name == "timeout":
             arguments[name] = "none" if value == math.inf else seconds(name, value)
-        elif name in ("backoff", "headers"):
+        elif name == "backoff":
+            arguments[name] = backoff(value)
+        elif name == "headers":
             arguments[name] = typed(name, value, Mapping)
         else:
             arguments[name] = typed(name, value, int if name in ("priority", "max_attempts", "batch_id") else str)

@@ -4,7 +4,7 @@ import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Self
 
-from . import _database, _engine, _modules, _patterns
+from . import _database, _engine, _modules, _options, _patterns
 from ._errors import AppError
 from ._hooks import Hooks
 from ._job import AnyJob
@@ -89,7 +89,8 @@ class Registry:
                 schedule = job._manifest_schedule(job._schedule)
                 if schedules.setdefault(schedule["name"], schedule) is not schedule:
                     raise ValueError(f"two schedules have the name {schedule['name']!r}: pass Schedule(name=...)")
-        queues = [{"name": name, "kinds": kinds[name], "options": self._queue_options.get(name)} for name in kinds]
+        options = {name: _options.of_queue(given) for name, given in self._queue_options.items()}
+        queues = [{"name": name, "kinds": kinds[name], "options": options.get(name)} for name in kinds]
         manifest = {"protocol": _engine.PROTOCOL, "queues": queues, "schedules": list(schedules.values())}
         if subscriptions := [job._manifest_subscription(topic) for job in self._jobs.values() for topic in job._topics]:
             manifest["subscriptions"] = subscriptions

@@ -3,7 +3,6 @@
 import json
 import math
 import re
-from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, Literal, TypedDict
 
@@ -44,7 +43,7 @@ def check_tries(name: str, options: StepOptions) -> tuple[int, Any]:
     if backoff is None:
         return attempts, None
     try:
-        text = json.dumps(_options.typed("backoff", backoff, Mapping), default=_options.json_default, allow_nan=False)
+        text = json.dumps(_options.backoff(backoff), default=_options.json_default, allow_nan=False)
     except (TypeError, ValueError) as error:
         raise InvalidStep(f'step "{name}" has an invalid backoff: {error}') from None
     return attempts, json.loads(text)

@@ -216,7 +216,7 @@ def test_invalid_options_are_rejected():
     with pytest.raises(TypeError, match="backoff must have the type Mapping"):
         options(backoff=10)
     with pytest.raises(TypeError, match="timeout must be a number of seconds"):
-        options(timeout="30s", unique_key=lambda: None)
+        options(timeout=True, unique_key=lambda: None)
     with pytest.raises(TypeError, match="has the parameter 'txt'.*: text, suffix"):
         options(unique_key=lambda txt: txt)(tasks.note)
 
