@@ -12,6 +12,7 @@ import { warnOnce } from './logger.js';
 import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
 import type { SurvivesJson } from './payload.js';
 import { PROTOCOL } from './protocol.js';
+import { loadSentry } from './sentry.js';
 import { databaseOf, type DatabaseSettings } from './settings.js';
 import { APPLICATION, type Application, runWorker, type Summary, type WorkerOptions } from './worker.js';
 
@@ -47,6 +48,7 @@ export class App {
     this.#options = checkOptions('App', options, ['databaseUrl', 'database', 'queues', ...HOOK_OPTIONS]);
     if ('database' in this.#options && 'databaseUrl' in this.#options) throw new TypeError('App takes database or databaseUrl, not both');
     this.#hooks = hooksOf(this.#options);
+    void loadSentry();
   }
 
   /** Defines a job whose payload is validated by a Standard Schema, such as one from Zod or Valibot. */

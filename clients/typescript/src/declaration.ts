@@ -7,6 +7,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { shareValue } from './copies.js';
 import { Definition, type Handler, type Job, type JobOptions, type Queues, type ScheduleFor } from './job.js';
 import type { Json, SurvivesJson } from './payload.js';
+import { loadSentry } from './sentry.js';
 
 /** A job whose handler `App.handle` attaches. `Decoded` is the handler's payload, and `Received` is the sender's result. */
 export interface DeclaredJob<Payload = unknown, Result = unknown, Decoded = Payload, Received = Json<Result>>
@@ -46,5 +47,6 @@ export function declareJob(kind: string, options: object = {}): Job {
   }
   const job = new Definition(kind, options, undefined, { middleware: [] });
   for (const queue of job.queues) declarations.set(JSON.stringify([queue, kind]), { queue, kind });
+  void loadSentry();
   return job;
 }

@@ -148,7 +148,7 @@ export class Dispatcher {
       ctx.begin(job);
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));
       const call = (): unknown => job.run(payload, ctx, saveContext);
-      const returned = inJobScope(sentry, () => inSendersTrace(tracing, ctx, call));
+      const returned = inJobScope(sentry, ctx, () => inSendersTrace(tracing, ctx, call));
       const value = returned === undefined ? undefined : await Promise.resolve(returned);
       if (ctx.fatal) throw ctx.fatal.error;
       result = resultProperties(ctx, value, this.reporter);

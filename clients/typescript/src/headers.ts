@@ -5,6 +5,7 @@ import { inspect } from 'node:util';
 import { shareValue } from './copies.js';
 import { stringify } from './json.js';
 import { KIND_HEADER } from './protocol.js';
+import { addSentryTrace } from './sentry.js';
 import { traceHeaders } from './tracing.js';
 
 export type HeadersHook = () => Record<string, unknown> | undefined;
@@ -25,6 +26,7 @@ export function onEnqueue(hook: HeadersHook): () => void {
 /** Returns the headers of the active trace and of the hooks, as JSON text. */
 export function ambientHeaders(): string {
   const headers = traceHeaders();
+  addSentryTrace(headers);
   if (hooks.size === 0) return JSON.stringify(headers);
   for (const hook of hooks) {
     const added: unknown = hook() ?? {};

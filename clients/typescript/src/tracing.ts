@@ -40,5 +40,7 @@ export function traceHeaders(): Record<string, string> {
 export function inSendersTrace(tracing: Tracing, ctx: { headers: object }, run: () => unknown): unknown {
   // Without a registered propagator, there is no reason to parse the headers.
   if (!tracing?.propagation.fields().length) return run();
-  return tracing.context.with(tracing.propagation.extract(tracing.ROOT_CONTEXT, ctx.headers), run);
+  // A propagator expects the values of HTTP headers, and may throw for others.
+  const textual = Object.entries(ctx.headers).filter(([, value]) => [value].flat().every((item) => typeof item === 'string'));
+  return tracing.context.with(tracing.propagation.extract(tracing.ROOT_CONTEXT, Object.fromEntries(textual)), run);
 }

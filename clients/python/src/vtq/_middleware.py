@@ -105,7 +105,7 @@ def _leave_handler(ctx: Context) -> None:
 
 def _enter_integrations(stack: ExitStack | AsyncExitStack, ctx: Context) -> None:
     if _sentry.is_enabled():
-        stack.enter_context(_sentry.job_scope())
+        stack.enter_context(_sentry.job_scope(ctx))
     if _tracing.is_enabled():
         stack.enter_context(_tracing.continue_trace(ctx))
     # A failure in middleware, or a handler that never returns, is reported with these variables.

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from . import _sentry
 from ._context import Context
 
 
@@ -18,6 +19,8 @@ def current_headers() -> dict[str, Any]:
         from opentelemetry import propagate
 
         propagate.inject(headers)
+    if _sentry.is_enabled():
+        _sentry.add_trace(headers)
     return headers
 
 
