@@ -68,6 +68,7 @@ export async function query<Row>(connection: Connection, sql: string, values: Va
 export function executorOf(connection: unknown): Executor {
   const executor = findExecutor(connection);
   if (executor) return executor;
+  if (hasMethod(Object(connection) as object, 'getKysely')) throw new TypeError('the first argument is an EntityManager of MikroORM: pass em.getKysely()');
   throw new TypeError(
     'the first argument must be a client, pool or transaction of node-postgres, postgres.js, Drizzle, Kysely, Prisma, Knex, Sequelize or TypeORM',
   );

@@ -122,7 +122,11 @@ function validate(standard: StandardSchemaV1.Props, value: unknown): Eventually<
   return 'then' in result ? Promise.resolve(result) : result;
 }
 
-function describe({ path = [], message }: StandardSchemaV1.Issue): string {
+function describe(issue: StandardSchemaV1.Issue): string {
+  const { path = [] } = issue;
+  // Zod adds this property. No JSON value is a `Date`, so `z.date()` rejects them all.
+  const needsDate = 'expected' in issue && issue.expected === 'date' && !('received' in issue);
+  const message = needsDate ? `${issue.message} (JSON stores a Date as a string, so use z.coerce.date())` : issue.message;
   const keys = path.map((segment) => String(typeof segment === 'object' ? segment.key : segment));
   return keys.length > 0 ? `${keys.join('.')}: ${message}` : message;
 }
