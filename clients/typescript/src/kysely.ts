@@ -3,8 +3,6 @@
 // Before 0.28.21, COMMIT and ROLLBACK bypass that queue. A queued statement can then run on its own, or in the next
 // transaction on that connection. So a statement that has had to wait first checks that its transaction is still open.
 
-import { randomUUID } from 'node:crypto';
-
 import { transactionEnded } from './errors.js';
 
 interface Runner {
@@ -21,9 +19,12 @@ interface Internals extends Runner {
   getExecutor?(): { provideConnection<Result>(use: (connection: Runner) => Promise<Result>): Promise<Result> };
 }
 
+/** Identifies a transaction on its connection. */
+const START = 'extract(epoch FROM now())::text';
+
 /** A transaction that is younger than the wait is another one. The clocks of two machines differ in rate, hence the factor. */
-const ADD_TOKEN = `SELECT set_config('vtq.queued', $1::text, true) IS NULL
-WHERE clock_timestamp() - now() >= 0.99 * make_interval(secs => $2::text::float8)`;
+const IDENTIFY = `SELECT ${START} AS start
+WHERE clock_timestamp() - now() >= 0.99 * make_interval(secs => $1::text::float8)`;
 
 // Fake timers in an application's tests replace the global function.
 const now = performance.now.bind(performance);
@@ -39,10 +40,11 @@ export function onKysely(db: Internals): (sql: string, values: (string | null)[]
     const result = executor.provideConnection(async (connection) => {
       if (ended.has(db)) throw transactionEnded();
       if (queuedAt === undefined) return run(connection, sql, values);
-      const token = randomUUID();
-      await run(connection, ADD_TOKEN, [token, String((now() - queuedAt) / 1000)]);
-      const guarded = `SELECT (${sql}) AS vtq WHERE current_setting('vtq.queued', true) = $${values.length + 1}::text`;
-      const answer = await run(connection, guarded, [...values, token]);
+      const { rows } = await run(connection, IDENTIFY, [String((now() - queuedAt) / 1000)]);
+      // The driver may have renamed the column.
+      const [start = null] = Object.values((rows[0] ?? {}) as Record<string, string>);
+      const guarded = `SELECT (${sql}) AS vtq WHERE ${START} = $${values.length + 1}::text`;
+      const answer = await run(connection, guarded, [...values, start]);
       if (answer.rows.length > 0) return answer;
       ended.add(db);
       throw transactionEnded();
