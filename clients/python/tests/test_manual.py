@@ -142,6 +142,38 @@ def test_the_guide_runs_a_job_that_another_module_declares(url, db, python, tmp_
     assert stdout_of(python(url, *start, cwd=tmp_path)) == "Welcome, ann\n"
 
 
+def test_the_guide_enqueues_in_a_session_and_renames_the_event_for_structlog(empty_url, python, tmp_path):
+    save("python", tmp_path)
+    (tmp_path / "example.py").rename(tmp_path / "jobs.py")
+    url = re.sub(r"^\w+:", "postgresql+psycopg:", empty_url)
+    program = f"""
+import logging, sqlalchemy.orm, checkout, jobs, log_setup
+handler = logging.StreamHandler()
+handler.setFormatter(logging.Formatter("%(vtq_event)s %(event)s", defaults=dict(event="has no event")))
+logging.basicConfig(level=logging.INFO, handlers=[handler])
+with sqlalchemy.orm.Session(sqlalchemy.create_engine({url!r})) as session:
+    session.execute(sqlalchemy.text("CREATE TABLE purchase (id serial)"))
+    checkout.check_out(session, 5)
+jobs.app.run(once=True)
+"""
+    output = finish(python(empty_url, "-c", program, cwd=tmp_path))
+
+    assert "Charging Decimal('5') for purchase 1" in output
+    assert "started has no event" in output
+
+
+def test_the_differences_of_the_celery_page_hold(app):
+    with pytest.raises(TypeError, match=r"cannot take \*args"):
+        app.job(kind="variadic")(lambda *args: None).prepare()
+
+    @app.job
+    def upload(data: bytes): ...
+
+    upload.prepare(b"text")
+    with pytest.raises(vtq.PayloadError):
+        upload.prepare(b"\x89PNG")
+
+
 def test_the_tests_of_the_page_about_testing_pass(url, python, tmp_path, plugin):
     save("testing", tmp_path)
 
