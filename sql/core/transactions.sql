@@ -90,3 +90,16 @@ AS $$
         true
     )::integer <= 48
 $$;
+
+-- vtq._set_call_tokens: stores the tokens with which the TypeScript package binds a waiting call to its transaction.
+--   tokens     the new value of the local setting vtq.calls
+--   returns    that value
+-- RDS Proxy pins a connection whose statement calls set_config, but not one that calls a stored function.
+CREATE OR REPLACE FUNCTION vtq._set_call_tokens(tokens text)
+RETURNS text
+LANGUAGE sql
+VOLATILE
+SET search_path = pg_catalog
+AS $$
+    SELECT set_config('vtq.calls', tokens, true)
+$$;

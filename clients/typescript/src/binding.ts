@@ -3,6 +3,7 @@
 // A connection runs statements in the order in which it gets them, so a call that sends synchronously needs nothing more.
 // A call that must wait first leaves a token in a local setting. PostgreSQL discards that setting when the transaction ends,
 // or rolls back to an earlier savepoint. The statement then checks the token, and has no effect without it.
+// A stored function changes the setting, because RDS Proxy pins a connection whose statement calls `set_config`.
 
 import { randomUUID } from 'node:crypto';
 
@@ -14,7 +15,7 @@ import type { Eventually } from './eventually.js';
 export type Query = <Row>(sql: string, values: Values) => Promise<Row[]>;
 
 const TOKENS = "coalesce(current_setting('vtq.calls', true), '')";
-const ADD_TOKEN = `SELECT set_config('vtq.calls', ${TOKENS} || $1::text, true) IS NULL`;
+const ADD_TOKEN = `SELECT vtq._set_call_tokens(${TOKENS} || $1::text) IS NULL`;
 const HAS_TOKEN = `SELECT strpos(${TOKENS}, $1::text) > 0 AS found`;
 
 const HAS_BEGUN = 'a transaction began before this call could send its statement, so nothing was written: await the call before BEGIN';
@@ -93,7 +94,7 @@ function guarded(connection: Connection, token: string, position: '> 0' | '= 0',
     const parameter = `$${values.length + 1}::text`;
     const statement = `SELECT CASE WHEN strpos(${TOKENS}, ${parameter}) ${position}
   THEN (SELECT coalesce(json_agg(g.*), '[]') FROM (${sql}) AS g) END AS sent,
-  set_config('vtq.calls', replace(${TOKENS}, ${parameter}, ''), true) IS NULL`;
+  vtq._set_call_tokens(replace(${TOKENS}, ${parameter}, '')) IS NULL`;
     const [row] = await query<{ sent: Row[] | null }>(connection, statement, [...values, token]);
     if (!row?.sent) throw errorOf();
     return row.sent;
