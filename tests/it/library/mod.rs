@@ -6,6 +6,7 @@ mod copy;
 mod deployment;
 mod doctor;
 mod dumps;
+mod durations;
 mod error_fields;
 mod migrate;
 mod online;
