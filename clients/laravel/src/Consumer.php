@@ -1,0 +1,99 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Support\Carbon;
+use Illuminate\Support\Facades\Log;
+
+/**
+ * Leases jobs for a worker, and maintains the queues that it reads. Queue names are vtq's.
+ *
+ * @internal
+ */
+final class Consumer
+{
+    private const MAINTENANCE_SECONDS = 60;
+
+    /** The --timeout of the running worker. Laravel announces none with --once. */
+    public static int $workerTimeout = 60;
+
+    /** @var array<string, int> */
+    private array $maintainedAt = [];
+
+    public function __construct(private readonly Database $database, private readonly Settings $settings)
+    {
+    }
+
+    /** @return array{0: Lease, 1: Message}|null */
+    public function next(string $queue): ?array
+    {
+        $this->maintain($queue);
+        $this->followTestClock($queue);
+
+        $seconds = $this->settings->leaseFor(self::$workerTimeout);
+        while ($row = $this->database->asWorker('vtq.read(w.queue, ?::interval)', $queue, "$seconds s")) {
+            $lease = new Lease($this->database, $queue, $row);
+            $message = Message::decode($row->message, $queue);
+            if ($message === null) {
+                $lease->deadLetter('undecodable', ['message' => 'The message is not a Laravel job.']);
+                continue;
+            }
+
+            $timeout = json_decode($message->body, true)['timeout'] ?? self::$workerTimeout;
+            $needed = $this->settings->leaseFor((int) $timeout);
+            if ($needed !== $seconds && ! $lease->extend($needed)) {
+                continue;
+            }
+            if ($row->is_suspect) {
+                Log::warning('vtq redelivered a job whose last attempt recorded no outcome.', $lease->logContext());
+            }
+
+            return [$lease, $message];
+        }
+
+        return null;
+    }
+
+    /** Removes this process from vtq's list of workers. */
+    public function leave(): void
+    {
+        if ($this->maintainedAt !== []) {
+            $this->database->rows('SELECT vtq.leave(?)', Database::workerName());
+        }
+    }
+
+    private function maintain(string $queue): void
+    {
+        if (time() - ($this->maintainedAt[$queue] ?? 0) < self::MAINTENANCE_SECONDS) {
+            return;
+        }
+
+        $this->database->ensureQueue($queue);
+        // A test's transaction would keep the locks, and may roll the new queue back.
+        if ($this->database->connection->transactionLevel() > 0) {
+            return;
+        }
+
+        $this->maintainedAt[$queue] = time();
+        $this->database->rows('SELECT vtq.sweep(?)', $queue);
+        $errors = $this->database->value("SELECT vtq.maintain(?) ->> 'errors'", $queue);
+        if ($errors !== null) {
+            Log::warning('vtq could not finish the maintenance of a queue.', ['queue' => $queue, 'errors' => $errors]);
+        }
+    }
+
+    /** A test's travel() moves PHP's clock, but not the database's. */
+    private function followTestClock(string $queue): void
+    {
+        if (Carbon::hasTestNow()) {
+            $this->database->rows(<<<'SQL'
+                SELECT vtq.run_now(?, msg_id)
+                FROM vtq.find(?, '{"state": ["delayed", "retrying"]}', 10000)
+                WHERE vt < to_timestamp(?)
+                ORDER BY vt
+                SQL, $queue, $queue, Carbon::now()->getTimestamp() + 1);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Database\Connection;
+use InvalidArgumentException;
+use stdClass;
+
+/**
+ * Calls vtq's functions on the application's connection. Queue names are vtq's.
+ *
+ * @internal
+ */
+final class Database
+{
+    public function __construct(public readonly Connection $connection)
+    {
+        if ($connection->getDriverName() !== 'pgsql') {
+            throw new InvalidArgumentException(sprintf(
+                'The database connection "%s" has the driver "%s", but vtq needs "pgsql".',
+                (string) $connection->getName(),
+                $connection->getDriverName(),
+            ));
+        }
+    }
+
+    public static function json(mixed $value): string
+    {
+        return json_encode($value, JSON_THROW_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE);
+    }
+
+    /** @return list<stdClass> */
+    public function rows(string $sql, mixed ...$bindings): array
+    {
+        return $this->connection->selectFromWriteConnection($sql, $bindings);
+    }
+
+    public function value(string $sql, mixed ...$bindings): mixed
+    {
+        return $this->connection->scalar($sql, $bindings, useReadPdo: false);
+    }
+
+    public function isInstalled(): bool
+    {
+        return (bool) $this->value("SELECT to_regnamespace('vtq') IS NOT NULL");
+    }
+
+    /** Returns the server's time as ISO 8601 text. */
+    public function now(): string
+    {
+        return $this->value("SELECT to_json(clock_timestamp()) #>> '{}'");
+    }
+
+    /** @return list<string> */
+    public function queues(): array
+    {
+        return array_column($this->rows('SELECT queue_name FROM vtq.metrics_all()'), 'queue_name');
+    }
+
+    public function ensureQueue(string $queue): void
+    {
+        $this->rows('SELECT vtq.create_queue(?) WHERE to_regclass(?) IS NULL', $queue, "vtq.\"$queue\"");
+    }
+
+    /**
+     * Runs a SELECT that has no WHERE clause, or returns nothing if the queue does not exist. Catching the error
+     * instead would leave the caller's transaction aborted.
+     *
+     * @return list<stdClass>
+     */
+    public function rowsIfQueueExists(string $queue, string $sql, mixed ...$bindings): array
+    {
+        return $this->rows("$sql WHERE to_regclass(?) IS NOT NULL", ...[...$bindings, "vtq.\"$queue\""]);
+    }
+
+    /**
+     * Calls a function whose first argument is `w.queue`, under this worker's name. The name lasts for one
+     * transaction, so a pooler does not pass it to other clients.
+     */
+    public function asWorker(string $call, string $queue, mixed ...$bindings): ?stdClass
+    {
+        $worker = "SELECT ?::text AS queue, set_config('vtq.worker', ?, true) OFFSET 0";
+        $rows = $this->rows("SELECT r.* FROM ($worker) AS w, $call AS r", $queue, self::workerName(), ...$bindings);
+
+        return $rows[0] ?? null;
+    }
+
+    public static function workerName(): string
+    {
+        return gethostname() . ':' . getmypid();
+    }
+}

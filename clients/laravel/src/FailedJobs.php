@@ -1,0 +1,147 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use DateTimeInterface;
+use Illuminate\Queue\Failed\CountableFailedJobProvider;
+use Illuminate\Queue\Failed\DatabaseFailedJobProvider;
+use Illuminate\Queue\Failed\FailedJobProviderInterface;
+use Illuminate\Queue\Failed\PrunableFailedJobProvider;
+use Illuminate\Support\Carbon;
+use Illuminate\Support\Facades\DB;
+use Illuminate\Support\Facades\Queue;
+
+/**
+ * Shows dead letters to `queue:failed`, `queue:retry` and the like. With a second copy in failed_jobs, a job could be
+ * retried once from each. Jobs of other connections stay with the configured provider.
+ *
+ * @internal
+ */
+final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderInterface, PrunableFailedJobProvider
+{
+    public function __construct(private readonly FailedJobProviderInterface $others)
+    {
+    }
+
+    public function log(mixed $connection, mixed $queue, mixed $payload, mixed $exception): int|string|null
+    {
+        if (isset(Settings::all()[$connection])) {
+            return json_decode($payload, true)['uuid'] ?? null;
+        }
+
+        return $this->others->log($connection, $queue, $payload, $exception);
+    }
+
+    /** @return list<int|string> */
+    public function ids(mixed $queue = null): array
+    {
+        $ids = [];
+        foreach ($this->stores() as $connection => $letters) {
+            foreach ($letters->all($connection) as $job) {
+                if ($queue === null || $job->queue === $queue) {
+                    $ids[] = $job->id;
+                }
+            }
+        }
+
+        // Retrying the oldest first keeps the order of a group.
+        return [...array_reverse($ids), ...$this->others->ids($queue)];
+    }
+
+    /** @return list<object> */
+    public function all(): array
+    {
+        $jobs = [];
+        foreach ($this->stores() as $connection => $letters) {
+            $jobs = [...$jobs, ...$letters->all($connection)];
+        }
+
+        return collect([...$jobs, ...$this->others->all()])->sortByDesc('failed_at')->values()->all();
+    }
+
+    public function find(mixed $id): ?object
+    {
+        foreach ($this->stores() as $connection => $letters) {
+            $job = $letters->find($connection, (string) $id);
+            if ($job !== null) {
+                return $job;
+            }
+        }
+
+        return $this->others->find($id);
+    }
+
+    public function forget(mixed $id): bool
+    {
+        $stores = collect($this->stores());
+
+        // `queue:retry` calls this after the retry. A job that has already failed again must stay.
+        return $stores->contains(fn (DeadLetters $letters) => $letters->takeRedriven((string) $id))
+            || $this->forgetOther($id)
+            || $stores->contains(fn (DeadLetters $letters) => $letters->forget((string) $id));
+    }
+
+    public function flush(mixed $hours = null): void
+    {
+        foreach ($this->stores() as $letters) {
+            $letters->purge($hours ? ['dead_before' => Carbon::now()->subHours((float) $hours)->toISOString()] : []);
+        }
+
+        $this->others->flush($hours);
+    }
+
+    public function prune(DateTimeInterface $before): int
+    {
+        $total = $this->others instanceof PrunableFailedJobProvider ? $this->others->prune($before) : 0;
+        foreach ($this->stores() as $letters) {
+            $total += $letters->purge(['dead_before' => $before->format(DATE_RFC3339_EXTENDED)]);
+        }
+
+        return $total;
+    }
+
+    public function count(mixed $connection = null, mixed $queue = null): int
+    {
+        $total = $this->others instanceof CountableFailedJobProvider ? $this->others->count($connection, $queue) : 0;
+        foreach ($this->stores() as $name => $letters) {
+            if ($connection === null || $connection === $name) {
+                $total += $letters->count($queue);
+            }
+        }
+
+        return $total;
+    }
+
+    /** The provider "null" claims to forget any job, and "database" fails on an ID that is not a number. */
+    private function forgetOther(mixed $id): bool
+    {
+        if ($this->others instanceof DatabaseFailedJobProvider && ! is_numeric($id)) {
+            return false;
+        }
+
+        return $this->others->find($id) !== null && $this->others->forget($id);
+    }
+
+    /** @return array<string, DeadLetters> those of each database with vtq, by the name of its first queue connection */
+    private function stores(): array
+    {
+        $stores = [];
+        $seen = [];
+        foreach (Settings::all() as $name => $config) {
+            $connection = DB::connection($config['connection'] ?? null);
+            if ($connection->getDriverName() !== 'pgsql' || in_array($connection, $seen, true)) {
+                continue;
+            }
+
+            $seen[] = $connection;
+            $driver = Queue::connection($name);
+            if ($driver instanceof VtqQueue && $driver->database->isInstalled()) {
+                $stores[$name] = $driver->deadLetters;
+            }
+        }
+
+        return $stores;
+    }
+}

@@ -1,0 +1,89 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Bus\UniqueLock;
+use Illuminate\Contracts\Queue\ShouldBeUniqueUntilProcessing;
+use Illuminate\Events\CallQueuedListener;
+use Illuminate\Queue\Middleware\WithoutOverlapping;
+use InvalidArgumentException;
+
+use function Illuminate\Support\enum_value;
+
+/**
+ * Derives vtq's keys from a job. They back Laravel's cache locks, but cannot expire, and waiting uses no attempt.
+ *
+ * @internal
+ */
+final class Keys
+{
+    private const MAX_BYTES = 1024;
+
+    /** @return array<string, string> options of vtq.enqueue */
+    public static function of(mixed $job): array
+    {
+        if (! is_object($job)) {
+            return [];
+        }
+        if (isset($job->deduplicator) || method_exists($job, 'deduplicationId')) {
+            throw new InvalidArgumentException(
+                'The job ' . $job::class . ' has a deduplication ID, which vtq does not support. Use ShouldBeUnique.',
+            );
+        }
+
+        return self::unique($job) + (self::group($job) ?: self::exclusive($job));
+    }
+
+    public static function uniqueKey(object $job): string
+    {
+        return self::storable(UniqueLock::getKey($job));
+    }
+
+    /** @return array<string, string> */
+    private static function unique(object $job): array
+    {
+        // A skipped or superseded job would never continue its chain or end its batch.
+        if (! UniqueLocks::isHeldBy($job) || ! empty($job->chained) || ! empty($job->batchId)) {
+            return [];
+        }
+
+        $endsAtStart = $job instanceof ShouldBeUniqueUntilProcessing
+            || ($job instanceof CallQueuedListener && $job->shouldBeUniqueUntilProcessing());
+
+        return ['unique_key' => self::uniqueKey($job), 'unique_until' => $endsAtStart ? 'started' : 'done'];
+    }
+
+    /** @return array<string, string> */
+    private static function group(object $job): array
+    {
+        $group = $job->messageGroup ?? (method_exists($job, 'messageGroup') ? $job->messageGroup() : null);
+        $key = (string) enum_value($group);
+
+        return $key === '' ? [] : ['group_key' => self::storable($key)];
+    }
+
+    /** @return array<string, string> */
+    private static function exclusive(object $job): array
+    {
+        // middleware() may depend on the running job. If it fails here, Laravel's lock still prevents an overlap.
+        $declared = method_exists($job, 'middleware') ? rescue(fn () => $job->middleware(), [], report: false) : [];
+
+        foreach ([...$declared, ...$job->middleware ?? []] as $middleware) {
+            // With dontRelease(), an overlapping job must be discarded instead of waiting.
+            if ($middleware instanceof WithoutOverlapping && $middleware->releaseAfter !== null) {
+                return ['exclusive_key' => self::storable($middleware->getLockKey($job))];
+            }
+        }
+
+        return [];
+    }
+
+    private static function storable(string $key): string
+    {
+        $isText = mb_check_encoding($key, 'UTF-8') && ! str_contains($key, "\0");
+
+        return $isText && strlen($key) <= self::MAX_BYTES ? $key : 'sha256:' . hash('sha256', $key);
+    }
+}

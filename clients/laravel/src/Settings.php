@@ -1,0 +1,49 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use InvalidArgumentException;
+
+/**
+ * The validated settings of a queue connection.
+ *
+ * @internal
+ */
+final class Settings
+{
+    /** vtq's longest lease, in seconds. */
+    public const MAX_LEASE = 12 * 3600;
+
+    public readonly string $queue;
+
+    public readonly int $leaseMargin;
+
+    /** @param array<string, mixed> $config */
+    public function __construct(array $config)
+    {
+        $margin = $config['lease_margin'] ?? 30;
+        $seconds = filter_var($margin, FILTER_VALIDATE_INT, ['options' => ['min_range' => 1, 'max_range' => 3600]]);
+        if ($seconds === false) {
+            throw new InvalidArgumentException(
+                'lease_margin is ' . Database::json($margin) . ', but must be 1 to 3600 whole seconds.',
+            );
+        }
+
+        $this->leaseMargin = $seconds;
+        $this->queue = (string) ($config['queue'] ?? 'default');
+    }
+
+    /** @return array<string, array<string, mixed>> the configuration of each queue connection with this driver */
+    public static function all(): array
+    {
+        return array_filter(config('queue.connections'), fn (mixed $config) => ($config['driver'] ?? null) === 'vtq');
+    }
+
+    /** Nothing can extend a lease while PHP runs a job, so it outlasts the timeout at which Laravel kills the job. */
+    public function leaseFor(int $timeout): int
+    {
+        return $timeout > 0 ? min($timeout + $this->leaseMargin, self::MAX_LEASE) : self::MAX_LEASE;
+    }
+}

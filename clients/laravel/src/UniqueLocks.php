@@ -1,0 +1,108 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Bus\UniqueLock;
+use Illuminate\Contracts\Queue\ShouldBeUnique;
+use Illuminate\Events\CallQueuedListener;
+use Illuminate\Queue\Attributes\Connection;
+use Illuminate\Queue\Attributes\Queue as QueueAttribute;
+use Illuminate\Queue\Attributes\ReadsQueueAttributes;
+use Illuminate\Queue\Events\UniqueJobSkipped;
+use Illuminate\Support\Facades\Log;
+use Illuminate\Support\Facades\Queue;
+use Illuminate\Support\Queue\Concerns\ResolvesQueueRoutes;
+use Throwable;
+
+use function Illuminate\Support\enum_value;
+
+/**
+ * Releases or reports the cache locks of unique jobs that will never run. Such a lock discards every later dispatch.
+ *
+ * @internal
+ */
+final class UniqueLocks
+{
+    use ReadsQueueAttributes;
+    use ResolvesQueueRoutes;
+
+    public static function isHeldBy(mixed $job): bool
+    {
+        return ! empty($job->uniqueLockOwner);
+    }
+
+    public static function release(mixed $job): void
+    {
+        if (self::isHeldBy($job)) {
+            // A failure is reported, but must not interrupt a rollback.
+            rescue(fn () => (new UniqueLock(app('cache')->store()))->release($job));
+        }
+    }
+
+    /** @param callable(): ?int $dispatch */
+    public static function releaseOnError(mixed $job, callable $dispatch): ?int
+    {
+        try {
+            return $dispatch();
+        } catch (Throwable $error) {
+            self::release($job);
+
+            throw $error;
+        }
+    }
+
+    public static function releaseStored(Message $message): void
+    {
+        $data = json_decode($message->body, true)['data'] ?? [];
+        $class = $data['commandName'] ?? '';
+        if ($class !== CallQueuedListener::class && ! is_a($class, ShouldBeUnique::class, allow_string: true)) {
+            return;
+        }
+
+        $command = $data['command'];
+        self::release(rescue(fn () => unserialize(str_starts_with($command, 'O:') ? $command : decrypt($command))));
+    }
+
+    /** Handles a job that got the cache lock, although an earlier job still has the key in vtq. */
+    public static function skip(object $job, int $holder): void
+    {
+        self::release($job);
+        Log::info('vtq skipped a unique job, because an earlier one has not finished.', [
+            'job' => $job::class,
+            'msg_id' => $holder,
+        ]);
+        event(new UniqueJobSkipped($job));
+    }
+
+    /** The lock is left alone, because its job may be uncommitted or in another queue. */
+    public function warnIfOrphaned(UniqueJobSkipped $event): void
+    {
+        $job = $event->job;
+        if (self::isHeldBy($job)) {
+            return;
+        }
+
+        $connection = $this->getAttributeValue($job, Connection::class, 'connection')
+            ?? $this->resolveConnectionFromQueueRoute($job)
+            ?? config('queue.default');
+        $driver = isset(Settings::all()[enum_value($connection)]) ? Queue::connection($connection) : null;
+        if (! $driver instanceof VtqQueue) {
+            return;
+        }
+
+        $name = $driver->getQueue(
+            $this->getAttributeValue($job, QueueAttribute::class, 'queue') ?? $this->resolveQueueFromQueueRoute($job),
+        );
+        $queue = QueueName::inVtq($name);
+        $sql = 'SELECT msg_id FROM vtq.keys(?, ?)';
+        if ($driver->database->rowsIfQueueExists($queue, $sql, $queue, Keys::uniqueKey($job)) === []) {
+            Log::warning(
+                'Laravel skipped a unique job, but no job in its queue has the key. '
+                    . 'If that job was cancelled in vtq, call Cache::lock($lock)->forceRelease().',
+                ['job' => $job::class, 'queue' => $name, 'lock' => UniqueLock::getKey($job)],
+            );
+        }
+    }
+}

@@ -1,0 +1,218 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Contracts\Queue\ClearableQueue;
+use Illuminate\Contracts\Queue\Queue as QueueContract;
+use Illuminate\Queue\Attributes\Delay;
+use Illuminate\Queue\Queue;
+use Illuminate\Support\Carbon;
+use Illuminate\Support\Collection;
+
+use function Illuminate\Support\enum_value;
+
+/** The queue driver. Only the methods that Laravel defines for its drivers are meant for applications. */
+final class VtqQueue extends Queue implements ClearableQueue, QueueContract
+{
+    /** @internal */
+    public readonly Settings $settings;
+
+    /** @internal */
+    public readonly Consumer $consumer;
+
+    /** @internal */
+    public readonly DeadLetters $deadLetters;
+
+    private readonly Producer $producer;
+
+    private readonly QueuedJobs $jobs;
+
+    /** @param array<string, mixed> $config */
+    public function __construct(public readonly Database $database, array $config)
+    {
+        $this->dispatchAfterCommit = (bool) ($config['after_commit'] ?? false);
+        $this->settings = new Settings($config);
+        $this->producer = new Producer($database, $this->settings);
+        $this->consumer = new Consumer($database, $this->settings);
+        $this->deadLetters = new DeadLetters($database);
+        $this->jobs = new QueuedJobs($database);
+    }
+
+    public function push(mixed $job, mixed $data = '', mixed $queue = null): ?int
+    {
+        return $this->later(null, $job, $data, $queue);
+    }
+
+    public function later(mixed $delay, mixed $job, mixed $data = '', mixed $queue = null): ?int
+    {
+        return UniqueLocks::releaseOnError($job, function () use ($delay, $job, $data, $queue): ?int {
+            $name = $this->getQueue($queue);
+            $payload = $this->createPayload($job, $name, $data, $delay);
+            // With after_commit, an unsupported job must fail now, while the caller can still roll back.
+            $description = $this->producer->describe($name, $payload) + Keys::of($job);
+            $send = fn () => $this->send($name, [[$job, $description, $delay]]);
+
+            return $this->enqueueUsing($job, $payload, $queue, $delay, fn () => UniqueLocks::releaseOnError($job, $send));
+        });
+    }
+
+    public function bulk(mixed $jobs, mixed $data = '', mixed $queue = null): void
+    {
+        $name = $this->getQueue($queue);
+        $prepare = fn (mixed $job): array => [
+            $job,
+            $this->producer->describe($name, $this->createPayload($job, $name, $data)) + Keys::of($job),
+            is_object($job) ? $this->getAttributeValue($job, Delay::class, 'delay') : null,
+        ];
+        [$afterCommit, $immediate] = $this->partitionJobsByAfterCommit(array_values((array) $jobs));
+        $deferred = array_map($prepare, $afterCommit);
+
+        $this->send($name, array_map($prepare, $immediate));
+        foreach ($afterCommit as $job) {
+            $this->registerRollbackCallbacksForJobsThatDispatchAfterCommit($job);
+        }
+        if ($deferred !== []) {
+            $this->container->make('db.transactions')->addCallback(fn () => $this->send($name, $deferred));
+        }
+    }
+
+    /** @param array<string, mixed> $options */
+    public function pushRaw(mixed $payload, mixed $queue = null, array $options = []): ?int
+    {
+        $name = $this->getQueue($queue);
+
+        return $this->deadLetters->redriveIfListed($payload)
+            ?? $this->send($name, [[null, $this->producer->describe($name, $payload), null]]);
+    }
+
+    public function pop(mixed $queue = null): ?VtqJob
+    {
+        $name = $this->getQueue($queue);
+        $next = $this->consumer->next(QueueName::inVtq($name));
+        if ($next === null) {
+            return null;
+        }
+
+        [$lease, $message] = $next;
+
+        return new VtqJob($this, $lease, $message->body, $name);
+    }
+
+    public function clear(mixed $queue = null): int
+    {
+        return $this->jobs->cancel($this->vtqName($queue));
+    }
+
+    public function size(mixed $queue = null): int
+    {
+        $states = [...QueuedJobs::PENDING, ...QueuedJobs::DELAYED, ...QueuedJobs::RESERVED];
+
+        return $this->jobs->count($this->vtqName($queue), $states);
+    }
+
+    public function pendingSize(mixed $queue = null): int
+    {
+        return $this->jobs->count($this->vtqName($queue), QueuedJobs::PENDING);
+    }
+
+    public function pendingJobs(mixed $queue = null): Collection
+    {
+        return $this->jobs->inspect([$this->vtqName($queue)], QueuedJobs::PENDING);
+    }
+
+    public function allPendingJobs(): Collection
+    {
+        return $this->jobs->inspect($this->database->queues(), QueuedJobs::PENDING);
+    }
+
+    public function delayedSize(mixed $queue = null): int
+    {
+        return $this->jobs->count($this->vtqName($queue), QueuedJobs::DELAYED);
+    }
+
+    public function delayedJobs(mixed $queue = null): Collection
+    {
+        return $this->jobs->inspect([$this->vtqName($queue)], QueuedJobs::DELAYED);
+    }
+
+    public function allDelayedJobs(): Collection
+    {
+        return $this->jobs->inspect($this->database->queues(), QueuedJobs::DELAYED);
+    }
+
+    public function reservedSize(mixed $queue = null): int
+    {
+        return $this->jobs->count($this->vtqName($queue), QueuedJobs::RESERVED);
+    }
+
+    public function reservedJobs(mixed $queue = null): Collection
+    {
+        return $this->jobs->inspect([$this->vtqName($queue)], QueuedJobs::RESERVED);
+    }
+
+    public function allReservedJobs(): Collection
+    {
+        return $this->jobs->inspect($this->database->queues(), QueuedJobs::RESERVED);
+    }
+
+    public function creationTimeOfOldestPendingJob(mixed $queue = null): ?int
+    {
+        return $this->jobs->oldestReadyAt($this->vtqName($queue));
+    }
+
+    public function getQueue(mixed $queue): string
+    {
+        return (string) $this->resolveQueue(enum_value($queue) ?: $this->settings->queue);
+    }
+
+    /**
+     * Converts any of Laravel's delays to seconds on the database's clock, which a test's travel() does not move.
+     *
+     * @internal
+     */
+    public function delaySeconds(mixed $delay): int
+    {
+        $seconds = $delay === null ? 0 : $this->secondsUntil($delay);
+        if ($seconds <= 0) {
+            return 0;
+        }
+
+        return $seconds + (Carbon::hasTestNow() ? max(0, $this->currentTime() - time()) : 0);
+    }
+
+    private function vtqName(mixed $queue): string
+    {
+        return QueueName::inVtq($this->getQueue($queue));
+    }
+
+    /**
+     * Sends jobs in one statement, and returns the ID of the first.
+     *
+     * @param list<array{0: mixed, 1: array<string, mixed>, 2: mixed}> $entries each job, its description and its delay
+     */
+    private function send(string $queue, array $entries): ?int
+    {
+        $descriptions = [];
+        foreach ($entries as [, $description, $delay]) {
+            $descriptions[] = $description + array_filter(['delay' => $this->delaySeconds($delay)]);
+        }
+        if ($descriptions === []) {
+            return null;
+        }
+
+        $sent = $this->producer->send($queue, $descriptions);
+        foreach ($sent as $index => $row) {
+            [$job] = $entries[$index];
+            if ($row->outcome === 'skipped') {
+                UniqueLocks::skip($job, (int) $row->msg_id);
+            } elseif (UniqueLocks::isHeldBy($job) && $this->database->connection->transactionLevel() > 0) {
+                $this->database->connection->afterRollBack(fn () => UniqueLocks::release($job));
+            }
+        }
+
+        // DB::pretend() returns no rows.
+        return $sent === [] ? null : (int) $sent[0]->msg_id;
+    }
+}
