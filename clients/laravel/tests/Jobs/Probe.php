@@ -1,0 +1,67 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel\Tests\Jobs;
+
+use DomainException;
+use Illuminate\Bus\Batchable;
+use Illuminate\Contracts\Queue\ShouldQueue;
+use Illuminate\Foundation\Queue\Queueable;
+use Illuminate\Support\Carbon;
+use Illuminate\Support\Facades\DB;
+use Throwable;
+use Vtq\Laravel\Tests\Support\Notes;
+
+/** Notes its name at each start, and the exception's class when it fails for good. */
+class Probe implements ShouldQueue
+{
+    use Batchable;
+    use Queueable;
+
+    public function __construct(
+        protected string $name,
+        protected int $failures = 0,
+        protected ?string $action = null,
+        public int $tries = 3,
+        public int $backoff = 0,
+        public int $timeout = 100,
+        protected ?int $retryFor = null,
+    ) {
+    }
+
+    public function retryUntil(): ?Carbon
+    {
+        return $this->retryFor === null ? null : Carbon::now()->addSeconds($this->retryFor);
+    }
+
+    public function handle(): void
+    {
+        Notes::add($this->name);
+        match ($this->action) {
+            null => null,
+            'wait' => $this->waitForGate(),
+            'wait in a transaction' => DB::transaction(function (): void {
+                Notes::add('uncommitted');
+                $this->waitForGate();
+            }),
+            'exhaust memory' => str_repeat('x', 1 << 30),
+            'die once' => $this->attempts() === 1 && posix_kill(getmypid(), SIGKILL),
+            'release' => $this->release(),
+            'throw bytes' => throw new DomainException("a\0b\xff"),
+        };
+        throw_if($this->attempts() <= $this->failures, DomainException::class, "attempt {$this->attempts()}");
+    }
+
+    public function failed(Throwable $error): void
+    {
+        Notes::add(class_basename($error));
+    }
+
+    private function waitForGate(): void
+    {
+        while (! file_exists(storage_path('gate'))) {
+            usleep(50_000);
+        }
+    }
+}
