@@ -5,7 +5,12 @@ declare(strict_types=1);
 $vendor = getenv('APP_BASE_PATH') . '/vendor';
 
 return [
-    'directory_list' => ['src', "$vendor/laravel/framework/src", "$vendor/nesbot/carbon/src", "$vendor/symfony/console"],
+    'directory_list' => [
+        'src',
+        "$vendor/laravel/framework/src",
+        "$vendor/nesbot/carbon/src",
+        "$vendor/symfony/console/Input",
+    ],
     'exclude_analysis_directory_list' => [$vendor],
     'minimum_target_php_version' => '8.3',
     'unused_variable_detection' => true,

@@ -43,7 +43,7 @@ final class DeadLetters
     {
     }
 
-    /** @return Generator<int, stdClass> */
+    /** @return Generator<stdClass> */
     public function all(string $connection): Generator
     {
         $this->locations = [];
@@ -144,7 +144,7 @@ final class DeadLetters
 
     /**
      * @param array<string, mixed> $filter
-     * @return Generator<int, stdClass>
+     * @return Generator<stdClass>
      */
     private function matching(string $connection, string $queue, array $filter): Generator
     {

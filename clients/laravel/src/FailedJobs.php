@@ -58,7 +58,10 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
             $jobs = [...$jobs, ...$letters->all($connection)];
         }
 
-        return collect([...$jobs, ...$this->others->all()])->sortByDesc('failed_at')->values()->all();
+        $jobs = [...$jobs, ...$this->others->all()];
+        usort($jobs, fn (object $first, object $second) => $second->failed_at <=> $first->failed_at);
+
+        return $jobs;
     }
 
     public function find(mixed $id): ?object
@@ -75,12 +78,23 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
 
     public function forget(mixed $id): bool
     {
-        $stores = collect($this->stores());
+        $stores = $this->stores();
+        foreach ($stores as $letters) {
+            // `queue:retry` calls forget() after the retry. A job that has already failed again must stay.
+            if ($letters->takeRedriven((string) $id)) {
+                return true;
+            }
+        }
+        if ($this->forgetOther($id)) {
+            return true;
+        }
+        foreach ($stores as $letters) {
+            if ($letters->forget((string) $id)) {
+                return true;
+            }
+        }
 
-        // `queue:retry` calls this after the retry. A job that has already failed again must stay.
-        return $stores->contains(fn (DeadLetters $letters) => $letters->takeRedriven((string) $id))
-            || $this->forgetOther($id)
-            || $stores->contains(fn (DeadLetters $letters) => $letters->forget((string) $id));
+        return false;
     }
 
     public function flush(mixed $hours = null): void

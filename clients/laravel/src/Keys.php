@@ -10,8 +10,6 @@ use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Middleware\WithoutOverlapping;
 use InvalidArgumentException;
 
-use function Illuminate\Support\enum_value;
-
 /**
  * Derives vtq's keys from a job. They back Laravel's cache locks, but cannot expire, and waiting uses no attempt.
  *
@@ -59,7 +57,7 @@ final class Keys
     private static function group(object $job): array
     {
         $group = $job->messageGroup ?? (method_exists($job, 'messageGroup') ? $job->messageGroup() : null);
-        $key = (string) enum_value($group);
+        $key = Names::text($group);
 
         return $key === '' ? [] : ['group_key' => self::storable($key)];
     }
@@ -68,9 +66,9 @@ final class Keys
     private static function exclusive(object $job): array
     {
         // middleware() may depend on the running job. If it fails here, Laravel's lock still prevents an overlap.
-        $declared = method_exists($job, 'middleware') ? rescue(fn () => $job->middleware(), [], report: false) : [];
+        $declared = method_exists($job, 'middleware') ? rescue(fn () => $job->middleware(), report: false) : [];
 
-        foreach ([...$declared, ...$job->middleware ?? []] as $middleware) {
+        foreach ([...$declared ?? [], ...$job->middleware ?? []] as $middleware) {
             // With dontRelease(), an overlapping job must be discarded instead of waiting.
             if ($middleware instanceof WithoutOverlapping && $middleware->releaseAfter !== null) {
                 return ['exclusive_key' => self::storable($middleware->getLockKey($job))];

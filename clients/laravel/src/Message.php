@@ -25,7 +25,7 @@ final class Message
     /** Returns null for a message that is not a Laravel job. */
     public static function decode(string $json, string $vtqQueue): ?self
     {
-        $fields = json_decode($json, true);
+        $fields = (array) json_decode($json, true);
         foreach (['uuid', 'queue', 'body'] as $name) {
             if (! is_string($fields[$name] ?? null)) {
                 return null;

@@ -9,6 +9,7 @@ use Illuminate\Database\Events\DatabaseRefreshed;
 use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
 use Illuminate\Database\Events\SchemaDumped;
+use Illuminate\Database\Migrations\Migrator;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\File;
 use Symfony\Component\Console\Input\InputInterface;
@@ -48,10 +49,11 @@ final class Migrations
             return;
         }
 
-        $this->wasEmpty = $this->hasLoadedDump || app('migration.repository')->getRan() === [];
+        $migrator = app(Migrator::class);
+        $this->wasEmpty = $this->hasLoadedDump || $migrator->getRepository()->getRan() === [];
         $this->hasLoadedDump = false;
         foreach (Settings::all() as $config) {
-            $connection = app('migrator')->resolveConnection($config['connection'] ?? null);
+            $connection = $migrator->resolveConnection($config['connection'] ?? null);
             // Tests often migrate SQLite, and use the driver "sync".
             if ($connection->getDriverName() === 'pgsql') {
                 $database = new Database($connection);
@@ -103,7 +105,7 @@ final class Migrations
         $connection = $database->connection;
         $connection->transaction(function () use ($connection, $script): void {
             if ($connection->transactionLevel() === 1) {
-                $connection->unprepared('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
+                $connection->statement('SET TRANSACTION ISOLATION LEVEL READ COMMITTED');
             }
             // Laravel's own methods would copy the whole script into the query log and into any error.
             $connection->getPdo()->exec($script);

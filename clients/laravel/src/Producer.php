@@ -25,7 +25,7 @@ final class Producer
     /** @return array<string, mixed> a description for vtq.enqueue */
     public function describe(string $queue, string $payload): array
     {
-        $fields = json_decode($payload, true);
+        $fields = (array) json_decode($payload, true);
         if (! is_string($fields['job'] ?? null)) {
             throw new InvalidArgumentException(
                 "A payload for the queue \"$queue\" names no job: it must be a JSON object with the string \"job\".",

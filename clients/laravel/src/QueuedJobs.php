@@ -93,7 +93,7 @@ final class QueuedJobs
 
     /**
      * @param array<string, mixed> $filter
-     * @return Generator<int, list<stdClass>> the jobs, newest first
+     * @return Generator<list<stdClass>> the jobs, newest first
      */
     private function pages(string $queue, array $filter): Generator
     {

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Support\Facades\Config;
 use InvalidArgumentException;
 
 /**
@@ -38,7 +39,9 @@ final class Settings
     /** @return array<string, array<string, mixed>> the configuration of each queue connection with this driver */
     public static function all(): array
     {
-        return array_filter(config('queue.connections'), fn (mixed $config) => ($config['driver'] ?? null) === 'vtq');
+        $connections = Config::array('queue.connections');
+
+        return array_filter($connections, fn (mixed $config) => ($config['driver'] ?? null) === 'vtq');
     }
 
     /** Nothing can extend a lease while PHP runs a job, so it outlasts the timeout at which Laravel kills the job. */

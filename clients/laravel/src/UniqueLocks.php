@@ -11,12 +11,11 @@ use Illuminate\Queue\Attributes\Connection;
 use Illuminate\Queue\Attributes\Queue as QueueAttribute;
 use Illuminate\Queue\Attributes\ReadsQueueAttributes;
 use Illuminate\Queue\Events\UniqueJobSkipped;
+use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Facades\Queue;
 use Illuminate\Support\Queue\Concerns\ResolvesQueueRoutes;
 use Throwable;
-
-use function Illuminate\Support\enum_value;
 
 /**
  * Releases or reports the cache locks of unique jobs that will never run. Such a lock discards every later dispatch.
@@ -37,11 +36,11 @@ final class UniqueLocks
     {
         if (self::isHeldBy($job)) {
             // A failure is reported, but must not interrupt a rollback.
-            rescue(fn () => (new UniqueLock(app('cache')->store()))->release($job));
+            rescue(fn () => (new UniqueLock(Cache::store()))->release($job));
         }
     }
 
-    /** @param callable(): ?int $dispatch */
+    /** @param callable():?int $dispatch */
     public static function releaseOnError(mixed $job, callable $dispatch): ?int
     {
         try {
@@ -87,7 +86,7 @@ final class UniqueLocks
         $connection = $this->getAttributeValue($job, Connection::class, 'connection')
             ?? $this->resolveConnectionFromQueueRoute($job)
             ?? config('queue.default');
-        $driver = isset(Settings::all()[enum_value($connection)]) ? Queue::connection($connection) : null;
+        $driver = isset(Settings::all()[Names::text($connection)]) ? Queue::connection($connection) : null;
         if (! $driver instanceof VtqQueue) {
             return;
         }

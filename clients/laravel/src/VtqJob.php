@@ -61,7 +61,8 @@ final class VtqJob extends Job implements JobContract
 
         parent::delete();
         if ($this->hasFailed()) {
-            $this->lease->deadLetter('permanent_failure', self::describe($this->error ?? new ManuallyFailedException()));
+            $error = $this->error ?? new ManuallyFailedException();
+            $this->lease->deadLetter('permanent_failure', self::describe($error));
         } else {
             $this->lease->ack();
         }

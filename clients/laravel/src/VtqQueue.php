@@ -11,8 +11,6 @@ use Illuminate\Queue\Queue;
 use Illuminate\Support\Carbon;
 use Illuminate\Support\Collection;
 
-use function Illuminate\Support\enum_value;
-
 /** The queue driver. Only the methods that Laravel defines for its drivers are meant for applications. */
 final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 {
@@ -51,10 +49,10 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
             $name = $this->getQueue($queue);
             $payload = $this->createPayload($job, $name, $data, $delay);
             // With after_commit, an unsupported job must fail now, while the caller can still roll back.
-            $description = $this->producer->describe($name, $payload) + Keys::of($job);
-            $send = fn () => $this->send($name, [[$job, $description, $delay]]);
+            $entry = [$job, $this->producer->describe($name, $payload) + Keys::of($job), $delay];
+            $send = fn () => UniqueLocks::releaseOnError($job, fn () => $this->send($name, [$entry]));
 
-            return $this->enqueueUsing($job, $payload, $queue, $delay, fn () => UniqueLocks::releaseOnError($job, $send));
+            return $this->enqueueUsing($job, $payload, $queue, $delay, $send);
         });
     }
 
@@ -74,11 +72,11 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
             $this->registerRollbackCallbacksForJobsThatDispatchAfterCommit($job);
         }
         if ($deferred !== []) {
-            $this->container->make('db.transactions')->addCallback(fn () => $this->send($name, $deferred));
+            $this->database->connection->afterCommit(fn () => $this->send($name, $deferred));
         }
     }
 
-    /** @param array<string, mixed> $options */
+    /** @param array<string, mixed> $options @unused-param */
     public function pushRaw(mixed $payload, mixed $queue = null, array $options = []): ?int
     {
         $name = $this->getQueue($queue);
@@ -164,7 +162,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     public function getQueue(mixed $queue): string
     {
-        return (string) $this->resolveQueue(enum_value($queue) ?: $this->settings->queue);
+        return (string) $this->resolveQueue(Names::text($queue) ?: $this->settings->queue);
     }
 
     /**

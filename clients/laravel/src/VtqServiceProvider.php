@@ -70,15 +70,17 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
             Consumer::$workerTimeout = (int) $event->workerOptions->timeout;
         });
         $events->listen(function (JobExceptionOccurred $event): void {
-            if ($event->job instanceof VtqJob) {
-                $event->job->rememberError($event->exception);
+            $job = $event->job;
+            if ($job instanceof VtqJob) {
+                $job->rememberError($event->exception);
             }
         });
 
         // An exception from these two listeners would keep Laravel from killing a job that has timed out.
         $events->listen(function (JobTimedOut $event): void {
-            if ($event->job instanceof VtqJob) {
-                rescue($event->job->recordTimeout(...));
+            $job = $event->job;
+            if ($job instanceof VtqJob) {
+                rescue($job->recordTimeout(...));
             }
         });
         $events->listen(WorkerStopping::class, function (): void {

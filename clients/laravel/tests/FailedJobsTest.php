@@ -103,9 +103,10 @@ final class FailedJobsTest extends Scenario
         $this->drain();
         $address = stream_socket_get_name(stream_socket_server('tcp://127.0.0.1:0'), false);
         $token = bin2hex(random_bytes(16));
+        $header = "Authorization: Bearer $token";
         $request = fn (string $method, string $path) => @file_get_contents(
             "http://$address$path",
-            context: stream_context_create(['http' => ['method' => $method, 'header' => "Authorization: Bearer $token"]]),
+            context: stream_context_create(['http' => ['method' => $method, 'header' => $header]]),
         );
 
         $server = new Process([getenv('VTQ'), 'serve', $address, '--allow=read,act', "--token=$token"]);
