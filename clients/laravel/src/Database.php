@@ -15,6 +15,9 @@ use stdClass;
  */
 final class Database
 {
+    /** Pdo\Pgsql::ATTR_DISABLE_PREPARES. PHP 8.3 lacks that name, and 8.5 deprecates the older one. */
+    private const DISABLE_PREPARES = 1000;
+
     public function __construct(public readonly Connection $connection)
     {
         if ($connection->getDriverName() !== 'pgsql') {
@@ -34,7 +37,16 @@ final class Database
     /** @return list<stdClass> */
     public function rows(string $sql, mixed ...$bindings): array
     {
-        return $this->connection->selectFromWriteConnection($sql, $bindings);
+        $this->connection->reconnectIfMissingConnection();
+        $pdo = $this->connection->getPdo();
+        $previous = $pdo->getAttribute(self::DISABLE_PREPARES);
+        // A named statement takes three round trips: prepare, execute and deallocate. An unnamed one takes one.
+        $pdo->setAttribute(self::DISABLE_PREPARES, true);
+        try {
+            return $this->connection->selectFromWriteConnection($sql, $bindings);
+        } finally {
+            $pdo->setAttribute(self::DISABLE_PREPARES, $previous);
+        }
     }
 
     public function value(string $sql, mixed ...$bindings): mixed

@@ -10,6 +10,7 @@ use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
 use Illuminate\Database\Events\SchemaDumped;
 use Illuminate\Database\Migrations\Migrator;
+use Illuminate\Support\Facades\App;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\File;
 use Symfony\Component\Console\Input\InputInterface;
@@ -49,7 +50,7 @@ final class Migrations
             return;
         }
 
-        $migrator = app(Migrator::class);
+        $migrator = App::make(Migrator::class);
         $this->wasEmpty = $this->hasLoadedDump || $migrator->getRepository()->getRan() === [];
         $this->hasLoadedDump = false;
         foreach (Settings::all() as $config) {

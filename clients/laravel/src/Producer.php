@@ -68,6 +68,18 @@ final class Producer
      */
     private function sendIfQueueExists(string $queue, array $descriptions): array
     {
+        // vtq.enqueue would spend a quarter of such a call on reading its options.
+        if (count($descriptions) === 1 && array_keys($descriptions[0]) === ['kind', 'payload']) {
+            return $this->database->rowsIfQueueExists(
+                $queue,
+                "SELECT vtq.send(?, ?, ?, max_attempts => ?) AS msg_id, 'sent' AS outcome",
+                $queue,
+                Database::json($descriptions[0]['payload']),
+                Database::json(['vtq_kind' => $descriptions[0]['kind']]),
+                self::MAX_ATTEMPTS,
+            );
+        }
+
         return $this->database->rowsIfQueueExists(
             $queue,
             'SELECT msg_id, outcome FROM vtq.enqueue(?::jsonb, ?::jsonb)',

@@ -40,7 +40,7 @@ final class UniqueLocks
         }
     }
 
-    /** @param callable():?int $dispatch */
+    /** @param callable():(int|null) $dispatch */
     public static function releaseOnError(mixed $job, callable $dispatch): ?int
     {
         try {

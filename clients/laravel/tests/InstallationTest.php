@@ -44,6 +44,19 @@ final class InstallationTest extends TestCase
         $this->assertSame('0', $this->sql("SELECT vtq.count('default')"));
     }
 
+    public function testMigrateUpgradesAnEarlierRelease(): void
+    {
+        $dump = escapeshellarg(__DIR__ . '/../../../tests/it/library/released/release_0_2_0.sql.gz');
+        $this->shell("gunzip -c $dump | psql -Xq -v ON_ERROR_STOP=1");
+        $isCurrent = "SELECT to_regproc('vtq.redrive_reopening') IS NOT NULL";
+        $this->assertSame('f', $this->sql($isCurrent));
+
+        $this->shell('php artisan migrate && php artisan greet Ann');
+
+        $this->assertSame('t', $this->sql($isCurrent));
+        $this->assertSame("Hello, Ann\n", $this->shell('php artisan queue:work --once --quiet'));
+    }
+
     public function testOnlyAFreshDatabaseLosesLaravelsJobs(): void
     {
         $counts = "SELECT vtq.count('default'), vtq.dlq_count('default')";

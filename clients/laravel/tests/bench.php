@@ -12,7 +12,7 @@ use Vtq\Laravel\Tests\Jobs\Nothing;
 require __DIR__ . '/bootstrap.php';
 
 $rounds = (int) ($argv[1] ?? 60);
-$jobs = 100;
+$jobs = 50;
 $worker = app('queue.worker')->setCache(Cache::store());
 $phases = [
     'dispatch' => function (string $driver) use ($jobs): void {
