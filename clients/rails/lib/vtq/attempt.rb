@@ -1,0 +1,112 @@
+# frozen_string_literal: true
+
+module Vtq
+  # Runs one delivery through Active Job, and converts its end to a result of the worker protocol.
+  class Attempt
+    # More than vtq stores of an error.
+    MAX_TEXT_BYTES = 65_536
+
+    class << self
+      # @return [Attempt, nil]
+      def current
+        Thread.current.thread_variable_get(:vtq_attempt)
+      end
+
+      # @return [Attempt, nil] nil for any other job, such as one that the running job enqueues
+      def of(job)
+        current if current&.runs?(job)
+      end
+    end
+
+    # @param delivery [Delivery]
+    def initialize(delivery)
+      @delivery = delivery
+    end
+
+    # Call this in a new thread.
+    # @return [Hash] the keys of the result frame
+    def run
+      @thread = Thread.current
+      @thread.thread_variable_set(:vtq_attempt, self)
+      Rails.application.reloader.wrap(source: "application.active_job") { perform }
+    rescue Exception => e # rubocop:disable Lint/RescueException -- A LoadError or an exit must fail only this job.
+      { outcome: @has_given_up ? "permanent" : "retry", error: describe(e) }
+    end
+
+    def runs?(job)
+      @data && @data["job_id"] == job.job_id
+    end
+
+    # Asks a continuation to stop at its next checkpoint.
+    def stop
+      @is_stopping = true
+    end
+
+    def stopping?
+      @is_stopping
+    end
+
+    def stack
+      clean(@thread&.backtrace&.join("\n"))
+    end
+
+    # Notes that `retry_on` has used up its attempts.
+    def give_up
+      @has_given_up = true
+    end
+
+    def expect_retry(error)
+      @expects_retry = true
+      is_interrupt = defined?(ActiveJob::Continuation::Interrupt) && error.is_a?(ActiveJob::Continuation::Interrupt)
+      @error = error unless is_interrupt
+    end
+
+    # @return [Retry, nil] nil if the job is to be enqueued as a new one
+    def take_retry(job)
+      @retry = Retry.new(job, @data) if @expects_retry && !@retry
+    end
+
+    private
+
+    def perform
+      return failure("retry", "UnknownKind", "#{@delivery.kind} is not a job class") unless job_class?
+
+      original = @delivery.job_data
+      return failure("undecodable", "InvalidPayload", "the payload must have an array named arguments") unless original
+
+      state = SavedState.new(@delivery, original)
+      @data = state.restore.merge(original.slice("provider_job_id"))
+      ActiveJob::Base.execute(@data)
+      return defer(state) if @retry && !@retry.new_message?
+
+      @retry&.replace(@delivery)
+      { outcome: "done" }
+    end
+
+    def job_class?
+      found = @delivery.kind.safe_constantize
+      found.is_a?(Class) && found < ActiveJob::Base
+    end
+
+    # Active Job counts these retries, so they must not use the message's attempts.
+    def defer(state)
+      @retry.save_in(state)
+      result = { outcome: "defer", delay: @retry.delay, reason: "Active Job asked for a retry" }
+      @error.is_a?(Exception) ? result.merge(has_failed: true, error: describe(@error)) : result
+    end
+
+    def failure(outcome, name, message)
+      { outcome:, error: { class: name, message: } }
+    end
+
+    def describe(error)
+      { class: error.class.to_s, message: clean(error.message), detail: clean(error.full_message(highlight: false)) }
+    rescue StandardError => e
+      { class: error.class.to_s, message: "reading the message of this error raised #{e.class}" }
+    end
+
+    def clean(text)
+      text.to_s.byteslice(0, MAX_TEXT_BYTES).force_encoding(Encoding::UTF_8).scrub
+    end
+  end
+end

@@ -1,0 +1,11 @@
+# frozen_string_literal: true
+
+require "active_job/enqueuing"
+
+module Vtq
+  # The gem cannot do what it was asked to. This is no EnqueueError, because Active Job would swallow that.
+  class Error < StandardError; end
+
+  # The `enqueue_error` of a job that was skipped because another job has its unique key.
+  class DuplicateJob < ActiveJob::EnqueueError; end
+end

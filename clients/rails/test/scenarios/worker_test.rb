@@ -1,0 +1,112 @@
+# frozen_string_literal: true
+
+class WorkerTest < Scenario
+  def test_smaller_priorities_run_first_in_a_queue_with_any_name
+    [25, nil, 7, -20].each { |priority| NoteJob.set(queue: "Shop:mail", priority:).perform_later(priority) }
+
+    assert_equal 0, Worker.new("--queues=Shop:mail: 1", "--once").exit_code
+
+    assert_equal ["-20", "", "7", "25"], notes
+  end
+
+  def test_a_crash_charges_only_its_job
+    start_workers
+    ActiveJob.perform_all_later(Array.new(6) { NoteJob::Gated.new })
+    wait_until { notes.size == 6 }
+
+    NoteJob::Broken.perform_later("crash")
+    wait_until { history("msg_id").include?(7) }
+    open_gate
+    drain
+
+    assert_equal [["crashed"], (1..6).to_a], [dead, completed]
+  end
+
+  def test_a_hung_job_is_stopped_and_its_error_shows_where
+    start_workers
+    NoteJob::Hanging.perform_later
+    drain
+
+    assert_equal [%w[timed_out timed_out], ["timed_out"]], [history("outcome") - ["released"], dead]
+    assert_match(/note_job\.rb/, history("error_detail").join)
+  end
+
+  def test_a_leaking_process_is_replaced
+    start_workers("--max-memory-mb", "250")
+    NoteJob::Broken.perform_later("leak")
+    drain
+
+    wait_until { ended?(Note.first.pid) }
+
+    assert_equal [["leak"], [1]], [notes, completed]
+  end
+
+  def test_a_deployment_finishes_or_resumes_jobs_and_runs_a_new_class
+    old = start_workers
+    ActiveJob.perform_all_later(NoteJob::Gated.new("gated"), NoteJob::Resumable.new("resumable"))
+    message = JSON.generate(queue:, kind: "#{queue}_job".camelize, payload: { arguments: ["new"] })
+    column("SELECT msg_id FROM vtq.enqueue('#{message}')")
+    wait_until { notes.size == 2 && history("msg_id").include?(3) }
+
+    old.each { |worker| worker.signal("TERM") }
+    wait_until { history("msg_id").include?(2) }
+    open_gate
+    assert_equal [0, 0], old.map(&:exit_code)
+    File.write("app/jobs/#{queue}_job.rb", "class #{"#{queue}_job".camelize} < NoteJob; end")
+    start_workers
+    drain
+
+    assert_equal({ "gated" => 1, "resumable" => 2, "resumed at 7" => 1, "new" => 1 }, notes.tally)
+    assert_empty history("error_class").compact
+  end
+
+  def test_a_job_that_outlasts_the_drain_is_released
+    workers = start_workers("--drain-timeout", "1s")
+    NoteJob::Gated.perform_later
+    wait_until { notes.any? }
+
+    workers.each { |worker| worker.signal("TERM") }
+
+    assert_equal [0, 3], workers.map(&:exit_code).sort
+    assert_equal [[1], ["released"]], [queued, history("outcome")]
+  end
+
+  def test_the_job_of_a_killed_worker_runs_on_the_other_one
+    victim, = start_workers("--vt", "6s", count: 1)
+    NoteJob::Gated.perform_later
+    wait_until { notes.any? }
+    start_workers(count: 1)
+
+    victim.signal("KILL")
+    wait_until { ended?(Note.first.pid) }
+    open_gate
+    drain
+
+    assert_equal [2, [1], ["abandoned"]], [notes.size, completed, history("outcome")]
+  end
+
+  def test_a_database_restart_loses_and_repeats_nothing
+    workers = start_workers("--vt", "2m")
+    ActiveJob.perform_all_later(Array.new(10) { |number| NoteJob::Gated.new(number) })
+    wait_until { notes.size == 10 }
+
+    SERVER.stop
+    open_gate
+    SERVER.start
+    wait_until { suppress(ActiveRecord::ActiveRecordError) { queued.empty? } }
+    ActiveJob.perform_all_later((10...30).map { |number| NoteJob::Configured.new(number) })
+    drain
+
+    assert_equal (0...30).to_a, notes.map(&:to_i).sort
+    assert_equal [0, 0], workers.map(&:stop)
+  end
+
+  private
+
+  # An orphan stays a zombie if the container's first process does not reap it.
+  def ended?(pid)
+    File.read("/proc/#{pid}/status").include?("zombie")
+  rescue Errno::ENOENT, Errno::ESRCH
+    true
+  end
+end
