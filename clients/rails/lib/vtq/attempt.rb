@@ -75,7 +75,7 @@ module Vtq
       return failure("undecodable", "InvalidPayload", "the payload must have an array named arguments") unless original
 
       state = SavedState.new(@delivery, original)
-      @data = state.restore.merge(original.slice("provider_job_id"))
+      @data = state.restore
       ActiveJob::Base.execute(@data)
       return defer(state) if @retry && !@retry.new_message?
 

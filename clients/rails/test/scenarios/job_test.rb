@@ -41,7 +41,7 @@ class JobTest < Scenario
     assert_match(/NoteJob::Retried.*NoteJob::Busy/, vtq("dlq", "list", queue))
     assert_includes vtq("attempts", "#{queue}/1"), "execution 3"
     wait_until { column("SELECT kind FROM vtq.kind_figures('#{queue}')").any? }
-    assert_includes vtq("queues", queue), "NoteJob::Retried"
+    assert_includes vtq("queues", queue, "--kinds"), "NoteJob::Retried"
   end
 
   def test_a_retry_from_the_web_ui_restores_the_attempts
@@ -73,12 +73,22 @@ class JobTest < Scenario
     assert_equal "execution 2", history("error_message").last
   end
 
-  def test_unlimited_retries_outlast_the_limit_of_steps
-    NoteJob::Unlimited.perform_later(1010)
-    (100..1000).step(100) { |count| wait_until { Note.count >= count } }
+  def test_a_job_that_replaces_a_retry_does_not_inherit_its_state
+    NoteJob::Replaced.perform_later("old")
+    wait_until { history("outcome").any? }
+
+    assert NoteJob::Replaced.perform_later("new")
+    column("SELECT vtq.run_now_all('#{queue}', '{}')::text")
+    wait_until { history("error_message").compact.size == 2 }
+
+    assert_equal [%w[old new], ["execution 1"] * 2], [notes, history("error_message").compact]
+  end
+
+  def test_retries_do_not_use_up_the_steps_of_a_message
+    NoteJob::Retried.perform_later("a")
     drain
 
-    assert_equal [1010, [1]], [Note.count, completed]
+    assert_equal ["Active Job retry 6"], column("SELECT name FROM vtq.steps('#{queue}', 1)")
   end
 
   def test_a_retry_with_another_priority_replaces_the_message

@@ -50,7 +50,7 @@ class Server
     INI
     @pooler = launch("pgbouncer", "--quiet", "pgbouncer.ini")
     ENV["PGPORT"] = port.to_s
-    Timeout.timeout(60) { sleep 0.1 until PG::Connection.ping("") == PG::PQPING_OK }
+    Timeout.timeout(60) { sleep 0.1 until PG::Connection.ping(host: "127.0.0.1", port:) == PG::PQPING_OK }
   end
 
   private

@@ -33,6 +33,10 @@ class NoteJob < ActiveJob::Base
     retry_on Busy, wait: 1.hour, attempts: 2
   end
 
+  class Replaced < Patient
+    vtq_options unique_key: "key", on_conflict: :replace, unique_until: :done
+  end
+
   class Discarded < Failing
     discard_on Busy
   end
@@ -47,14 +51,6 @@ class NoteJob < ActiveJob::Base
 
   class UniqueDemoted < Demoted
     vtq_options unique_key: "key", unique_for: 1.hour
-  end
-
-  class Unlimited < Failing
-    retry_on Busy, wait: 0, attempts: :unlimited
-
-    def perform(count)
-      super if executions < count
-    end
   end
 
   class Broken < self
