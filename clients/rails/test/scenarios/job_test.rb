@@ -41,7 +41,7 @@ class JobTest < Scenario
     assert_match(/NoteJob::Retried.*NoteJob::Busy/, vtq("dlq", "list", queue))
     assert_includes vtq("attempts", "#{queue}/1"), "execution 3"
     wait_until { column("SELECT kind FROM vtq.kind_figures('#{queue}')").any? }
-    assert_includes vtq("queues", queue, "--kinds"), "NoteJob::Retried"
+    assert_includes vtq("queue", "show", queue), "NoteJob::Retried"
   end
 
   def test_a_retry_from_the_web_ui_restores_the_attempts
