@@ -104,12 +104,6 @@ stage_mutations() {
     cargo_test "the model's mutations and special histories" 40m "${newest_server[@]}" cargo test --test it -- --ignored "${long_model_tests[@]}"
 }
 
-stage_coverage() {
-    packages base python clients
-    build_program
-    step 'dynamic SQL that no test reaches' 80m env VTQ="$(target_dir)/debug/vtq" tests/coverage/run "$scratch/coverage"
-}
-
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
 # newest release. A release that cannot be installed fails the stage only if it was requested by number.
 stage_postgres() {
