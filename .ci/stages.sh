@@ -60,7 +60,10 @@ stage_quick() {
 }
 
 stage_lint() {
-    packages base python node
+    packages base python node adapters
+    step 'RuboCop' 3m env --chdir=clients/rails rubocop --cache false
+    # Phan needs Laravel's types, so it runs in the stage laravel.
+    step 'PHP_CodeSniffer' 3m phpcs --standard=PSR12 --extensions=php --report=emacs clients/laravel
     # The linters, the downloads and rustdoc each use at most one core, so they overlap.
     aside 'ruff and mypy' 15m bash .ci/check-python "$cache"
     step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
