@@ -20,6 +20,8 @@ final class Lease
 
     private readonly int $readCount;
 
+    private bool $isSettled = false;
+
     /** @param stdClass $row a row of vtq.read */
     public function __construct(private readonly Database $database, private readonly string $queue, stdClass $row)
     {
@@ -38,6 +40,11 @@ final class Lease
             FROM recorded
             WHERE outcome = 'deferred' AND read_ct > ALL (SELECT read_ct FROM recorded WHERE vt IS NULL)
             SQL, $queue, $id);
+    }
+
+    public function holds(string $queue, int $id): bool
+    {
+        return ! $this->isSettled && $this->queue === $queue && $this->id === $id;
     }
 
     public function extend(int $seconds): bool
@@ -75,6 +82,7 @@ final class Lease
 
     private function settle(string $call, string ...$bindings): void
     {
+        $this->isSettled = true;
         $outcome = $this->call($call, ...$bindings);
         if (! $outcome || $outcome === 'stale') {
             Log::warning(

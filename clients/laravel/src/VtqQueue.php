@@ -8,6 +8,7 @@ use Illuminate\Contracts\Queue\ClearableQueue;
 use Illuminate\Contracts\Queue\Queue as QueueContract;
 use Illuminate\Queue\Attributes\Delay;
 use Illuminate\Queue\Queue;
+use Illuminate\Support\Arr;
 use Illuminate\Support\Carbon;
 use Illuminate\Support\Collection;
 
@@ -26,6 +27,8 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
     private readonly Producer $producer;
 
     private readonly QueuedJobs $jobs;
+
+    private ?Lease $lastLease = null;
 
     /** @param array<string, mixed> $config */
     public function __construct(public readonly Database $database, array $config)
@@ -94,6 +97,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         }
 
         [$lease, $message] = $next;
+        $this->lastLease = $lease;
 
         return new VtqJob($this, $lease, $message->body, $name);
     }
@@ -203,6 +207,12 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         $sent = $this->producer->send($queue, $descriptions);
         foreach ($sent as $index => $row) {
             [$job] = $entries[$index];
+            // Laravel has let the running job dispatch its successor, which the job's own key must not discard.
+            if ($row->outcome === 'skipped' && $this->lastLease?->holds(QueueName::inVtq($queue), (int) $row->msg_id)) {
+                $successor = Arr::except($descriptions[$index], ['unique_key', 'unique_until']);
+                [$row] = $this->producer->send($queue, [$successor]);
+                $sent[$index] = $row;
+            }
             if ($row->outcome === 'skipped') {
                 UniqueLocks::skip($job, (int) $row->msg_id);
             } elseif (UniqueLocks::isHeldBy($job) && $this->database->connection->transactionLevel() > 0) {

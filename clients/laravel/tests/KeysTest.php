@@ -40,6 +40,22 @@ final class KeysTest extends Scenario
         $this->assertStringContainsString('vtq skipped a unique job', $this->log());
     }
 
+    public function testAUniqueJobCanChainItsSuccessor(): void
+    {
+        UniqueProbe::dispatch('a', action: 'chain a successor');
+
+        $this->assertDrainsWith('a next');
+    }
+
+    public function testAUniqueJobCanDispatchItsSuccessorOnlyAfterReleasingItsLock(): void
+    {
+        UniqueProbe::dispatch('a', action: 'dispatch a duplicate');
+        $this->drain();
+        UniqueProbe::dispatch('b', action: 'unlock and dispatch');
+
+        $this->assertDrainsWith('a b next');
+    }
+
     public function testANewerJobSupersedesAStaleRetry(): void
     {
         $this->failOnce(new PriceProbe('1000', failures: 1));

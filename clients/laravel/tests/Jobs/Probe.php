@@ -6,6 +6,7 @@ namespace Vtq\Laravel\Tests\Jobs;
 
 use DomainException;
 use Illuminate\Bus\Batchable;
+use Illuminate\Bus\UniqueLock;
 use Illuminate\Contracts\Queue\ShouldQueue;
 use Illuminate\Foundation\Queue\Queueable;
 use Illuminate\Support\Carbon;
@@ -48,6 +49,9 @@ class Probe implements ShouldQueue
             'exhaust memory' => str_repeat('x', 1 << 30),
             'die once' => $this->attempts() === 1 && posix_kill(getmypid(), SIGKILL),
             'release' => $this->release(),
+            'chain a successor' => $this->appendToChain(new static('next')),
+            'unlock and dispatch' => $this->unlockAndDispatch(),
+            'dispatch a duplicate' => static::dispatch('duplicate'),
             'throw bytes' => throw new DomainException("a\0b\xff"),
         };
         throw_if($this->attempts() <= $this->failures, DomainException::class, "attempt {$this->attempts()}");
@@ -56,6 +60,13 @@ class Probe implements ShouldQueue
     public function failed(Throwable $error): void
     {
         Notes::add(class_basename($error));
+    }
+
+    private function unlockAndDispatch(): void
+    {
+        app(UniqueLock::class)->release($this);
+        static::dispatch('next');
+        static::dispatch('duplicate');
     }
 
     private function waitForGate(): void
