@@ -76,11 +76,21 @@ module Vtq
 
       state = SavedState.new(@delivery, original)
       @data = state.restore
-      ActiveJob::Base.execute(@data)
+      execute
       return defer(state) if @retry && !@retry.new_message?
 
       @retry&.replace(@delivery)
       { outcome: "done" }
+    end
+
+    # With other adapters, `retry_job` has already enqueued the retry, so a later error must not cancel it.
+    def execute
+      ActiveJob::Base.execute(@data)
+    rescue StandardError => e
+      raise unless @retry
+
+      Rails.error.report(e, handled: false, source: "application.active_job")
+      @error = e
     end
 
     def job_class?

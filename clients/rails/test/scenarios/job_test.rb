@@ -73,6 +73,14 @@ class JobTest < Scenario
     assert_equal "execution 2", history("error_message").last
   end
 
+  def test_an_error_after_retry_job_does_not_cancel_the_retry
+    NoteJob::Reraised.perform_later
+    wait_until { history("outcome").any? }
+
+    assert_equal [true], history("vt > ended_at + interval '30 min'")
+    assert_equal [["deferred"], ["execution 1"]], [history("outcome"), history("error_message")]
+  end
+
   def test_a_job_that_replaces_a_retry_does_not_inherit_its_state
     NoteJob::Replaced.perform_later("old")
     wait_until { history("outcome").any? }

@@ -37,6 +37,13 @@ class NoteJob < ActiveJob::Base
     vtq_options unique_key: "key", on_conflict: :replace, unique_until: :done
   end
 
+  class Reraised < Failing
+    rescue_from Busy do |error|
+      retry_job(wait: 1.hour)
+      raise error
+    end
+  end
+
   class Discarded < Failing
     discard_on Busy
   end
