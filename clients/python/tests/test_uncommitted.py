@@ -29,6 +29,7 @@ ACTIONS = {
     "test_helper": lambda session: testing.enqueued(session, confirm),
     "begin": Session.begin,
     "commit": Session.commit,
+    "commit_connection": lambda session: session.connection().commit(),
     "rollback": Session.rollback,
     "close": Session.close,
 }
@@ -58,6 +59,7 @@ def test_an_enqueue_after_the_commit_is_reported(url, db, caplog):
         ("enqueue commit unique", 1),
         ("bulk close fan_out close publish", 3),
         ("enqueue commit select", 0),
+        ("enqueue commit_connection", 0),
         ("enqueue rollback", 0),
         ("begin enqueue", 0),
         ("add enqueue", 0),

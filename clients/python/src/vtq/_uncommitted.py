@@ -28,6 +28,10 @@ class _Sent:
     connection: Callable[[], Connection | None]
     handled_error: int
     """The identity of the exception that the sender was handling, which is not why its session closes."""
+    is_committed: bool = False
+
+    def note_commit(self, _: Connection) -> None:
+        self.is_committed = True
 
 
 # A session is a key as soon as it has the listeners.
@@ -60,6 +64,9 @@ def _watch(session: Session, description: str) -> None:
     if session.new or session.dirty or session.deleted:
         return
     connection = _sqlalchemy.connection(session)
+    # The caller's own connection outlives the session, and would collect listeners.
+    if session.bind is connection:
+        return
     if getattr(connection.connection.dbapi_connection, "autocommit", False):
         return
     if session not in _watched:
@@ -67,7 +74,9 @@ def _watch(session: Session, description: str) -> None:
             event.listen(session, name, _forget)
         event.listen(session, "do_orm_execute", _on_statement)
         event.listen(session, "after_transaction_end", _on_end)
-    _watched[session] = _Sent(description, ref(connection), id(sys.exception()))
+    sent = _watched[session] = _Sent(description, ref(connection), id(sys.exception()))
+    # The session does not notice a commit through session.connection().
+    event.listen(connection, "commit", sent.note_commit, once=True)
 
 
 def _forget(session: Session, *_: object) -> None:
@@ -83,6 +92,8 @@ def _on_end(session: Session, transaction: SessionTransaction) -> None:
     if transaction.parent or not (sent := _watched[session]):
         return
     _forget(session)
+    if sent.is_committed:
+        return
     if (error := sys.exception()) is not None and id(error) != sent.handled_error:
         return
     # A connection that outlives its session belongs to the caller, who may still commit.
