@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: VtqNoWorker
         # The second condition excludes a queue that an unnamed SQL consumer drains between two scrapes.
-        expr: vtq_health{state="no_worker"} == 1 and on (queue) resets(vtq_oldest_ready_seconds[2m]) == 0
+        expr: vtq_health{state="no_worker"} == 1 and ignoring (state) resets(vtq_oldest_ready_seconds[2m]) == 0
         for: 2m
         labels: { severity: page }
         annotations:
@@ -41,7 +41,7 @@ groups:
           description: "Run vtq pause {{ $labels.queue }} or vtq resume {{ $labels.queue }} again."
       - alert: VtqMessagesWait
         # A queue stays healthy while its backlog advances at its limit and ends within two hours.
-        expr: vtq_oldest_ready_seconds > 300 and on (queue) vtq_paused == 0 unless on (queue) vtq_health{state="healthy"} == 1
+        expr: vtq_oldest_ready_seconds > 300 and vtq_paused == 0 unless ignoring (state) vtq_health{state="healthy"} == 1
         for: 2m
         labels: { severity: page }
         annotations:
@@ -56,7 +56,7 @@ groups:
           description: "To see the causes, run: vtq dlq causes {{ $labels.queue }}. If jobs of all kinds fail, run: vtq pause {{ $labels.queue }}"
       - alert: VtqMostRunsFail
         # VtqKindFails covers failures that are limited to some job kinds.
-        expr: vtq_health{state="failing"} == 1 unless on (queue) vtq_kind_failing
+        expr: vtq_health{state="failing"} == 1 unless ignoring (state, kind) vtq_kind_failing
         for: 3m
         labels: { severity: page }
         annotations:

@@ -48,13 +48,41 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     -- A role whose privileges were granted by hand may lack this one. vtq._doctor_grants reports that.
-    IF has_table_privilege('vtq._rate', 'SELECT') THEN
+    IF has_table_privilege('vtq._rate', 'SELECT') AND NOT vtq._only_defers(setting, at) THEN
         SELECT l.option, l.pace INTO option, pace
         FROM (VALUES ('rate', vtq._rate_pace(setting, at)), ('max_in_flight', vtq._in_flight_pace(setting, at))) AS l (option, pace)
         WHERE l.pace IS NOT NULL
         ORDER BY l.pace DESC
         LIMIT 1;
     END IF;
+END;
+$$;
+
+-- vtq._only_defers: whether jobs were deferred in the last 5 minutes, while none succeeded or was suspended.
+--   index    _<queue>_attempts_age, _figure_pk
+-- Such deliveries use up a limit without shortening the backlog.
+CREATE OR REPLACE FUNCTION vtq._only_defers(setting vtq._queue, at timestamptz)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    from_at CONSTANT timestamptz := at - interval '5 min';
+    has_deferred boolean;
+BEGIN
+    EXECUTE format($sql$
+        SELECT bool_or(l.outcome = 'deferred')
+        FROM (SELECT a.outcome FROM vtq.%I AS a WHERE a.ended_at > $1 ORDER BY a.ended_at DESC LIMIT 100) AS l
+    $sql$, setting.queue || '_attempts') INTO has_deferred USING from_at;
+    RETURN has_deferred IS TRUE
+        AND NOT EXISTS (
+            SELECT FROM vtq._figure AS f WHERE f.queue = setting.queue AND f.minutes = 1 AND f.began_at > from_at AND f.done_ct > 0
+        )
+        AND coalesce((vtq._recently_archived(setting.queue, setting, from_at)).done_ct, 0) = 0
+        AND NOT EXISTS (SELECT FROM vtq._recent_suspensions(setting.queue, from_at));
 END;
 $$;
 
@@ -114,16 +142,17 @@ BEGIN
     ) THEN
         RETURN NULL;
     END IF;
-    RETURN vtq._slot_time(vtq._mean_run_time(setting, at), held_for) / setting.max_in_flight;
+    RETURN vtq._slot_time(vtq._mean_run_time(setting, at), held_for, '5 min') / setting.max_in_flight;
 END;
 $$;
 
 -- vtq._slot_time: estimates how long each message of a backlog occupies a slot of its limit.
 --   run_time  the mean run time; null if nothing has ended
 --   held_for  the time since the last progress in any of the slots
+--   patience  how long that may be, unless jobs are usually as slow
 --   returns  null if the backlog stands still
 -- A job that is slow for under a minute says little about the jobs behind it.
-CREATE OR REPLACE FUNCTION vtq._slot_time(run_time interval, held_for interval)
+CREATE OR REPLACE FUNCTION vtq._slot_time(run_time interval, held_for interval, patience interval)
 RETURNS interval
 LANGUAGE sql
 IMMUTABLE
@@ -132,7 +161,7 @@ AS $$
     SELECT CASE
         WHEN run_time IS NULL THEN NULL
         WHEN held_for <= interval '1 min' THEN run_time
-        WHEN held_for <= greatest(interval '15 min', 2 * run_time) THEN greatest(run_time, held_for)
+        WHEN held_for <= greatest(patience, 2 * run_time) THEN greatest(run_time, held_for)
     END
 $$;
 
@@ -208,6 +237,7 @@ DECLARE
     queue_pace CONSTANT interval := (vtq._queue_pace(setting, at)).pace;
     queue_run_time CONSTANT interval := vtq._mean_run_time(setting, at);
     paused CONSTANT text[] := ARRAY(SELECT p.lane FROM vtq._paused_groups(setting.queue, lanes) AS p);
+    only_defers CONSTANT boolean := vtq._only_defers(setting, at);
     kind_run_times jsonb;
     heads record;
     run_time interval;
@@ -257,14 +287,14 @@ BEGIN
             ELSE '0'
         END;
         slot_time := CASE
-            WHEN lane = ANY (paused) THEN NULL
+            WHEN only_defers OR lane = ANY (paused) THEN NULL
             -- The key lacks workers.
             WHEN heads.waited > interval '1 min' AND queue_pace IS NULL THEN NULL
             -- The next read promotes a message, if key_rate allows it.
             WHEN heads.ct = 0 THEN run_time
             WHEN heads.step_kind = 'sleep' THEN run_time + (heads.due_at - heads.earlier_progress_at)
-            WHEN heads.earlier_progress_at IS NULL THEN vtq._slot_time(run_time, at - heads.started_at)
-            WHEN vtq._slot_time(run_time, at + pause - heads.earlier_progress_at) IS NOT NULL THEN run_time
+            WHEN heads.earlier_progress_at IS NULL THEN vtq._slot_time(run_time, at - heads.started_at, '15 min')
+            WHEN vtq._slot_time(run_time, at + pause - heads.earlier_progress_at, '15 min') IS NOT NULL THEN run_time
         END;
         -- Each message also waits for a worker. Up to a second of that is noise.
         slot_time := slot_time + greatest(heads.waited - interval '1 s', '0');

@@ -371,3 +371,18 @@ async fn ten_healthy_busy_queues_raise_no_warning_and_no_alert() {
     assert!(HEALTHY_QUEUES.iter().all(|(queue, ..)| has_state(&last, queue, "healthy")), "{last:#?}");
     assert_alerts(&stage.world, &[last], &[firing("", 0)]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_of_another_database_silences_no_alert() {
+    let samples = [
+        (r#"vtq_oldest_ready_seconds{instance="eu",queue="orders"}"#, "9000"),
+        (r#"vtq_paused{instance="eu",queue="orders"}"#, "0"),
+        (r#"vtq_health{instance="us",queue="orders",state="healthy"}"#, "1"),
+        (r#"vtq_health{instance="eu",queue="mail",state="failing"}"#, "1"),
+        (r#"vtq_kind_failing{instance="us",queue="mail",kind="sync"}"#, "1"),
+    ];
+    let scrape = samples.map(|(series, value)| (series.to_owned(), value.to_owned())).into();
+
+    let expected = [firing(r#"alertname="VtqMessagesWait""#, 1), firing(r#"alertname="VtqMostRunsFail""#, 1)];
+    assert_alerts(&World::new().await, &[scrape], &expected);
+}

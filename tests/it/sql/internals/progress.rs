@@ -50,16 +50,16 @@ async fn backlog_at_its_rate_is_a_note_until_it_needs_over_two_hours() {
 
 #[tokio::test]
 async fn backlog_behind_busy_slots_is_a_note_until_they_stand_still() {
-    for (options, arguments, code) in [
-        (r#"{"max_in_flight": 2}"#, "", "queue.in_flight_limited"),
-        (r#"{"exclusive_limit": 2}"#, ", exclusive_key => 'large'", "queue.key_starved"),
-        ("{}", ", group_key => 'ledger'", "queue.key_starved"),
+    for (options, arguments, code, hang) in [
+        (r#"{"max_in_flight": 2}"#, "", "queue.in_flight_limited", "6 min"),
+        (r#"{"exclusive_limit": 2}"#, ", exclusive_key => 'large'", "queue.key_starved", "20 min"),
+        ("{}", ", group_key => 'ledger'", "queue.key_starved", "20 min"),
     ] {
         let s = with_backlog(options, arguments, 20, "30 min").await;
         s.run(&format!("{ACK_ALL}; SELECT vtq.read('q', '1 h', 2)")).await;
         assert_eq!(verdict(&s).await, format!("healthy, note {code}"), "{options}");
 
-        s.run("UPDATE vtq.q SET last_read_at = last_read_at - interval '20 min'").await;
+        s.run(&format!("UPDATE vtq.q SET last_read_at = last_read_at - interval '{hang}'")).await;
 
         assert_eq!(verdict(&s).await, format!("falling_behind, warning {code}"), "{options}");
     }
@@ -139,4 +139,18 @@ async fn check_that_a_role_may_not_run_is_reported() {
     assert_eq!(s.code("SELECT vtq.schedule_list()").await, "42501");
     s.run("RESET ROLE").await;
     role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn deferrals_that_use_up_a_limit_are_no_progress() {
+    for (option, arguments, code) in
+        [("rate", "", "queue.rate_limited"), ("key_rate", ", exclusive_key => 'api'", "queue.key_starved")]
+    {
+        let options = format!(r#"{{"{option}": {{"limit": 1, "interval": "1 min"}}}}"#);
+        let s = with_backlog(&options, arguments, 20, "30 min").await;
+
+        s.run("SELECT vtq.defer('q', msg_id, read_ct, '5 s') FROM vtq.read('q')").await;
+
+        assert_eq!(verdict(&s).await, format!("falling_behind, warning {code}"));
+    }
 }
