@@ -64,6 +64,10 @@ pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> a
         changed(&args.patch, args.to.as_ref(), args.from_start, args.from_step.as_deref()).together(now);
     options = reopening(output, options, args.reopen.as_deref());
     if args.dry_run {
+        if let Some(target) = &args.to {
+            // This fails if the queue does not exist.
+            vtq.queue(target)?.settings().await?;
+        }
         return dry_run::by_id(&vtq, output, names, &options).await;
     }
     if let Some(body) = body {
