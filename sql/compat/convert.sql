@@ -209,3 +209,22 @@ BEGIN
     END LOOP;
 END;
 $$;
+
+-- vtq._save_old_buckets: makes the logged copies of the rate buckets that a release before 0.4.0 has used.
+--   writes   vtq._durable_rate
+CREATE OR REPLACE FUNCTION vtq._save_old_buckets(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF vtq._is_subscriber(NULL) OR has_table_privilege(to_regclass('vtq._durable_rate'), 'INSERT') IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    INSERT INTO vtq._durable_rate (queue, lane, used_until)
+    SELECT r.queue, r.lane, r.used_until
+    FROM vtq._rate AS r JOIN vtq._queue AS q ON q.queue = r.queue
+    WHERE r.queue = $1 AND vtq._is_durable_rate(CASE r.lane WHEN '' THEN q.rate_interval ELSE q.key_rate_interval END)
+    ON CONFLICT DO NOTHING;
+END;
+$$;

@@ -444,6 +444,7 @@ $$;
 --   returns  the statements
 -- vtq.grant stores no purposes. A role has a purpose if it has all of that purpose's privileges on the other tables.
 -- A role that may drop or rename queues gets all privileges, because those operations use most shared tables.
+-- A role that may read all other tables may read these too, so that its backups keep working.
 CREATE OR REPLACE FUNCTION vtq._access_statements(names text[])
 RETURNS SETOF text
 LANGUAGE sql
@@ -475,6 +476,14 @@ AS $$
     SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON vtq.%I TO %I', n.name, r.role)
     FROM roles AS r CROSS JOIN unnest($1) AS n (name)
     WHERE has_table_privilege(r.role, 'vtq._queue', 'DELETE') OR has_table_privilege(r.role, 'vtq._former', 'UPDATE')
+    UNION ALL
+    SELECT format('GRANT SELECT ON vtq.%I TO %I', n.name, r.role)
+    FROM roles AS r CROSS JOIN unnest($1) AS n (name)
+    WHERE NOT EXISTS (
+        SELECT FROM pg_catalog.pg_class AS c
+        WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind = 'r' AND NOT c.relispartition AND c.relname <> ALL ($1)
+            AND NOT has_table_privilege(r.role, c.oid, 'SELECT')
+    )
     UNION ALL
     SELECT format('ALTER TABLE vtq.%I OWNER TO %s', n.name, c.relowner::regrole)
     FROM catalog AS c CROSS JOIN unnest($1) AS n (name) WHERE has_schema_privilege(c.relowner, 'vtq', 'CREATE')

@@ -538,3 +538,24 @@ async fn deleted_dead_member_from_before_the_migration_is_no_success() {
 
     assert_eq!(values(&client, "SELECT message::text FROM vtq.albums").await, [r#""ended""#]);
 }
+
+#[tokio::test]
+async fn backup_role_and_used_rate_limit_survive_the_migration() {
+    let db = TestDb::empty().await;
+    restore(&db.client().await, super::dumps::FORMAT_6).await;
+    let (client, role) = (db.client().await, format!("{}_backup", db.name()));
+    let before = format!(
+        r#"SELECT vtq.create_queue('daily', '{{"rate": {{"limit": 1, "interval": "24 h"}}}}');
+        SELECT vtq.send_batch('daily', '{{1,2}}'); SELECT vtq.read('daily');
+        CREATE ROLE {role}; GRANT SELECT ON ALL TABLES IN SCHEMA vtq TO {role}"#
+    );
+    client.batch_execute(&before).await.unwrap();
+
+    Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
+
+    client.batch_execute("TRUNCATE vtq._rate").await.unwrap();
+    assert_eq!(values(&client, "SELECT count(*)::text FROM vtq.read('daily')").await, ["0"]);
+    let may_read = format!("SELECT has_table_privilege('{role}', 'vtq._durable_rate', 'SELECT')::text");
+    assert_eq!(values(&client, &may_read).await, ["true"]);
+    client.batch_execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await.unwrap();
+}
