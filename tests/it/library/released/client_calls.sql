@@ -57,6 +57,7 @@ SELECT * FROM vtq._revoke_retired_privileges();
 SELECT * FROM vtq._schedule_failed(NULL::text, NULL::bigint, NULL::text, NULL::interval);
 SELECT * FROM vtq._seconds(NULL::text, NULL::jsonb, NULL::interval, NULL::interval);
 SELECT * FROM vtq._select_queues(NULL::text[]);
+SELECT * FROM vtq._set_call_tokens(NULL::text);
 SELECT * FROM vtq._totals();
 SELECT * FROM vtq._unsaved_failures(NULL::text, NULL::bigint);
 SELECT * FROM vtq._untried(NULL::text);
