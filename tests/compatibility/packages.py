@@ -96,6 +96,8 @@ def run_all(language: str, package: Path, url: str, files: Iterable[Path]) -> Re
 def combine(release: str, tree: Path, paths: list[str]) -> None:
     """Copies the work tree, and replaces its examples and these paths with those of a release."""
     copy(tree, ".")
+    # The differential tests read an earlier release from the history.
+    (tree / ".git").write_bytes(b"gitdir: " + git("rev-parse", "--absolute-git-dir"))
     examples = git("ls-tree", "-d", "--name-only", commit(release), "examples/").decode().split()
     for path in paths + examples:
         if (tree / path).is_dir():
