@@ -166,7 +166,8 @@ export class Dispatcher {
     const line = outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`;
     // `send` also schedules this turn's write, which must precede the start of the spares.
     this.#channel.send(line);
-    if (now() - startedAt > SLOW_MS) this.#channel.flush?.();
+    // After a crash, a job runs again beside the culprit, which may end the process before that write.
+    if (ctx.readCt > 1 || now() - startedAt > SLOW_MS) this.#channel.flush?.();
     this.#slots.free(frame);
   }
 

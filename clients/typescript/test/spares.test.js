@@ -90,8 +90,34 @@ test('a crash neither charges a spare nor repeats the job before it', async (t) 
   });
 
   const runs = (await readFile(join(cwd, 'runs'), 'utf8')).trim().split('\n');
-  // Job 0 runs again beside the culprit, whose second crash can come before its result is sent.
-  if (runs.filter((run) => run === '0 1').length === 2) runs.splice(runs.indexOf('0 1'), 1);
   // The culprit is charged only for its crash in isolation.
   assert.deepEqual(runs.sort(), numbers(400).map((number) => `${number} ${number === 299 ? 2 : 1}`).sort());
+});
+
+test('a redelivered job that has finished is not repeated if the next one crashes in the same turn', async (t) => {
+  const cwd = await scratchDirectory('redelivered-');
+  t.after(() => rm(cwd, { recursive: true }));
+  const source = `
+    import { appendFileSync } from 'node:fs';
+    import { App } from 'vtq-postgres';
+
+    export const app = new App();
+    app.job('again', { queue: 'again' }, (number, ctx) => {
+      if (number === 9 && ctx.readCt === 2) process.kill(process.pid, 'SIGKILL');
+      appendFileSync('runs', number + '\\n');
+    });`;
+  await writeFile(join(cwd, 'jobs.mjs'), source);
+  const vtq = (...args) =>
+    command(process.execPath, [join(import.meta.dirname, '../dist/command.js'), ...args], { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
+  await vtq('migrate', 'jobs.mjs');
+  await rows(`SELECT vtq.send('again', to_jsonb(n), policy => '{"backoff": {"base": 0.001}}') FROM generate_series(0, 9) AS n`);
+  await rows(`SELECT vtq.release('again', array_agg(msg_id), array_agg(read_ct)) FROM vtq.read('again', qty => 10)`);
+
+  await until(async () => {
+    await vtq('start', 'jobs.mjs', '--once');
+    return (await rows('SELECT FROM vtq.again')).length === 0;
+  });
+
+  const runs = (await readFile(join(cwd, 'runs'), 'utf8')).trim().split('\n');
+  assert.deepEqual(runs.map(Number).sort(), numbers(10));
 });
