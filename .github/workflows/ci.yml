@@ -26,7 +26,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, clients, laravel, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, laravel, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v7
         with:
