@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, NaiveDateTime, Utc};
+use chrono::{DateTime, SecondsFormat, Utc};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -86,36 +86,15 @@ impl Clock {
         self.now.to_zoned_datetime(self.zone.clone()).strftime("%H:%M:%S %Z").to_string()
     }
 
-    /// Converts the timestamps in a text to the visitor's zone. It recognizes `2026-01-31 01:30 UTC` and
-    /// `2026-01-31T01:30:00Z`.
-    pub(crate) fn localized(&self, text: &str) -> String {
-        let instant = |word: &str| {
-            let word = word.trim_end_matches([',', ';', ':', '.']);
-            word.parse::<DateTime<Utc>>().ok().filter(|_| word.contains('T')).map(|at| (word.len(), at))
-        };
-        let pair = |rest: &str| {
-            let form = rest.get(..20)?;
-            let naive = NaiveDateTime::parse_from_str(form, "%Y-%m-%d %H:%M UTC").ok()?;
-            Some((form.len(), naive.and_utc()))
-        };
-        let (mut local, mut rest) = (String::new(), text);
-        while !rest.is_empty() {
-            let word = rest.split(' ').next().unwrap_or(rest);
-            let found = if word.starts_with("20") { pair(rest).or_else(|| instant(word)) } else { None };
-            let length = match found {
-                Some((length, at)) => {
-                    local.push_str(&self.when(at));
-                    length
-                }
-                None => {
-                    let length = (word.len() + 1).min(rest.len());
-                    local.push_str(&rest[..length]);
-                    length
-                }
-            };
-            rest = &rest[length..];
-        }
-        local
+    /// Writes these timestamps in the visitor's zone, wherever a text has them in the format of `vtq._iso`.
+    pub(crate) fn localized(
+        &self,
+        text: &str,
+        timestamps: impl IntoIterator<Item = DateTime<Utc>>,
+    ) -> String {
+        timestamps.into_iter().fold(text.to_owned(), |text, at| {
+            text.replace(&at.to_rfc3339_opts(SecondsFormat::Micros, true), &self.when(at))
+        })
     }
 
     /// Returns the time elapsed since a timestamp.
@@ -192,14 +171,13 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_in_database_text_are_in_the_viewers_time_zone() {
+    fn only_the_given_timestamps_of_a_text_are_in_the_viewers_time_zone() {
         let clock = Clock::new("2026-12-21T03:07:12Z".parse().unwrap(), Some("Europe/Berlin"));
-        let local = |text: &str| clock.localized(text);
+        let due = "2026-12-21T02:00:00.5Z".parse().unwrap();
 
-        assert_eq!(local("paused since 2026-12-21 01:28 UTC, until noon"), "paused since 02:28, until noon");
-        assert_eq!(local("due at 2026-12-21T02:00:00.5Z, in 3 s"), "due at 03:00, in 3 s");
-        for text in ["", "20", "2026", "2026-12-21", "20é ü", "a  b ", "2026-12-21 ", "in 2026-12-21T"] {
-            assert_eq!(local(text), text);
-        }
+        let text =
+            clock.localized("step 2026-12-21T01:00:00Z ends at 2026-12-21T02:00:00.500000Z, in 3 s", [due]);
+
+        assert_eq!(text, "step 2026-12-21T01:00:00Z ends at 03:00, in 3 s");
     }
 }

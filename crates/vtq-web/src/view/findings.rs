@@ -79,7 +79,7 @@ fn description(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Vis
             format!("{}, the oldest from {} ago", pluralize(dead, "dead letter"), duration(age))
         }
         (Some(queue), _) if reported_state(finding).is_some() => health::summary(queue, visitor),
-        _ => visitor.clock.localized(&finding.says),
+        _ => finding.says.clone(),
     }
 }
 

@@ -314,6 +314,15 @@ fn instant(value: &Value) -> Option<DateTime<Utc>> {
     value.as_str()?.parse().ok()
 }
 
+/// Returns the timestamps that the explanation of a message can mention.
+fn explained_times(data: &PageData<'_>) -> Vec<DateTime<Utc>> {
+    let keys = ["next_at", "ready_at", "vt", "expires_at", "retry_until", "archived_at"];
+    let mut times: Vec<_> = keys.into_iter().filter_map(|key| data.timestamp(key)).collect();
+    times.extend(instant(&data.facts["circuit_breaker"]["opened_at"]));
+    times.extend(data.attempts.iter().map(|attempt| attempt.ended_at));
+    times
+}
+
 fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let (clock, facts) = (&visitor.clock, data.facts);
     let (holder, operation) = (&facts["holder"], &facts["operation"]);
@@ -341,7 +350,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
             }
             ". The operation can be undone until " (clock.when(until)) "."
         }
-        @else if let Some(why) = facts["why"].as_str() { (capitalize(&error_text::cut(&clock.localized(why), usize::MAX))) "." }
+        @else if let Some(why) = facts["why"].as_str() { (capitalize(&error_text::cut(&clock.localized(why, explained_times(data)), usize::MAX))) "." }
         @else if let Some(at) = data.waits_for().and(data.timestamp("next_at")) {
             "The wait ends by " (clock.when(at)) ". The names of steps require read access."
         }
