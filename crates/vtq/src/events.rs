@@ -40,6 +40,8 @@ pub struct Event {
     pub fields: &'static [&'static str],
     /// The message, without the values of the fields.
     pub text: &'static str,
+    /// The message with a `{name}` for each value, for a log that prints no fields.
+    pub template: &'static str,
     /// What the manual adds to the text.
     pub notes: &'static [&'static str],
 }
@@ -64,12 +66,26 @@ macro_rules! log_event {
 }
 pub(crate) use log_event;
 
+/// Joins the parts of a message. A part in brackets is only in the template, and the text has what follows `or`.
+macro_rules! message {
+    ($form:ident { $($part:tt)+ }) => { concat!($(message!($form $part)),+) };
+    (text [$values:literal $(or $general:literal)?]) => { concat!($($general)?) };
+    (template [$values:literal $(or $general:literal)?]) => { $values };
+    ($form:ident $words:literal) => { $words };
+}
+
 /// Defines a constant for each event, and `GROUPS`, which lists them all.
 macro_rules! catalog {
-    ($($title:literal { $($constant:ident: $name:literal, $level:ident, [$($field:ident),*], $text:literal $(, $note:literal)?;)+ })+) => {
+    ($($title:literal { $($constant:ident: $name:literal, $level:ident, [$($field:ident),*], $text:tt $(, $note:literal)?;)+ })+) => {
         $($(
-            pub const $constant: &Event =
-                &Event { name: $name, level: Level::$level, fields: &[$(stringify!($field)),*], text: $text, notes: &[$($note)?] };
+            pub const $constant: &Event = &Event {
+                name: $name,
+                level: Level::$level,
+                fields: &[$(stringify!($field)),*],
+                text: message!(text $text),
+                template: message!(template $text),
+                notes: &[$($note)?],
+            };
         )+)+
         pub const GROUPS: &[(&str, &[&Event])] = &[$(($title, &[$($constant),+])),+];
     };
@@ -77,14 +93,16 @@ macro_rules! catalog {
 
 catalog! {
     "Workers" {
-        STARTING: "starting", Info, [version, database], "worker is connecting to the database";
-        STARTED: "started", Info, [worker, serves], "worker started";
+        STARTING: "starting", Info, [version, database], { "starting vtq" [" {version} with database {database}"] };
+        STARTED: "started", Info, [worker, serves],
+            { "worker" [" {worker}"] " started" [" with {handler} for queues {queues} (queues: concurrency)"] };
         HTTP: "http", Info, [], "web server is listening";
-        ASLEEP: "asleep", Debug, [], "worker is idle";
+        ASLEEP: "asleep", Debug, [], "idle; waiting for messages";
         SIGNAL: "signal", Info, [signal], "worker has received a signal to stop";
-        STOPPING: "stopping", Info, [running], "worker is stopping";
+        STOPPING: "stopping", Info, [running], { "stopping: reading no more messages" [", {running} running"] };
         STOPPED: "stopped", Info, [done, retried, given_back, dead, lost, late, interrupted, unrecorded],
-            "worker has stopped",
+            { "stopped" [": {done} done, {retried} retried, {given_back} released, {dead} dead-lettered, "]
+              ["{lost} leases lost, {late} finished late, {interrupted} interrupted{hint}"] },
             "A warning if outcomes are unrecorded";
         LEFT: "left", Warn, [], "worker exits immediately, and leaves its messages in flight";
         FAILED: "failed", Error, [], "worker has stopped with an error";
@@ -97,9 +115,10 @@ catalog! {
         LINES_LOST: "lines_lost", Warn, [lines], "log lines were dropped, because standard error is read too slowly";
     }
     "Attempts" {
-        RUN_STARTED: "run_started", Debug, [queue, msg_id, read_ct, attempt, id], "attempt started";
+        RUN_STARTED: "run_started", Debug, [queue, msg_id, read_ct, attempt, id],
+            { ["{queue}/{msg_id} "] "attempt" [" {attempt}:"] " started" };
         SETTLED: "settled", Debug, [queue, msg_id, read_ct, attempt, ending, class, ran_ms, ran, id],
-            "attempt finished",
+            { ["{queue}/{msg_id} "] "attempt " ["{attempt}: {result} (took {ran})" or "finished"] },
             "In `vtq start`, a warning if it did not succeed, and an error for a dead letter";
         ATTEMPT_FAILED: "attempt_failed", Warn, [queue, msg_id, attempt, class, error, due, ending, id],
             "attempt failed",
@@ -108,24 +127,28 @@ catalog! {
             "attempt failed; message dead-lettered",
             "`vtq start` logs `settled` instead";
         FOUND_DEAD: "found_dead", Error, [queue, reason, dead, msg_ids, ids],
-            "messages dead-lettered without a handler error";
+            { ["" or "messages "] "dead-lettered " ["({reason}): {names}" or "without a handler error"] };
         SWEPT: "swept", Warn, [queue, dead],
-            "a sweep has dead-lettered messages that expired or have no attempts left";
+            { ["queue {queue}: "] "dead-lettered " ["{messages}" or "messages"] " (expired or out of attempts)" };
         UNBURIED: "unburied", Error, [queue, msg_id, error, id],
-            "cannot dead-letter message; it stays hidden in the queue";
+            { ["{queue}/{msg_id}: "] "cannot dead-letter the message, so it stays hidden in the queue" [": {error}"] };
         NOT_STARTED: "not_started", Warn, [], "no handler could be started for a message";
         UNKNOWN_KIND: "unknown_kind", Warn, [kind], "message deferred: this worker has no handler for its kind";
-        CANCELLED: "cancelled", Warn, [queue, msg_id, cause, id], "attempt cancelled";
+        CANCELLED: "cancelled", Warn, [queue, msg_id, cause, id],
+            { ["{queue}/{msg_id}: "] "stopping the handler" [" because {because}"] };
         HANDLER_STUCK: "handler_stuck", Error, [queue, msg_id, attempt, kind, ran_ms, ran, id],
-            "handler is stuck: it ignores its timeout";
+            { ["{queue}/{msg_id} attempt {attempt}: the "] "handler" ["{of_kind}"]
+              " is stuck: it ignores its cancellation" [", and has run for {ran}"] };
         LEASE_LOST: "lease_lost", Warn, [queue, msg_id, id],
-            "lease lost: the message was redelivered, dead-lettered or cancelled";
+            { ["{queue}/{msg_id}: "] "lease lost; the message was redelivered, dead-lettered or cancelled" };
         OUTCOMES_LOCKED: "outcomes_locked", Warn, [queue, msg_id, count],
-            "outcomes wait for open transactions that have locked their messages";
+            { ["{queue}/{msg_id}{others}: "] "the outcome cannot be recorded, because an open transaction has locked "
+              "the message. Check that handlers and senders of signals commit" };
         RUNS_ALONE: "runs_alone", Info, [queue, msg_id, id],
-            "running message in isolation: its last delivery may have crashed a worker";
+            { ["{queue}/{msg_id}: "] "running in isolation because its last delivery may have caused a crash" };
         AWAITS_ISOLATION: "awaits_isolation", Warn, [queue, msg_id, running, id],
-            "reading is paused: a message must run in isolation, and waits for running handlers";
+            { "reading is paused: " ["{queue}/{msg_id}" or "a message"] " must run in isolation, and waits for "
+              ["{names}" or "running handlers"] };
         HOOK_FAILED: "hook_failed", Error, [queue, msg_id, error, id], "a hook has failed";
         HOOKS_UNFINISHED: "hooks_unfinished", Warn, [queue, msg_id, msg_ids, count],
             "the worker stopped before the hooks for these messages had finished";
@@ -144,36 +167,50 @@ catalog! {
             "the step is a sleep beside a wait, and only one of them begins at a time. Use the timeout of wait or wait_any instead";
     }
     "The database" {
-        DATABASE_LOST: "database_lost", Warn, [part, error], "database is unavailable";
-        DATABASE_BACK: "database_back", Info, [part, away_ms, after], "database is available again";
-        PRIMARY_CHANGED: "primary_changed", Warn, [from, to, timeline], "primary changed";
-        CONNECTION_CUT: "connection_cut", Warn, [part, error], "connection lost; reconnecting (repeats suppressed)";
-        LISTENER_DEAF: "listener_deaf", Warn, [reason, error], "not receiving notifications; polling instead";
+        DATABASE_LOST: "database_lost", Warn, [part, error],
+            { "database" ["{of_shard}"] " is unavailable" [": {error}"] };
+        DATABASE_BACK: "database_back", Info, [part, away_ms, after],
+            { "database" ["{of_shard}"] " is available again" [" after {after}"] };
+        PRIMARY_CHANGED: "primary_changed", Warn, [from, to, timeline],
+            { "primary changed" [" from {from} to {to} (timeline {timeline})"] };
+        CONNECTION_CUT: "connection_cut", Warn, [part, error],
+            { "lost a connection to the database" ["{of_shard}"] "; reconnecting (repeats suppressed)" [": {error}"] };
+        LISTENER_DEAF: "listener_deaf", Warn, [reason, error],
+            { "not receiving notifications; polling instead" [": {reason}"] };
         LISTENER_HEARS: "listener_hears", Info, [], "receiving notifications again";
         PRIVILEGE_MISSING: "privilege_missing", Warn, [hint], "a call has left out a part that its role may not do";
-        FIGURES_REFUSED: "figures_refused", Warn, [error], "cannot record this worker's statistics";
+        FIGURES_REFUSED: "figures_refused", Warn, [error],
+            { "cannot record this worker's statistics" [": {error}{hint}"] };
     }
     "Queues, schedules and batches" {
-        QUEUE_TROUBLE: "queue_trouble", Error, [queue, error], "cannot process queue";
-        QUEUE_BACK: "queue_back", Info, [queue], "processing queue again";
-        QUEUE_PAUSED: "queue_paused", Info, [queue, until, reason], "queue is paused";
-        QUEUE_RESUMED: "queue_resumed", Info, [queue], "queue is no longer paused";
+        QUEUE_TROUBLE: "queue_trouble", Error, [queue, error], { "cannot process queue" [" {queue}: {error}{hint}"] };
+        QUEUE_BACK: "queue_back", Info, [queue], { "processing queue" [" {queue}"] " again" };
+        QUEUE_PAUSED: "queue_paused", Info, [queue, until, reason],
+            { "queue" [" {queue}"] " is paused" ["{details}; resume it with `vtq resume {queue}`"] };
+        QUEUE_RESUMED: "queue_resumed", Info, [queue], { "queue" [" {queue}"] " is no longer paused" };
         QUEUE_RESTS: "queue_rests", Warn, [queue, class, error],
-            "circuit breaker opened; trying one message per second";
-        QUEUE_GOES_ON: "queue_goes_on", Info, [queue, rested_ms, after], "circuit breaker closed";
-        QUEUES_CHANGED: "queues_changed", Info, [added, removed], "matching queues changed";
+            { "circuit breaker opened" [" for queue {queue}"] "; trying one message per second" ["{last_error}"] };
+        QUEUE_GOES_ON: "queue_goes_on", Info, [queue, rested_ms, after],
+            { "circuit breaker closed" [" for queue {queue} after {after}"] };
+        QUEUES_CHANGED: "queues_changed", Info, [added, removed],
+            { "queues that match the patterns" [": {changes}" or " have changed"] };
         SEARCH_FAILED: "search_failed", Warn, [error], "cannot list the queues that match the patterns";
         OPTIONS_CONFLICT: "options_conflict", Warn, [queue, option],
             "two job types of a queue have set different values for an option";
         MAINTENANCE_REFUSED: "maintenance_refused", Warn, [queue, error],
-            "maintenance failed: retention may not be applied";
-        SCHEDULE_FIRED: "schedule_fired", Debug, [schedule, tick, msg_id, id], "schedule sent a message";
+            { "maintenance" [" of queue {queue}"] " failed, so retention may not be applied" [": {error}{hint}"] };
+        SCHEDULE_FIRED: "schedule_fired", Debug, [schedule, tick, msg_id, id],
+            { "schedule" [" {schedule}:"] " sent " ["message {msg_id} for {tick}" or "a message"] };
         SCHEDULE_OVERLAP: "schedule_overlap", Warn, [schedule, tick, msg_id, id],
-            "schedule skipped a run: its unique key is taken";
-        SCHEDULE_TROUBLE: "schedule_trouble", Error, [schedule, error], "schedule failed";
-        SCHEDULE_BACK: "schedule_back", Info, [schedule], "schedule has recovered";
-        SCHEDULES_REFUSED: "schedules_refused", Warn, [error], "cannot read schedules; another worker must run them";
-        BATCH_TROUBLE: "batch_trouble", Warn, [batch_id, error, batch], "cannot finish a batch";
+            { "schedule" [" {schedule}:"] " skipped " ["the run at {tick}" or "a run"] ", because "
+              ["message {msg_id}" or "a message"] " has its unique key" };
+        SCHEDULE_TROUBLE: "schedule_trouble", Error, [schedule, error],
+            { "schedule" [" {schedule}"] " failed" [": {error}"] };
+        SCHEDULE_BACK: "schedule_back", Info, [schedule], { "schedule" [" {schedule}"] " has recovered" };
+        SCHEDULES_REFUSED: "schedules_refused", Warn, [error],
+            { "cannot read schedules, so another worker must run them" [": {error}{hint}"] };
+        BATCH_TROUBLE: "batch_trouble", Warn, [batch_id, error, batch],
+            { "cannot finish " ["batch {batch_id}: {error}" or "a batch"] };
     }
     "Handler processes" {
         PROCESS_RETIRED: "process_retired", Info, [process_id, cause],
@@ -199,7 +236,7 @@ catalog! {
     }
     "Traces" {
         INVALID_TRACE_HEADER: "invalid_trace_header", Warn, [queue, msg_id, header, id],
-            "invalid trace header is ignored";
+            { ["{queue}/{msg_id}: "] "the " ["{header}" or "trace"] " header is invalid and is ignored" };
         TELEMETRY_OMITTED: "telemetry_omitted", Warn, [queue, msg_id],
             "telemetry headers are omitted, because the headers are too large";
         TRACES: "traces", Warn, [], "an OpenTelemetry setting cannot be used";

@@ -35,20 +35,58 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Line {
     pub(super) level: Level,
     pub(super) event: &'static Event,
-    pub(super) text: String,
+    /// The sentence, if it does not come from the catalog.
+    own_text: Option<String>,
+    /// The values for the catalog's template that are not fields.
+    phrases: Vec<(&'static str, String)>,
     pub(super) fields: Map<String, Value>,
     is_forwarded: bool,
 }
 
 impl Line {
-    /// The text includes the values of the fields, because the text format prints nothing else.
+    /// For an event that only this log has. The text includes the values of the fields, because the text format prints nothing else.
     pub(crate) fn new(event: &'static Event, text: impl Into<String>) -> Self {
-        Self { level: event.level, event, text: text.into(), fields: Map::new(), is_forwarded: true }
+        Self { own_text: Some(text.into()), ..Self::of(event) }
     }
 
     /// Returns a line with the catalog's text.
-    pub(crate) fn plain(event: &'static Event) -> Self {
-        Self::new(event, event.text)
+    pub(crate) fn of(event: &'static Event) -> Self {
+        Self {
+            level: event.level,
+            event,
+            own_text: None,
+            phrases: Vec::new(),
+            fields: Map::new(),
+            is_forwarded: true,
+        }
+    }
+
+    /// Adds a value that only the text has.
+    pub(crate) fn phrase(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.phrases.push((name, value.into()));
+        self
+    }
+
+    /// Returns the sentence with its values.
+    pub(super) fn text(&self) -> String {
+        let fill =
+            |(place, part): (usize, &str)| if place % 2 == 0 { part.to_owned() } else { self.value(part) };
+        match &self.own_text {
+            Some(text) => text.clone(),
+            // Words and names alternate.
+            None => self.event.template.split(['{', '}']).enumerate().map(fill).collect(),
+        }
+    }
+
+    fn value(&self, name: &str) -> String {
+        let phrase = self.phrases.iter().find(|(known, _)| *known == name);
+        match (phrase, self.fields.get(name)) {
+            (Some((_, text)), _) | (None, Some(Value::String(text))) => text.clone(),
+            (None, field) => {
+                debug_assert!(field.is_some(), "the event {} has no value for {name}", self.event.name);
+                field.map(Value::to_string).unwrap_or_default()
+            }
+        }
     }
 
     /// Replaces the level, in a case that the catalog notes.
@@ -77,10 +115,10 @@ impl Line {
         let time = Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true);
         let level = self.level.as_str();
         match format {
-            Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text)),
+            Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text())),
             Format::Json => {
                 let mut whole =
-                    json!({"time": time, "level": level, "event": self.event.name, "text": self.text});
+                    json!({"time": time, "level": level, "event": self.event.name, "text": self.text()});
                 for (name, value) in &self.fields {
                     whole[name] = value.clone();
                 }
@@ -293,6 +331,14 @@ mod tests {
 
         output.flush();
         assert_eq!(output.stream, line.repeat(3).as_bytes());
+    }
+
+    #[test]
+    fn braces_in_a_value_stay_text() {
+        let line = Line::of(events::SCHEDULE_TROUBLE).with("schedule", "{error}").with("error", "}{");
+
+        assert_eq!(line.text(), "schedule {error} failed: }{");
+        assert_eq!(events::SCHEDULE_TROUBLE.text, "schedule failed");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Converts the worker's events to log lines.
+//! Converts the worker's events to log lines. The catalog has their sentences.
 
 use vtq::worker::{CancelCause, Ending, Stopped, WorkerEvent};
 use vtq::{Error, Vtq, events};
@@ -14,10 +14,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// Returns the line that reports the version and the database. It needs no connection, and contains no password.
 pub(super) fn starting(vtq: &Vtq) -> Line {
-    let (version, database) = (env!("CARGO_PKG_VERSION"), vtq.redacted());
-    Line::new(events::STARTING, format!("starting vtq {version} with database {database}"))
-        .with("version", version)
-        .with("database", database)
+    Line::of(events::STARTING).with("version", env!("CARGO_PKG_VERSION")).with("database", vtq.redacted())
 }
 
 /// Returns the final log line, with the worker's totals.
@@ -29,11 +26,7 @@ pub(super) fn summary(stopped: &Stopped) -> Line {
             "; {count} unrecorded because the database was unavailable (these are redelivered, even if they succeeded)"
         ),
     };
-    let text = format!(
-        "stopped: {done} done, {retried} retried, {given_back} released, {dead} dead-lettered, {lost} leases lost, \
-         {late} finished late, {interrupted} interrupted{untold}"
-    );
-    Line::new(events::STOPPED, text)
+    Line::of(events::STOPPED)
         .at(if unrecorded > 0 { Level::Warn } else { Level::Info })
         .with("done", done)
         .with("retried", retried)
@@ -43,6 +36,7 @@ pub(super) fn summary(stopped: &Stopped) -> Line {
         .with("late", late)
         .with("interrupted", interrupted)
         .with("unrecorded", unrecorded)
+        .phrase("hint", untold)
 }
 
 /// Returns the line for an event, or `None` if the event is not logged.
@@ -54,27 +48,22 @@ pub(super) fn line(
     handler: &str,
 ) -> Option<Line> {
     Some(match event {
-        WorkerEvent::Started { worker_id } => Line::new(
-            events::STARTED,
-            format!("worker {worker_id} started with {handler} for queues {queues} (queues: concurrency)"),
-        )
-        .with("worker", worker_id.to_string())
-        .with("serves", format!("{queues} by {handler}")),
+        WorkerEvent::Started { worker_id } => Line::of(events::STARTED)
+            .with("worker", worker_id.to_string())
+            .with("serves", format!("{queues} by {handler}"))
+            .phrase("handler", handler)
+            .phrase("queues", queues),
         WorkerEvent::RunStarted { .. } | WorkerEvent::Settled { .. } => return run(log, event),
         WorkerEvent::OutcomesLocked { queue, ids, .. } => {
             let (id, count) = (*ids.first()?, ids.len());
             let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-            let text = format!(
-                "{queue}/{id}{others}: the outcome cannot be recorded, because an open transaction has locked the \
-                 message. Check that handlers and senders of signals commit"
-            );
-            Line::new(events::OUTCOMES_LOCKED, text).queue(queue).with("msg_id", id).with("count", count)
+            Line::of(events::OUTCOMES_LOCKED)
+                .queue(queue)
+                .with("msg_id", id)
+                .with("count", count)
+                .phrase("others", others)
         }
-        WorkerEvent::LeaseLost { queue, id } => {
-            let text =
-                format!("{queue}/{id}: lease lost; the message was redelivered, dead-lettered or cancelled");
-            Line::new(events::LEASE_LOST, text).queue(queue).with("msg_id", *id)
-        }
+        WorkerEvent::LeaseLost { queue, id } => Line::of(events::LEASE_LOST).queue(queue).with("msg_id", *id),
         // The `settled` line logs the error class. The error text is only stored with the attempt.
         WorkerEvent::Failed { .. } => return None,
         // The `LeaseLost` event has already been logged.
@@ -85,86 +74,55 @@ pub(super) fn line(
                 CancelCause::Interrupted => ("interrupted", "an operator has interrupted it"),
                 _ => ("shutdown", "the drain timeout expired"),
             };
-            Line::new(events::CANCELLED, format!("{queue}/{id}: stopping the handler because {text}"))
+            Line::of(events::CANCELLED)
                 .queue(queue)
                 .with("msg_id", *id)
                 .with("cause", cause)
+                .phrase("because", text)
         }
-        WorkerEvent::HandlerStuck { queue, lease, attempt, kind, ran, .. } => {
-            let job = kind.as_ref().map(|kind| format!(" of {kind}")).unwrap_or_default();
-            let text = format!(
-                "{queue}/{} attempt {attempt}: the handler{job} is stuck: it ignores its cancellation, and has run for {}",
-                lease.id,
-                brief(*ran)
-            );
-            let line = Line::new(events::HANDLER_STUCK, text)
-                .queue(queue)
-                .with("msg_id", lease.id)
-                .with("attempt", *attempt);
-            line.with("kind", kind.clone()).with("ran_ms", millis(*ran))
-        }
-        WorkerEvent::RunsAlone { queue, id } => {
-            let text = format!(
-                "{queue}/{id}: running in isolation because its last delivery may have caused a crash"
-            );
-            Line::new(events::RUNS_ALONE, text).queue(queue).with("msg_id", *id)
-        }
+        WorkerEvent::HandlerStuck { queue, lease, attempt, kind, ran, .. } => Line::of(events::HANDLER_STUCK)
+            .queue(queue)
+            .with("msg_id", lease.id)
+            .with("attempt", *attempt)
+            .with("kind", kind.clone())
+            .with("ran_ms", millis(*ran))
+            .phrase("of_kind", kind.as_ref().map(|kind| format!(" of {kind}")).unwrap_or_default())
+            .phrase("ran", brief(*ran)),
+        WorkerEvent::RunsAlone { queue, id } => Line::of(events::RUNS_ALONE).queue(queue).with("msg_id", *id),
         WorkerEvent::AwaitsIsolation { queue, id, running, .. } => {
             let running: Vec<_> = running.iter().map(|(queue, id)| format!("{queue}/{id}")).collect();
-            let text = format!(
-                "reading is paused: {queue}/{id} must run in isolation, and waits for {}",
-                running.join(", ")
-            );
-            Line::new(events::AWAITS_ISOLATION, text)
+            Line::of(events::AWAITS_ISOLATION)
                 .queue(queue)
                 .with("msg_id", *id)
+                .phrase("names", running.join(", "))
                 .with("running", running)
         }
         WorkerEvent::InvalidTraceHeader { queue, id, header, .. } => {
-            let text = format!("{queue}/{id}: the {header} header is invalid and is ignored");
-            Line::new(events::INVALID_TRACE_HEADER, text)
-                .queue(queue)
-                .with("msg_id", *id)
-                .with("header", *header)
+            Line::of(events::INVALID_TRACE_HEADER).queue(queue).with("msg_id", *id).with("header", *header)
         }
-        WorkerEvent::Stopping { running } => {
-            let text = format!("stopping: reading no more messages, {running} running");
-            Line::new(events::STOPPING, text).with("running", *running)
-        }
-        WorkerEvent::Asleep => Line::new(events::ASLEEP, "idle; waiting for messages"),
-        WorkerEvent::ScheduleOverlap { name, tick_at, id } => {
-            let tick = timestamp(*tick_at);
-            let text = format!(
-                "schedule {name}: skipped the run at {tick}, because message {id} has its unique key"
-            );
-            Line::new(events::SCHEDULE_OVERLAP, text)
-                .with("schedule", name.as_str())
-                .with("tick", tick)
-                .with("msg_id", *id)
-        }
-        WorkerEvent::ScheduleFired { name, tick_at, id } => {
-            let tick = timestamp(*tick_at);
-            Line::new(events::SCHEDULE_FIRED, format!("schedule {name}: sent message {id} for {tick}"))
-                .with("schedule", name.as_str())
-                .with("tick", tick)
-                .with("msg_id", *id)
-        }
+        WorkerEvent::Stopping { running } => Line::of(events::STOPPING).with("running", *running),
+        WorkerEvent::Asleep => Line::of(events::ASLEEP),
+        WorkerEvent::ScheduleOverlap { name, tick_at, id } => Line::of(events::SCHEDULE_OVERLAP)
+            .with("schedule", name.as_str())
+            .with("tick", timestamp(*tick_at))
+            .with("msg_id", *id),
+        WorkerEvent::ScheduleFired { name, tick_at, id } => Line::of(events::SCHEDULE_FIRED)
+            .with("schedule", name.as_str())
+            .with("tick", timestamp(*tick_at))
+            .with("msg_id", *id),
         _ => return problem(event, cause),
     })
 }
 
 fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
     match event {
-        WorkerEvent::RunStarted { queue, lease, attempt } => {
-            let text = format!("{queue}/{} attempt {attempt}: started", lease.id);
-            Some(
-                Line::new(events::RUN_STARTED, text)
-                    .queue(queue)
-                    .with("msg_id", lease.id)
-                    .with("read_ct", lease.read_ct)
-                    .with("attempt", *attempt),
-            )
-        }
+        WorkerEvent::RunStarted { queue, lease, attempt } => Some(
+            Line::of(events::RUN_STARTED)
+                .queue(queue)
+                .with("msg_id", lease.id)
+                .with("read_ct", lease.read_ct)
+                .with("attempt", *attempt),
+        ),
         WorkerEvent::Settled { queue, lease, attempt, ending, ran } => {
             let why = log.take_note(queue, *lease);
             let level = match ending {
@@ -178,16 +136,16 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
                 Ending::Dead => "dead-lettered".to_owned(),
                 other => other.to_string(),
             };
-            let text =
-                format!("{queue}/{} attempt {attempt}: {because}{result} (took {})", lease.id, brief(*ran));
-            let line = Line::new(events::SETTLED, text)
+            let line = Line::of(events::SETTLED)
                 .at(level)
                 .queue(queue)
                 .with("msg_id", lease.id)
                 .with("read_ct", lease.read_ct)
                 .with("attempt", *attempt)
                 .with("ending", ending.to_string())
-                .with("ran_ms", millis(*ran));
+                .with("ran_ms", millis(*ran))
+                .phrase("result", because + &result)
+                .phrase("ran", brief(*ran));
             let line = if level >= Level::Warn { line.not_forwarded() } else { line };
             Some(match why {
                 Some(why) => line.with("class", why),
@@ -200,44 +158,33 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
 
 fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
     Some(match event {
-        WorkerEvent::DatabaseLost { part, error } => Line::new(
-            events::DATABASE_LOST,
-            format!("database{} is unavailable: {error}", shard_suffix(part)),
-        )
-        .with("part", *part)
-        .with("error", error.as_str()),
-        WorkerEvent::PrimaryChanged { from, to, timeline } => {
-            let text = format!("primary changed from {from} to {to} (timeline {timeline})");
-            let line = Line::new(events::PRIMARY_CHANGED, text);
-            line.with("from", from.as_str()).with("to", to.as_str()).with("timeline", *timeline)
+        WorkerEvent::DatabaseLost { part, error } => Line::of(events::DATABASE_LOST)
+            .with("part", *part)
+            .with("error", error.as_str())
+            .phrase("of_shard", shard_suffix(part)),
+        WorkerEvent::PrimaryChanged { from, to, timeline } => Line::of(events::PRIMARY_CHANGED)
+            .with("from", from.as_str())
+            .with("to", to.as_str())
+            .with("timeline", *timeline),
+        WorkerEvent::ConnectionCut { part, error } => Line::of(events::CONNECTION_CUT)
+            .with("part", *part)
+            .with("error", error.as_str())
+            .phrase("of_shard", shard_suffix(part)),
+        WorkerEvent::DatabaseBack { part, after } => Line::of(events::DATABASE_BACK)
+            .with("part", *part)
+            .with("away_ms", millis(*after))
+            .phrase("of_shard", shard_suffix(part))
+            .phrase("after", brief(*after)),
+        WorkerEvent::ListenerDeaf { reason } => {
+            Line::of(events::LISTENER_DEAF).with("reason", reason.as_str())
         }
-        WorkerEvent::ConnectionCut { part, error } => {
-            let shard = shard_suffix(part);
-            let text = format!(
-                "lost a connection to the database{shard}; reconnecting (repeats suppressed): {error}"
-            );
-            Line::new(events::CONNECTION_CUT, text).with("part", *part).with("error", error.as_str())
-        }
-        WorkerEvent::DatabaseBack { part, after } => {
-            let text = format!("database{} is available again after {}", shard_suffix(part), brief(*after));
-            Line::new(events::DATABASE_BACK, text).with("part", *part).with("away_ms", millis(*after))
-        }
-        WorkerEvent::ListenerDeaf { reason } => Line::new(
-            events::LISTENER_DEAF,
-            format!("not receiving notifications; polling instead: {reason}"),
-        )
-        .with("reason", reason.as_str()),
-        WorkerEvent::ListenerHears => Line::plain(events::LISTENER_HEARS),
-        WorkerEvent::QueueTrouble { queue, error } => {
-            let hint = permission_hint(cause, &grant(queue.as_str()));
-            let text = format!("cannot process queue {queue}: {error}{hint}");
-            Line::new(events::QUEUE_TROUBLE, text).queue(queue).with("error", error.as_str())
-        }
+        WorkerEvent::ListenerHears => Line::of(events::LISTENER_HEARS),
+        WorkerEvent::QueueTrouble { queue, error } => Line::of(events::QUEUE_TROUBLE)
+            .queue(queue)
+            .with("error", error.as_str())
+            .phrase("hint", permission_hint(cause, &grant(queue.as_str()))),
         WorkerEvent::Unburied { queue, id, error } => {
-            let text = format!(
-                "{queue}/{id}: cannot dead-letter the message, so it stays hidden in the queue: {error}"
-            );
-            Line::new(events::UNBURIED, text).queue(queue).with("msg_id", *id).with("error", error.as_str())
+            Line::of(events::UNBURIED).queue(queue).with("msg_id", *id).with("error", error.as_str())
         }
         WorkerEvent::QueuesChanged { added, removed, .. } => {
             let parts =
@@ -247,90 +194,70 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             let text = if parts.is_empty() { "none yet".to_owned() } else { parts.join("; ") };
             let names =
                 |queues: &[vtq::QueueName]| queues.iter().map(ToString::to_string).collect::<Vec<_>>();
-            Line::new(events::QUEUES_CHANGED, format!("queues that match the patterns: {text}"))
+            Line::of(events::QUEUES_CHANGED)
                 .with("added", names(added))
                 .with("removed", names(removed))
+                .phrase("changes", text)
         }
-        WorkerEvent::QueueBack { queue } => {
-            Line::new(events::QUEUE_BACK, format!("processing queue {queue} again")).queue(queue)
-        }
+        WorkerEvent::QueueBack { queue } => Line::of(events::QUEUE_BACK).queue(queue),
         WorkerEvent::QueuePaused { queue, until, reason } => {
             let end = output::until(*until);
             let why = reason.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-            let text = format!("queue {queue} is paused{end}{why}; resume it with `vtq resume {queue}`");
-            let line = Line::new(events::QUEUE_PAUSED, text).queue(queue);
+            let line = Line::of(events::QUEUE_PAUSED).queue(queue).phrase("details", format!("{end}{why}"));
             let line = if let Some(at) = until { line.with("until", timestamp(*at)) } else { line };
             if let Some(why) = reason { line.with("reason", why.as_str()) } else { line }
         }
-        WorkerEvent::QueueResumed { queue } => {
-            Line::new(events::QUEUE_RESUMED, format!("queue {queue} is no longer paused")).queue(queue)
-        }
+        WorkerEvent::QueueResumed { queue } => Line::of(events::QUEUE_RESUMED).queue(queue),
         // The error message is not logged, because it may quote the payload.
         WorkerEvent::QueueRests { queue, class, .. } => {
             let cause = class.as_ref().map(|class| format!(" (last error: {class})")).unwrap_or_default();
-            let text =
-                format!("circuit breaker opened for queue {queue}; trying one message per second{cause}");
             let class = class.as_deref().unwrap_or("a failure");
-            Line::new(events::QUEUE_RESTS, text).queue(queue).with("class", class)
+            Line::of(events::QUEUE_RESTS).queue(queue).with("class", class).phrase("last_error", cause)
         }
-        WorkerEvent::QueueGoesOn { queue, after, .. } => {
-            let text = format!("circuit breaker closed for queue {queue} after {}", brief(*after));
-            Line::new(events::QUEUE_GOES_ON, text).queue(queue).with("rested_ms", millis(*after))
-        }
+        WorkerEvent::QueueGoesOn { queue, after, .. } => Line::of(events::QUEUE_GOES_ON)
+            .queue(queue)
+            .with("rested_ms", millis(*after))
+            .phrase("after", brief(*after)),
         WorkerEvent::MaintenanceRefused { queue, error } => {
             let hint = permission_hint(
                 cause,
                 &format!("grant the privilege, or run `vtq maintain {queue}` hourly as the queue's owner"),
             );
-            let text = format!(
-                "maintenance of queue {queue} failed, so retention may not be applied: {error}{hint}"
-            );
-            Line::new(events::MAINTENANCE_REFUSED, text).queue(queue).with("error", error.as_str())
+            Line::of(events::MAINTENANCE_REFUSED)
+                .queue(queue)
+                .with("error", error.as_str())
+                .phrase("hint", hint)
         }
         WorkerEvent::ScheduleTrouble { name, error } => {
-            Line::new(events::SCHEDULE_TROUBLE, format!("schedule {name} failed: {error}"))
-                .with("schedule", name.as_str())
-                .with("error", error.as_str())
+            Line::of(events::SCHEDULE_TROUBLE).with("schedule", name.as_str()).with("error", error.as_str())
         }
-        WorkerEvent::ScheduleBack { name } => {
-            Line::new(events::SCHEDULE_BACK, format!("schedule {name} has recovered"))
-                .with("schedule", name.as_str())
-        }
-        WorkerEvent::SchedulesRefused { error } => {
-            let hint = permission_hint(cause, &grant("QUEUE"));
-            let text = format!("cannot read schedules, so another worker must run them: {error}{hint}");
-            Line::new(events::SCHEDULES_REFUSED, text).with("error", error.as_str())
-        }
+        WorkerEvent::ScheduleBack { name } => Line::of(events::SCHEDULE_BACK).with("schedule", name.as_str()),
+        WorkerEvent::SchedulesRefused { error } => Line::of(events::SCHEDULES_REFUSED)
+            .with("error", error.as_str())
+            .phrase("hint", permission_hint(cause, &grant("QUEUE"))),
         WorkerEvent::BatchTrouble { id, error, .. } => {
-            Line::new(events::BATCH_TROUBLE, format!("cannot finish batch {id}: {error}"))
-                .with("batch_id", *id)
-                .with("error", error.as_str())
+            Line::of(events::BATCH_TROUBLE).with("batch_id", *id).with("error", error.as_str())
         }
-        WorkerEvent::FiguresRefused { error, .. } => {
-            let hint = permission_hint(cause, &grant("QUEUE"));
-            let text = format!("cannot record this worker's statistics: {error}{hint}");
-            Line::new(events::FIGURES_REFUSED, text).with("error", error.as_str())
-        }
+        WorkerEvent::FiguresRefused { error, .. } => Line::of(events::FIGURES_REFUSED)
+            .with("error", error.as_str())
+            .phrase("hint", permission_hint(cause, &grant("QUEUE"))),
         WorkerEvent::FoundDead { queue, reason, dead, ids, .. } => {
             let names: Vec<String> = ids.iter().take(SHOWN_IDS).map(|id| format!("{queue}/{id}")).collect();
             let more = match dead.saturating_sub(names.len() as u64) {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let text = format!("dead-lettered ({reason}): {}{more}", names.join(", "));
-            Line::new(events::FOUND_DEAD, text)
+            Line::of(events::FOUND_DEAD)
                 .queue(queue)
                 .with("reason", reason.as_str())
                 .with("dead", *dead)
                 .with("msg_ids", ids.clone())
+                .phrase("names", names.join(", ") + &more)
         }
-        WorkerEvent::Swept { queue, dead } => {
-            let text = format!(
-                "queue {queue}: dead-lettered {} (expired or out of attempts)",
-                output::messages(*dead)
-            );
-            Line::new(events::SWEPT, text).queue(queue).with("dead", *dead)
-        }
+        WorkerEvent::Swept { queue, dead } => Line::of(events::SWEPT)
+            .queue(queue)
+            .with("dead", *dead)
+            .phrase("messages", output::messages(*dead)),
         _ => return None,
     })
 }

@@ -51,15 +51,13 @@ impl Outbox {
         }
         let others = processes.iter().filter(|process| process.accepts_calls());
         let Some(process) = current.or(others.min_by_key(|process| !process.is_responsive())) else { return };
-        for (id, Line { level, event, text, fields, .. }) in
-            (state.first_id..).zip(&state.unconfirmed).skip(state.sent_ct)
-        {
+        for (id, line) in (state.first_id..).zip(&state.unconfirmed).skip(state.sent_ct) {
             process.writer.send(&Outbound::Log {
                 id,
-                level: level.as_str(),
-                event: event.name,
-                text,
-                fields,
+                level: line.level.as_str(),
+                event: line.event.name,
+                text: &line.text(),
+                fields: &line.fields,
             });
         }
         (state.process, state.sent_ct) = (process.id, state.unconfirmed.len());

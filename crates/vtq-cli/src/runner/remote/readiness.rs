@@ -47,14 +47,14 @@ impl Remote {
         let is_missing = readiness == Readiness::Missing && !state.is_closed && !self.0.shutdown.has_begun();
         match (is_missing, state.missing_since) {
             (true, None) => {
-                self.0.log.emit(Line::plain(events::PROCESS_MISSING));
+                self.0.log.emit(Line::of(events::PROCESS_MISSING));
                 state.missing_since = Some(now);
             }
             (true, Some(since)) if now >= since + PRINT_AFTER => {
                 self.0.log.print_undelivered(self.0.outbox.unprinted())
             }
             (false, Some(_)) if readiness != Readiness::Missing => {
-                self.0.log.emit(Line::plain(events::PROCESS_READY));
+                self.0.log.emit(Line::of(events::PROCESS_READY));
                 state.missing_since = None;
             }
             _ => {}
