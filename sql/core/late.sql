@@ -138,6 +138,7 @@ AS $$
 $$;
 
 -- vtq._interruption_reason: the stored reason that identifies an interrupted delivery among the released ones.
+-- It is a stored value, so it must not be reworded. An error code in its place would hide the message's last error.
 CREATE OR REPLACE FUNCTION vtq._interruption_reason()
 RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT 'interrupted by an operator' $$;

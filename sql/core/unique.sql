@@ -323,10 +323,16 @@ END;
 $$;
 
 -- vtq._was_superseded: whether vtq._supersede has marked a row a of vtq.<queue>_attempts.
--- A plain SQL expression without SET, so that the planner inlines it.
+-- It removes the due time, and adds a reason. Any other row without a due time has expired, or has at most a code of vtq._reasons.
 CREATE OR REPLACE FUNCTION vtq._was_superseded(a anyelement)
-RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT a.vt IS NULL AND a.outcome <> 'expired' AND coalesce(a.reason ~ 'superseded by message [0-9]+$', false) $$;
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+PARALLEL SAFE
+SET search_path = pg_catalog
+AS $$
+    SELECT a.vt IS NULL AND a.outcome <> 'expired' AND (a.reason NOT IN (SELECT r.reason FROM vtq._reasons() AS r)) IS TRUE
+$$;
 
 -- vtq._key_conflict: the message that keeps a stored message with a unique key from entering a queue.
 --   queue, unique_key   the key

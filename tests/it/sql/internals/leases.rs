@@ -72,7 +72,7 @@ async fn superseded_failure_is_not_counted_as_a_dead_letter() {
     s.read(1).await;
     s.run(send).await;
 
-    s.run("SELECT vtq.fail('q', 1, 1)").await;
+    s.run("SELECT vtq.fail('q', 1, 1); UPDATE vtq.q_attempts SET reason = upper(reason)").await;
 
     assert_eq!(s.value::<String>("SELECT ending FROM vtq._endings('q', '{1}', '{1}')").await, "superseded");
 }
