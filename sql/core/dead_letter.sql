@@ -76,7 +76,7 @@ COMMENT ON FUNCTION vtq.dead_letter(text, bigint, integer, vtq._error_text, inte
 -- crates/vtq/src/failure/reason.rs.
 --   returns  reason: as in the dead letter's block · outcome: as in vtq.<queue>_attempts; several reasons may share
 --            one · source: who decided
--- Reasons that vtq decides by itself, such as attempts_exhausted, are written in sql/per_queue/fail.sql and vtq.sweep.
+-- Reasons that vtq decides by itself, such as attempts_exhausted, are written in sql/per_queue/end.sql and vtq.sweep.
 -- Plain SQL without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._reasons()
 RETURNS TABLE (reason text, outcome text, source text) LANGUAGE sql IMMUTABLE PARALLEL SAFE

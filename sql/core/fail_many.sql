@@ -3,7 +3,7 @@
 
 -- vtq._fail_many: records a batch of failed, deferred or dead-lettered deliveries.
 --   queue        queue name
---   deliveries   an array of objects: msg_id, read_ct; `verb`: fail, defer or dead_letter; and that function's arguments:
+--   deliveries   an array of objects: msg_id, read_ct; `verb`: fail, defer, suspend or dead_letter; and that function's arguments:
 --                error, wait (in seconds), reason
 --   is_resting   ignored. Workers from before migration 8 still pass it
 --   holder       as in vtq.ack
@@ -68,7 +68,8 @@ BEGIN
                 -- A deferred message can only be dead-lettered by expiring.
                 outcome := CASE
                     WHEN vtq._fail_without_dlq(
-                        queue, d.msg_ids[place], d.read_cts[place], CASE d.actions[place] WHEN 'defer' THEN 'expired' ELSE d.reasons[place] END,
+                        queue, d.msg_ids[place], d.read_cts[place],
+                        CASE WHEN d.actions[place] IN ('defer', 'suspend') THEN 'expired' ELSE d.reasons[place] END,
                         d.errors[place], holder
                     ) THEN 'retry'
                     ELSE 'stale'

@@ -39,15 +39,15 @@ $$;
 -- vtq._end_deliveries: records deliveries that did not succeed, and retries, postpones or dead-letters their messages.
 --   queue               queue name; a rename is followed
 --   msg_ids, read_cts   the leases; these and the following arrays are paired by position, and begin at 1
---   actions             fail, defer or dead_letter, as the public function of that name · exhaust: keep a message that
---                       cannot be dead-lettered; see vtq._fail_without_dlq
+--   actions             fail, defer, suspend or dead_letter, as the public function of that name · exhaust: keep a message
+--                       that cannot be dead-lettered; see vtq._fail_without_dlq
 --   errors, waits, reasons   the arguments of that function; the waits are already checked
 --   holder              as in vtq.ack
 --   returns  outcomes, vts: for each, the result of that function
 --   writes   vtq.<queue>, vtq.<queue>_attempts, vtq.<queue>_dlq; wakes sleeping workers
 --   index    primary key
 --   raises   VT001, VT004, 22023
--- sql/per_queue/fail.sql does the work, with the same number of statements for one delivery and for many.
+-- sql/per_queue/end.sql does the work, with the same number of statements for one delivery and for many.
 CREATE OR REPLACE FUNCTION vtq._end_deliveries(
     queue text,
     msg_ids bigint[],
@@ -68,7 +68,7 @@ DECLARE
     repeated record;
 BEGIN
     queue := vtq._current_name(queue);
-    IF to_regproc(vtq._per_queue_function(queue, 'fail')) IS NULL THEN
+    IF to_regproc(vtq._per_queue_function(queue, 'end')) IS NULL THEN
         PERFORM vtq._no_queue(queue);
     END IF;
     IF vtq._may_have_steps() AND vtq._is_from_old_worker(errors::text) THEN
@@ -84,7 +84,7 @@ BEGIN
             reasons[i] := vtq._old_worker_reason();
         END LOOP;
     END IF;
-    EXECUTE 'SELECT * FROM ' || vtq._per_queue_function(queue, 'fail') || '($1, $2, $3, $4, $5, $6, $7)' INTO outcomes, vts
+    EXECUTE 'SELECT * FROM ' || vtq._per_queue_function(queue, 'end') || '($1, $2, $3, $4, $5, $6, $7)' INTO outcomes, vts
     USING msg_ids, read_cts, actions, errors, waits, reasons, holder;
     FOR i IN 1..cardinality(msg_ids) LOOP
         CONTINUE WHEN outcomes[i] IS NOT NULL;
@@ -156,10 +156,10 @@ BEGIN
         'SELECT a.outcome, a.vt, vtq._was_superseded(a) AS is_superseded FROM vtq.%I AS a WHERE a.msg_id = $1 AND a.read_ct = $2',
         queue || '_attempts'
     ) INTO recorded USING msg_id, read_ct;
-    IF (CASE asked
-            WHEN 'fail' THEN recorded.outcome IN ('failed', 'panicked', 'timed_out')
-            WHEN 'defer' THEN recorded.outcome IN ('deferred', 'expired')
-            WHEN 'dead_letter' THEN recorded.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r)
+    IF (CASE
+            WHEN asked = 'fail' THEN recorded.outcome IN ('failed', 'panicked', 'timed_out')
+            WHEN asked IN ('defer', 'suspend') THEN recorded.outcome IN ('deferred', 'expired')
+            WHEN asked = 'dead_letter' THEN recorded.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r)
         END) IS NOT TRUE
     THEN
         RETURN;

@@ -31,11 +31,9 @@ DECLARE
     parked record;
 BEGIN
     queue := vtq._current_name(queue);
-    parked := vtq._park(queue, msg_id, read_ct, holder, name, kind, timeout, among);
-    SELECT d.outcome, d.vt INTO outcome, vt FROM vtq.defer(queue, msg_id, read_ct, parked.wait, parked.reason, holder) AS d;
-    IF outcome = 'deferred' AND parked.due IS NOT NULL THEN
-        vt := vtq._defer_until(queue, msg_id, parked.due);
-    END IF;
+    parked := vtq._begin_wait(queue, msg_id, read_ct, holder, name, kind, timeout, among);
+    SELECT d.outcome, d.vt INTO outcome, vt
+    FROM vtq._end_delivery(queue, msg_id, read_ct, 'suspend', NULL, parked.wait, parked.reason, holder) AS d;
 END;
 $$;
 
@@ -70,11 +68,11 @@ $$;
 COMMENT ON FUNCTION vtq.step_give_up(text, bigint, integer, text, jsonb, integer)
     IS 'Dead-letters a leased message because a step has timed out or failed. After a retry, the message waits for that step again.';
 
--- vtq._park: locks a leased message, and records the steps that it is about to wait for.
+-- vtq._begin_wait: locks a leased message, and records the steps that it is about to wait for.
 --   arguments, raises   as in vtq.suspend
---   returns  wait, reason: the arguments of vtq.defer · due: if not null, the caller passes it to vtq._defer_until afterwards
+--   returns  wait, reason: the arguments of vtq._end_delivery
 --   writes   vtq._step, vtq.<queue>
-CREATE OR REPLACE FUNCTION vtq._park(
+CREATE OR REPLACE FUNCTION vtq._begin_wait(
     queue text,
     msg_id bigint,
     read_ct integer,
@@ -84,8 +82,7 @@ CREATE OR REPLACE FUNCTION vtq._park(
     timeout interval,
     among text[],
     OUT wait interval,
-    OUT reason text,
-    OUT due timestamptz
+    OUT reason text
 )
 RETURNS record
 LANGUAGE plpgsql
@@ -98,6 +95,7 @@ DECLARE
     m record;
     member text;
     is_new boolean;
+    due timestamptz;
 BEGIN
     PERFORM vtq._setting(queue), vtq._check_lease(queue, msg_id, read_ct);
     IF kind IN ('sleep', 'signal', 'children', 'any', 'failure') IS NOT TRUE THEN
@@ -111,7 +109,7 @@ BEGIN
     wait := '0';
     reason := format('suspended on step "%s"', name);
     EXECUTE format($sql$
-        SELECT vtq._step_run(m) AS run, m.is_key_free, least(m.expires_at, CASE WHEN vtq._attempt(m) > 1 THEN m.retry_until END) AS deadline
+        SELECT vtq._step_run(m) AS run, m.is_key_free
         FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.read_ct = $2 AND vtq._is_leased_to(m, $3)
         FOR UPDATE
     $sql$, queue) INTO m USING msg_id, read_ct, holder;
@@ -156,14 +154,7 @@ BEGIN
             'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false WHERE m.msg_id = $1', queue
         ) USING msg_id;
     END IF;
-    -- vtq.defer reads the clock again, and dead-letters a message that would be due after its deadline.
-    IF due + interval '1 minute' >= m.deadline THEN
-        due := least(due, m.deadline);
-        wait := greatest(due - clock_timestamp(), '0') / 2;
-    ELSE
-        wait := greatest(due - clock_timestamp(), '0');
-        due := NULL;
-    END IF;
+    wait := vtq._bounded_wait(extract(epoch FROM greatest(due - clock_timestamp(), '0')));
 END;
 $$;
 
@@ -179,29 +170,6 @@ BEGIN
         RETURN NULL;
     END IF;
     RETURN vtq._interval(least(greatest(seconds, 0), 36500::numeric * 86400));
-END;
-$$;
-
--- vtq._defer_until: corrects the due time of a message that this transaction has deferred.
---   returns  the new due time
---   writes   vtq.<queue>
-CREATE OR REPLACE FUNCTION vtq._defer_until(queue text, msg_id bigint, due timestamptz)
-RETURNS timestamptz
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
-AS $$
-BEGIN
-    due := greatest(due, clock_timestamp());
-    EXECUTE format($sql$
-        UPDATE vtq.%I AS m
-        SET ready_at = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
-            vt = CASE WHEN vtq._awaits_turn(m) THEN m.vt ELSE $2 END,
-            arrives_at = CASE WHEN vtq._is_arriving(m) THEN $2 END
-        WHERE m.msg_id = $1
-    $sql$, queue) USING msg_id, due;
-    RETURN due;
 END;
 $$;
 

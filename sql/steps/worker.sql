@@ -120,7 +120,6 @@ DECLARE
     parked record;
     change jsonb;
     prepared jsonb[];
-    dues timestamptz[];
 BEGIN
     queue := vtq._current_name(queue);
     FOR d IN
@@ -147,17 +146,16 @@ BEGIN
                     prepared[d.n] := d.delivery || change;
                     CONTINUE;
                 END IF;
-                parked := vtq._park(
+                parked := vtq._begin_wait(
                     queue, d.msg_id, d.read_ct, holder, d.step, d.kind, vtq._bounded_wait(d.timeout), d.among
                 );
-                change := jsonb_build_object('verb', 'defer', 'wait', extract(epoch FROM parked.wait), 'reason', parked.reason);
+                change := jsonb_build_object('wait', extract(epoch FROM parked.wait), 'reason', parked.reason);
                 IF d.kind = 'failure' THEN
                     change := change || coalesce((
                         SELECT jsonb_build_object('reason', t.reason, 'error', t.error)
                         FROM vtq._last_failed_try(queue, d.msg_id) AS t WHERE t.read_ct = d.read_ct
                     ), '{}');
                 END IF;
-                dues[d.n] := parked.due;
             EXCEPTION WHEN data_exception THEN
                 change := jsonb_build_object(
                     'verb', 'dead_letter', 'reason', 'permanent_failure', 'error', jsonb_build_object('class', 'InvalidStep', 'message', SQLERRM)
@@ -171,12 +169,7 @@ BEGIN
         END IF;
         prepared[d.n] := d.delivery || change;
     END LOOP;
-    FOR place, outcome, vt, refusal_code, refusal IN SELECT * FROM vtq._fail_many(queue, to_jsonb(prepared), false, holder) LOOP
-        IF outcome = 'deferred' AND dues[place] IS NOT NULL THEN
-            vt := vtq._defer_until(queue, (prepared[place] ->> 'msg_id')::bigint, dues[place]);
-        END IF;
-        RETURN NEXT;
-    END LOOP;
+    RETURN QUERY SELECT * FROM vtq._fail_many(queue, to_jsonb(prepared), false, holder);
 END;
 $$;
 

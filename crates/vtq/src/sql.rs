@@ -404,7 +404,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "shards/route";
     per_queue!(
         "vtq", "per_queue", "read", "quick_claim", "ack", "extend", "send", "send_batch", "enqueue", "after_removal",
-        "postpone", "admit", "advance", "fill", "free", "send_keyed", "fail"
+        "postpone", "admit", "advance", "fill", "free", "send_keyed", "end"
     )
 );
 

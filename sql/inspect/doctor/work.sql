@@ -4,7 +4,7 @@
 -- Finding worker.stalled: An idle worker does not read.
 -- Finding worker.busy: All slots of a worker are busy with long jobs.
 -- Finding worker.no_notifications: A worker receives no notifications, and polls.
--- Finding worker.outdated: A worker's version differs from that of the schema.
+-- Finding worker.outdated: A worker's version differs from the schema's.
 -- Finding worker.stuck_handler: A handler ignores its timeout.
 -- Finding schedule.queue_missing: The schedule's queue does not exist.
 -- Finding schedule.failing: The schedule cannot send its message.

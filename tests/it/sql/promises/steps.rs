@@ -403,6 +403,7 @@ async fn wait_is_shortened_to_the_deadline() {
         let s = waiting(&format!(", expires_at => now() + '1 hour'{key}")).await;
 
         assert_eq!(s.count("vtq.q WHERE coalesce(arrives_at, ready_at) = expires_at").await, 1, "{key}");
+        assert_eq!(s.count("vtq.attempts('q', 1) AS a, vtq.q WHERE a.vt = q.expires_at").await, 1, "{key}");
         signal(&s, "approved").await;
         assert_eq!(resume(&s, "q").await["approved"], "ann");
     }

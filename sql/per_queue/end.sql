@@ -1,6 +1,6 @@
--- vtq."_QUEUE.fail": the work of vtq._end_deliveries.
+-- vtq."_QUEUE.end": the work of vtq._end_deliveries.
 --   arguments, returns   as in vtq._end_deliveries, but the outcome is null if the lease is not held
-CREATE FUNCTION vtq."_QUEUE.fail"(
+CREATE FUNCTION vtq."_QUEUE.end"(
     msg_ids bigint[],
     read_cts integer[],
     actions text[],
@@ -32,6 +32,7 @@ DECLARE
     spread interval;
     i integer;
     due timestamptz;
+    deadline timestamptz;
     dead_reason text;
     -- These arrays are paired by position with the arguments. The elements of a stale lease stay null.
     size integer[] := ARRAY[coalesce(cardinality(msg_ids), 0)];
@@ -75,7 +76,7 @@ BEGIN
             FOR UPDATE
         ) AS h
         LEFT JOIN LATERAL (
-            SELECT k.outcome, k.source FROM vtq._reasons() AS k WHERE l.action NOT IN ('fail', 'defer') AND k.reason = l.reason OFFSET 0
+            SELECT k.outcome, k.source FROM vtq._reasons() AS k WHERE l.action IN ('dead_letter', 'exhaust') AND k.reason = l.reason OFFSET 0
         ) AS r ON true
     LOOP
         -- A second entry for a lease is a repeated call.
@@ -108,8 +109,14 @@ BEGIN
                 WHEN due >= least(lease.expires_at, lease.retry_until) THEN 'expired'
             END;
             attempt_outcomes[i] := vtq._failure_outcome(errors[i]);
-        ELSIF lease.action = 'defer' THEN
-            dead_reason := CASE WHEN due >= lease.expires_at OR lease.attempt > 1 AND due >= lease.retry_until THEN 'expired' END;
+        ELSIF lease.action IN ('defer', 'suspend') THEN
+            deadline := least(lease.expires_at, CASE WHEN lease.attempt > 1 THEN lease.retry_until END);
+            IF lease.action = 'suspend' AND at < deadline THEN
+                -- The awaited step may still end before the deadline.
+                due := least(due, deadline);
+            ELSIF due >= deadline THEN
+                dead_reason := 'expired';
+            END IF;
             attempt_outcomes[i] := coalesce(dead_reason, 'deferred');
             attempt_reasons[i] := reasons[i];
         ELSIF lease.action = 'dead_letter' THEN
@@ -132,7 +139,7 @@ BEGIN
             dead_sources := dead_sources || coalesce(lease.reason_source, 'worker');
             CONTINUE;
         END IF;
-        outcomes[i] := CASE lease.action WHEN 'defer' THEN 'deferred' ELSE 'retry' END;
+        outcomes[i] := CASE WHEN lease.action IN ('defer', 'suspend') THEN 'deferred' ELSE 'retry' END;
         kept_ids := kept_ids || lease.msg_id;
         kept_dues := kept_dues || due;
         kept_actions := kept_actions || lease.action;
@@ -158,7 +165,7 @@ BEGIN
         UPDATE vtq."QUEUE" AS m
         SET ready_at = kept.dues[width_bucket(m.msg_id, kept.ids)],
             vt = kept.dues[width_bucket(m.msg_id, kept.ids)],
-            refunded_ct = m.refunded_ct + (kept_actions[width_bucket(m.msg_id, kept.ids)] = 'defer')::integer,
+            refunded_ct = m.refunded_ct + (kept_actions[width_bucket(m.msg_id, kept.ids)] IN ('defer', 'suspend'))::integer,
             is_suspect = false,
             -- vtq._state must see such a message as exhausted, while its attempt count stays correct. Of the columns that
             -- vtq._state adds up, only unstarted_ct can do that.
