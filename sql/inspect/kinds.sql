@@ -9,7 +9,7 @@
 --            the last · dead_ct: attempts that dead-lettered the message · wait_p50 .. run_p99: as in vtq.figures
 --   index    _kind_figure_pk
 --   raises   VT001, 22023; 55P03 where another session has locked a table for over a second
--- Messages without a kind are omitted. SQL workers report no statistics.
+-- Messages without a kind are omitted. SQL workers count only if they call vtq.report_deliveries.
 CREATE OR REPLACE FUNCTION vtq.kind_figures(queue text, since timestamptz DEFAULT NULL)
 RETURNS TABLE (
     kind text,

@@ -12,8 +12,8 @@
 --            The percentiles are accurate to 9 % · estimated: whether the values come from a sample
 --   index    _figure_pk
 --   raises   VT001, 22023; 55P03 where another session has locked a table for over a second
--- The first step begins at the first whole minute or hour after since. SQL workers report no statistics. If only SQL
--- workers have processed the queue, the values come from its archive (see vtq._archived_stats). If such a queue does
+-- The first step begins at the first whole minute or hour after since. SQL workers need not report statistics. If no
+-- worker has reported any for the queue, the values come from its archive (see vtq._archived_stats). If such a queue does
 -- not archive messages, no rows are returned.
 CREATE OR REPLACE FUNCTION vtq.figures(queue text, since timestamptz DEFAULT NULL, step interval DEFAULT NULL)
 RETURNS TABLE (
@@ -267,6 +267,21 @@ BEGIN
     WHERE h.worker_id IN (
         SELECT g.worker_id FROM vtq._hand_in AS g WHERE g.at < started - interval '1 day' FOR UPDATE SKIP LOCKED
     );
+    PERFORM vtq._add_stats(figures, counted_at);
+END;
+$$;
+
+-- vtq._add_stats: adds a report to the statistics.
+--   `figures`   as in vtq._hand_in
+--   counted_at  the time to which they belong
+--   writes   vtq._figure, vtq._kind_figure
+--   index    _figure_pk
+CREATE OR REPLACE FUNCTION vtq._add_stats(figures jsonb, counted_at timestamptz)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
     INSERT INTO vtq._figure AS f (
         queue, minutes, began_at, done_ct, failed_ct, dead_ct, waited, waited_for, ran, ran_for
     )
@@ -288,6 +303,87 @@ BEGIN
         ran = vtq._sum_counts(f.ran, excluded.ran), ran_for = f.ran_for + excluded.ran_for;
     PERFORM vtq._add_kind_stats(figures, counted_at);
 END;
+$$;
+
+-- vtq.report_deliveries: adds the deliveries that a SQL worker has ended to the statistics of a queue and its kinds.
+--   queue       queue name
+--   deliveries  [{"kind", "outcome", "wait_seconds", "run_seconds"}]. kind is optional. outcome: done, or the retry, dead
+--               or deferred that vtq.fail, vtq.dead_letter or vtq.defer returned. sql/core/timing.sql defines the times
+--   writes   vtq._figure, vtq._kind_figure
+--   index    _figure_pk, _kind_figure_pk
+--   raises   VT001, 22023
+-- All workers of a queue update the same rows, so call it every few seconds, in its own transaction. A repeated call
+-- counts twice. After the first report, vtq.figures no longer reads the queue's archive.
+CREATE OR REPLACE FUNCTION vtq.report_deliveries(queue text, deliveries jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+DECLARE
+    setting vtq._queue := vtq._setting(queue);
+    invalid jsonb;
+    report jsonb;
+BEGIN
+    IF jsonb_typeof(deliveries) IS DISTINCT FROM 'array' THEN
+        RAISE EXCEPTION 'deliveries % is not allowed: it must be a JSON array', deliveries USING ERRCODE = '22023';
+    END IF;
+    SELECT d.value INTO invalid
+    FROM jsonb_array_elements(deliveries) AS d
+    WHERE (
+        d.value ->> 'outcome' IN ('done', 'retry', 'dead', 'deferred')
+        AND d.value @@ 'strict $.wait_seconds >= 0 && $.run_seconds >= 0 && $.wait_seconds <= 1e12 && $.run_seconds <= 1e12'
+    ) IS NOT TRUE;
+    IF FOUND THEN
+        RAISE EXCEPTION 'delivery % is not allowed: its outcome must be done, retry, dead or deferred, and wait_seconds and run_seconds must be numbers from 0 to 1e12', invalid
+            USING ERRCODE = '22023';
+    END IF;
+    IF deliveries = '[]' THEN
+        RETURN;
+    END IF;
+
+    WITH counted AS (
+        SELECT d.kind, GROUPING(d.kind) = 1 AS is_total,
+            count(*) FILTER (WHERE d.outcome = 'done') AS done_ct,
+            count(*) FILTER (WHERE d.outcome = 'retry') AS failed_ct,
+            count(*) FILTER (WHERE d.outcome = 'dead') AS dead_ct,
+            vtq._histogram(array_agg(d.wait_seconds)) AS waited,
+            sum(d.wait_seconds) AS waited_for,
+            vtq._histogram(array_agg(d.run_seconds) FILTER (WHERE d.outcome <> 'deferred')) AS ran,
+            coalesce(sum(d.run_seconds) FILTER (WHERE d.outcome <> 'deferred'), 0) AS ran_for
+        FROM jsonb_to_recordset(deliveries) AS d (kind text, outcome text, wait_seconds float8, run_seconds float8)
+        GROUP BY ROLLUP (d.kind)
+    )
+    SELECT to_jsonb(c) || jsonb_build_object(
+        'queue', setting.queue, 'kinds', (SELECT jsonb_agg(k) FROM counted AS k WHERE k.kind IS NOT NULL)
+    )
+    INTO report
+    FROM counted AS c
+    WHERE c.is_total;
+    PERFORM vtq._add_stats(jsonb_build_array(report), clock_timestamp());
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.report_deliveries(text, jsonb)
+    IS 'Adds a SQL worker''s deliveries to the statistics of a queue and its job kinds: vtq.report_deliveries(''orders'', ''[{"kind": "ship", "outcome": "done", "wait_seconds": 0.2, "run_seconds": 1.5}]'').';
+
+-- vtq._histogram: counts durations in the buckets of vtq._figure.
+--   seconds   the durations; null is treated as empty
+--   returns  the counts, up to the last bucket that is in use
+CREATE OR REPLACE FUNCTION vtq._histogram(seconds double precision[])
+RETURNS bigint[]
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH counted AS (
+        SELECT least(133, greatest(1, 53 + ceil(4 * ln(greatest(s.seconds, 1e-6)) / ln(2))))::integer AS position, count(*) AS ct
+        FROM unnest($1) AS s (seconds)
+        GROUP BY 1
+    )
+    SELECT coalesce(array_agg(coalesce(c.ct, 0) ORDER BY b.position), '{}')
+    FROM generate_series(1, (SELECT max(l.position) FROM counted AS l)) AS b (position)
+    LEFT JOIN counted AS c ON c.position = b.position
 $$;
 
 -- vtq._expire_stats: removes a queue's expired statistics.

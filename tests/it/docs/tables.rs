@@ -27,7 +27,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
     ),
     ("Sending", &["enqueue", "send", "send_report", "send_batch", "send_batch_report", "shard_of", "shard"]),
     ("Topics", &["subscribe", "unsubscribe", "subscriptions", "publish", "publish_batch"]),
-    ("Reading", &["read", "peek", "wait", "leave"]),
+    ("Reading", &["read", "peek", "wait", "leave", "report_deliveries"]),
     (
         "Recording outcomes and extending leases",
         &["ack", "ack_one", "fail", "defer", "release", "extend", "dead_letter"],

@@ -68,7 +68,7 @@ const OTHERS: &str = "
     vtq.backoff vtq.simulate_backoff vtq.create_queue vtq.pause vtq.resume vtq.grant vtq.revoke
     vtq.batch_status vtq.batches vtq.batches_v2 vtq.batch_resolve vtq.results
     vtq.leave vtq.wait vtq.shard vtq.schedule_add vtq.schedule_pause vtq.schedule_remove vtq.schedule_resume
-    vtq.schedule_add_v2 vtq.subscribe vtq.unsubscribe
+    vtq.schedule_add_v2 vtq.subscribe vtq.unsubscribe vtq.report_deliveries
     pgmq.acquire_queue_lock pgmq.bind_topic pgmq.unbind_topic pgmq.convert_archive_partitioned pgmq.create
     pgmq.create_fifo_index pgmq.create_fifo_indexes_all pgmq.create_non_partitioned pgmq.create_partitioned
     pgmq.create_unlogged pgmq.detach_archive pgmq.disable_notify_insert pgmq.enable_notify_insert

@@ -99,6 +99,28 @@ async fn report_of_an_older_worker_counts_only_for_the_queue() {
 }
 
 #[tokio::test]
+async fn sql_worker_reports_its_deliveries() {
+    let s = Session::with_queue("{}").await;
+
+    s.run(
+        r#"SELECT vtq.report_deliveries('q', '[
+            {"kind": "ship", "outcome": "done", "wait_seconds": 0, "run_seconds": 1.5},
+            {"kind": "ship", "outcome": "retry", "wait_seconds": 0, "run_seconds": 1.5},
+            {"kind": "ship", "outcome": "deferred", "wait_seconds": 0, "run_seconds": 60},
+            {"outcome": "done", "wait_seconds": 0, "run_seconds": 0}]')"#,
+    )
+    .await;
+
+    assert_eq!(s.value::<i64>("SELECT sum(done_ct)::bigint FROM vtq.figures('q')").await, 2);
+    let kinds = "SELECT concat_ws(' ', kind, done_ct, failed_ct, run_p99) FROM vtq.kind_figures('q')";
+    assert_eq!(s.value::<String>(kinds).await, "ship 1 1 00:00:01.542211");
+    for invalid in ["{}", "[null]", r#"[{"outcome": "done", "wait_seconds": -1, "run_seconds": 0}]"#] {
+        let call = format!("SELECT vtq.report_deliveries('q', '{invalid}')");
+        assert_eq!(s.code(&call).await, "22023");
+    }
+}
+
+#[tokio::test]
 async fn kinds_beyond_the_limit_are_summed_until_unused_ones_make_room() {
     let s = Session::with_queue("{}").await;
     let names: Vec<String> = (0..120).map(|number| format!("old {number:03}")).collect();
