@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from conftest import rows
-from sqlalchemy import NullPool, select, text
+from sqlalchemy import NullPool, event, select, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from test_drivers import sqlalchemy_url
@@ -104,3 +104,27 @@ def test_an_asynchronous_session_is_watched_too(url, caplog, driver, level, coun
     asyncio.run(request())
 
     assert len(warnings(caplog)) == count
+
+
+@pytest.mark.parametrize("name", ["after_transaction_end", "after_flush", "do_orm_execute", "transient_to_pending"])
+def test_a_listener_of_the_session_can_enqueue(url, db, name):
+    with Session(engine_of(url)) as session:
+        pending = [1]
+
+        def listener(*_):
+            if pending:
+                confirm.enqueue(session, pending.pop())
+
+        event.listen(session, name, listener)
+        for action in ("select", "commit", "add", "commit"):
+            ACTIONS[action](session)
+
+    assert rows(db, 'SELECT count(*) FROM vtq."default"') == [(1,)]
+
+
+def test_queries_get_no_hook(url):
+    """With such a hook, SQLAlchemy 2.0.44 rejects yield_per together with selectinload."""
+    with Session(engine_of(url)) as session:
+        confirm.enqueue(session)
+
+        assert not session.dispatch.do_orm_execute

@@ -7,6 +7,7 @@ from typing import Any, TypeVar, cast
 from sqlalchemy import (
     Column,
     Connection,
+    Engine,
     Integer,
     MetaData,
     Table,
@@ -59,14 +60,19 @@ def connection(conn: Session | Connection) -> Connection:
     return conn if isinstance(conn, Connection) else _on_primary(conn, "", conn.connection)
 
 
+def binds(session: Session) -> list[Engine | Connection]:
+    """Returns what the session uses for single classes and tables."""
+    # The attribute is private before SQLAlchemy 2.1.
+    by_class = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
+    return list(by_class.values())
+
+
 def _on_primary(session: Session, sql: str, call: Callable[..., Value]) -> Value:
     """Reads are also routed as writes, because a replica may not have a job that was just enqueued."""
     try:
         return call(bind_arguments={"clause": _write(sql)})
     except UnboundExecutionError as error:
-        # The attribute is private before SQLAlchemy 2.1.
-        binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
-        candidates = {bind for bind in binds.values() if bind.dialect.name == "postgresql"}
+        candidates = {bind for bind in binds(session) if bind.dialect.name == "postgresql"}
         if len(candidates) != 1:
             error.add_note(
                 f"vtq cannot choose a database, because the session has {len(candidates)} PostgreSQL binds and no "

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from weakref import WeakKeyDictionary, ref
 
 from sqlalchemy import Connection, event
-from sqlalchemy.orm import ORMExecuteState, Session, SessionTransaction, SessionTransactionOrigin
+from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from . import _sqlalchemy
 from ._log import logger
@@ -24,17 +24,41 @@ SELECT checked.is_first || ' ' || ({}) FROM checked
 
 @dataclass
 class _Sent:
+    """Listens to the connection of one transaction."""
+
     description: str
-    connection: Callable[[], Connection | None]
+    session: Callable[[], Session | None]
     handled_error: int
     """The identity of the exception that the sender was handling, which is not why its session closes."""
-    is_committed: bool = False
 
-    def note_commit(self, _: Connection) -> None:
-        self.is_committed = True
+    def forget(self, _: Connection) -> Session | None:
+        """Returns the session if it was still watched."""
+        session = self.session()
+        if session is None or _watched.get(session) is not self:
+            return None
+        _forget(session)
+        return session
+
+    def on_statement(self, conn: Connection, clauseelement: object, **_: object) -> None:
+        if not getattr(clauseelement, "is_select", False):
+            self.forget(conn)
+
+    def on_rollback(self, conn: Connection) -> None:
+        session = self.forget(conn)
+        # Only a closing session leaves its transaction before the rollback.
+        if session is None or session.in_transaction():
+            return
+        if (error := sys.exception()) is not None and id(error) != self.handled_error:
+            return
+        logger.warning(
+            "%s was discarded, because its SQLAlchemy session was closed without a commit. Enqueue before "
+            "session.commit(), or call session.rollback() to discard it on purpose",
+            self.description,
+            extra={"event": "enqueue_discarded"},
+        )
 
 
-# A session is a key as soon as it has the listeners.
+# A session is a key as soon as it has its listener.
 _watched: WeakKeyDictionary[Session, _Sent | None] = WeakKeyDictionary()
 
 
@@ -65,43 +89,19 @@ def _watch(session: Session, description: str) -> None:
         return
     connection = _sqlalchemy.connection(session)
     # The caller's own connection outlives the session, and would collect listeners.
-    if session.bind is connection:
+    if connection in (session.bind, *_sqlalchemy.binds(session)):
         return
     if getattr(connection.connection.dbapi_connection, "autocommit", False):
         return
     if session not in _watched:
-        for name in ("after_commit", "after_rollback", "after_flush", "transient_to_pending"):
-            event.listen(session, name, _forget)
-        event.listen(session, "do_orm_execute", _on_statement)
-        event.listen(session, "after_transaction_end", _on_end)
-    sent = _watched[session] = _Sent(description, ref(connection), id(sys.exception()))
-    # The session does not notice a commit through session.connection().
-    event.listen(connection, "commit", sent.note_commit, once=True)
+        # Other listeners on the session would harm the application. One for do_orm_execute changes how queries load
+        # relationships, and adding one for an event fails if the application enqueues in its own listener for it.
+        event.listen(session, "transient_to_pending", _forget)
+    sent = _watched[session] = _Sent(description, ref(session), id(sys.exception()))
+    event.listen(connection, "after_execute", sent.on_statement, named=True)
+    event.listen(connection, "commit", sent.forget)
+    event.listen(connection, "rollback", sent.on_rollback)
 
 
 def _forget(session: Session, *_: object) -> None:
     _watched[session] = None
-
-
-def _on_statement(state: ORMExecuteState) -> None:
-    if not state.is_select:
-        _forget(state.session)
-
-
-def _on_end(session: Session, transaction: SessionTransaction) -> None:
-    if transaction.parent or not (sent := _watched[session]):
-        return
-    _forget(session)
-    if sent.is_committed:
-        return
-    if (error := sys.exception()) is not None and id(error) != sent.handled_error:
-        return
-    # A connection that outlives its session belongs to the caller, who may still commit.
-    if (connection := sent.connection()) and not connection.closed:
-        return
-    logger.warning(
-        "%s was discarded, because its SQLAlchemy session was closed without a commit. Enqueue before "
-        "session.commit(), or call session.rollback() to discard it on purpose",
-        sent.description,
-        extra={"event": "enqueue_discarded"},
-    )
