@@ -107,16 +107,16 @@ stage_mutations() {
     cargo_test "the model's mutations and special histories" 40m "${newest_server[@]}" cargo test --test it -- --ignored "${long_model_tests[@]}"
 }
 
-# The profiler of plpgsql_check 2.3, in Debian 12, fails in OPEN FOR EXECUTE with USING. So the server is Debian 13's.
+# The server from conda-forge has the header files for the plugin that records statements.
 stage_coverage() {
     local version
     version=$(full_version 17)
     packages base
-    step 'plpgsql_check in a tree of Debian 13' 15m bash .ci/debian-tree install "$cache/debian-trixie" trixie postgresql-17-plpgsql-check
-    step "install PostgreSQL $version, for its pg_dump" 4m bash .ci/fetch-postgres "$cache" "$version"
+    step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
     build_program
+    chmod 755 "$scratch"
     step 'dynamic SQL that no test reaches' 80m env VTQ="$(target_dir)/debug/vtq" VTQ_PG_BIN="$cache/postgresql-$version/bin" \
-        tests/coverage/run "$cache/debian-trixie" "$scratch/coverage"
+        tests/coverage/run "$scratch/coverage"
 }
 
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the

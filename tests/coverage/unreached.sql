@@ -1,9 +1,9 @@
 -- Lists the EXECUTE statements that are not among the reached lines on standard input, each by its function and its position.
-CREATE TABLE reached (body text, line integer);
+CREATE TABLE reached (body integer, line integer);
 \copy reached FROM pstdin (DELIMITER '|')
 
 WITH dynamic AS (
-    SELECT format('%s.%s', p.pronamespace::regnamespace, p.proname) AS name, md5(p.prosrc) AS body, s.lineno AS line,
+    SELECT format('%s.%s', p.pronamespace::regnamespace, p.proname) AS name, hashtext(p.prosrc) AS body, s.lineno AS line,
         row_number() OVER (PARTITION BY p.oid ORDER BY s.lineno) AS position
     FROM (
         SELECT f.* FROM pg_proc AS f JOIN pg_language AS l ON l.oid = f.prolang

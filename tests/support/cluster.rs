@@ -24,7 +24,11 @@ pub(crate) fn builder() -> Builder {
     const ROOM: u128 = 6 << 30;
     let free = statvfs(MEMORY)
         .map_or(0, |size| u128::from(size.blocks_available()) * u128::from(size.fragment_size()));
-    let builder = Cluster::builder().fetch_if_missing();
+    let mut builder = Cluster::builder().fetch_if_missing();
+    // See tests/coverage/run.
+    if let Ok(library) = std::env::var("VTQ_TEST_PRELOAD") {
+        builder = builder.setting("shared_preload_libraries", &library);
+    }
     if free >= ROOM { builder.base_dir(MEMORY) } else { builder }
 }
 

@@ -65,10 +65,6 @@ impl TestDb {
 
 impl Drop for TestDb {
     fn drop(&mut self) {
-        // See tests/coverage/run.
-        if let Some(program) = std::env::var_os("VTQ_TEST_BEFORE_DROP") {
-            std::process::Command::new(program).arg(&self.url).status().expect("VTQ_TEST_BEFORE_DROP");
-        }
         Server::get().drop_database(std::mem::take(&mut self.name));
     }
 }
