@@ -116,7 +116,7 @@ END;
 $$;
 
 -- vtq._count_unrecorded_successes: counts the members of a batch that are in no table, and have no record of a success.
---   returns  ct · queues: those of its members · is_doubtful: whether the database may be an incomplete restore. The count
+--   returns  ct · queues: its members' queues · is_doubtful: whether the database may be an incomplete restore. The count
 --            and is_doubtful are null if a table is missing, replaced or not readable
 CREATE OR REPLACE FUNCTION vtq._count_unrecorded_successes(batch vtq._batch, OUT ct bigint, OUT queues text[], OUT is_doubtful boolean)
 RETURNS record

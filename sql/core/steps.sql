@@ -68,7 +68,7 @@ AS $$
     )
 $$;
 
--- vtq._is_from_old_worker: whether an error is that of a worker of release 0.2.0 that has loaded a saved failure.
+-- vtq._is_from_old_worker: whether an error comes from a worker of release 0.2.0 that has loaded a saved failure.
 -- That worker cannot be changed, and its error has no code. So this is the only way to leave the job to a newer one.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._is_from_old_worker(error text)

@@ -100,7 +100,7 @@ $$;
 
 -- vtq._awaited_children: the steps with children whose results a run of a job still needs.
 --   index    _step_pk
--- While a job waits for the children of one step, those of another step can fail without the handler seeing it.
+-- While a job waits for the children of one step, another step's children can fail without the handler seeing it.
 CREATE OR REPLACE FUNCTION vtq._awaited_children(queue text, msg_id bigint, run bigint)
 RETURNS TABLE (name text, state text, batch_id bigint)
 LANGUAGE sql

@@ -133,7 +133,8 @@ catalog! {
         UNBURIED: "unburied", Error, [queue, msg_id, error, id],
             { ["{queue}/{msg_id}: "] "cannot dead-letter the message, so it stays hidden in the queue" [": {error}"] };
         NOT_STARTED: "not_started", Warn, [], "no handler could be started for a message";
-        UNKNOWN_KIND: "unknown_kind", Warn, [kind], "message deferred: this worker has no handler for its kind";
+        UNKNOWN_KIND: "unknown_kind", Warn, [kind], "message deferred: this worker has no handler for its kind",
+            "`vtq start` names the kind only in the text";
         CANCELLED: "cancelled", Warn, [queue, msg_id, cause, id],
             { ["{queue}/{msg_id}: "] "stopping the handler" [" because {because}"] };
         HANDLER_STUCK: "handler_stuck", Error, [queue, msg_id, attempt, kind, ran_ms, ran, id],

@@ -100,7 +100,7 @@ fn bare_value(json: &str) -> Option<String> {
     }
 }
 
-/// Searches for a value in the queue of a search, or in all queues. The parameter `own_queues` selects those of a token.
+/// Searches for a value in the queue of a search, or in all queues. The parameter `own_queues` selects a token's queues.
 async fn find_value(
     watch: &Watch,
     visitor: &Visitor,

@@ -69,7 +69,7 @@ pub(crate) struct Output {
     pub(crate) steps: Option<Box<StepState>>,
     /// Whether the failures of steps are by default neither saved nor replayed.
     pub(crate) ignores_step_failures: bool,
-    /// The handler's open transactions, without those of steps.
+    /// The handler's open transactions, except its steps' transactions.
     pub(crate) transaction_ct: u32,
     /// Receives the outcome once the database has recorded it.
     pub(crate) on_recorded: Option<oneshot::Sender<(Ending, Outcome)>>,

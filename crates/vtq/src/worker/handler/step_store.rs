@@ -62,7 +62,7 @@ impl Context {
         Ok(())
     }
 
-    /// Returns whether the store has ended a wait without a suspension. Only that of a test does.
+    /// Returns whether the store has ended a wait without a suspension. Only a test's store does.
     pub(super) fn end_wait(&self, wait: &Suspension) -> bool {
         self.run.is_none()
             && self.steps(|steps| {
