@@ -4,9 +4,39 @@ class WorkerTest < Scenario
   def test_smaller_priorities_run_first_in_a_queue_with_any_name
     [25, nil, 7, -20].each { |priority| NoteJob.set(queue: "Shop:mail", priority:).perform_later(priority) }
 
-    assert_equal 0, Worker.new("--queues=Shop:mail: 1", "--once").exit_code
+    assert_equal 0, spawn_worker("--queues=Shop:mail: 1", "--once").exit_code
 
     assert_equal ["-20", "", "7", "25"], notes
+  end
+
+  def test_jobs_of_other_languages_wait_with_a_warning
+    column("SELECT vtq.create_queue('#{queue}')")
+    kinds = ["send-mail", "shop.tasks.ship", 'App\Jobs\Greet', "Note", nil]
+    messages = JSON.generate(kinds.map { |kind| { queue:, kind:, payload: { to: "Ann" } }.compact })
+    column("SELECT msg_id FROM vtq.enqueue('#{messages}')")
+
+    worker, = start_workers(count: 1, queues: "#{queue}*")
+    wait_until { history("msg_id").uniq.size == kinds.size }
+    worker.stop
+
+    assert_equal [kinds.size, ["deferred"]], [queued.size, history("outcome").uniq - ["released"]]
+    assert_equal kinds.size, worker.log.scan('"event":"unknown_kind","level":"warn"').size
+  end
+
+  def test_a_job_that_no_worker_takes_is_dead_lettered_with_a_logged_error
+    column("SELECT vtq.create_queue('#{queue}')")
+    message = JSON.generate(queue:, kind: "ship", payload: {}, max_attempts: 1)
+    column("SELECT msg_id FROM vtq.enqueue('#{message}')")
+
+    worker, = start_workers(count: 1)
+    wait_until do
+      column("SELECT vtq.run_now('#{queue}', 1)")
+      dead.any?
+    end
+    worker.stop
+
+    assert_equal ["UnknownKind"], dead
+    assert_match(/"ending":"dead".*"level":"error"/, worker.log)
   end
 
   def test_a_crash_charges_only_its_job

@@ -28,9 +28,13 @@ class Scenario < Minitest::Test
     "own"
   end
 
+  # A test that fails prints the log of each such worker.
+  def spawn_worker(*flags)
+    Worker.new(*flags).tap { |worker| @workers << worker }
+  end
+
   def start_workers(*flags, count: 2, queues: queue)
-    started = Array.new(count) { Worker.new("--queues", queues, *flags) }
-    @workers.concat(started)
+    started = Array.new(count) { spawn_worker("--queues", queues, *flags) }
     wait_until { started.all?(&:ready?) }
     started
   end

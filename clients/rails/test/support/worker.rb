@@ -13,7 +13,7 @@ class Worker
   end
 
   def ready?
-    raise "the worker has exited:\n#{log}" unless @process.alive?
+    raise "the worker has exited (#{@process.value}):\n#{log}" unless @process.alive?
 
     log.include?('"event":"started"')
   end
