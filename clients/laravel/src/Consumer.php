@@ -38,6 +38,7 @@ final class Consumer
             $message = Message::decode($row->message, $queue);
             if ($message === null) {
                 $lease->deadLetter('undecodable', ['message' => 'The message is not a Laravel job.']);
+                Log::warning('vtq dead-lettered a message that is not a Laravel job.', $lease->logContext());
                 continue;
             }
 

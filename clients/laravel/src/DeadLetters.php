@@ -30,6 +30,9 @@ final class DeadLetters
         ORDER BY l.dead_lettered_at DESC, l.msg_id DESC
         SQL;
 
+    /** Whether the job that has just failed was released before, so that its message is not a dead letter. */
+    public bool $lacksLastFailure = false;
+
     /**
      * The queue and the ID of each listed UUID. UUIDs have no index, so `queue:retry all` would scan for each.
      *

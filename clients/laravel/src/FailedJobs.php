@@ -15,7 +15,8 @@ use Illuminate\Support\Facades\Queue;
 
 /**
  * Shows dead letters to `queue:failed`, `queue:retry` and the like. With a second copy in failed_jobs, a job could be
- * retried once from each. Jobs of other connections stay with the configured provider.
+ * retried once from each. Jobs of other connections stay with the configured provider, and so does a job that fails
+ * after its release.
  *
  * @internal
  */
@@ -27,8 +28,14 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
 
     public function log(mixed $connection, mixed $queue, mixed $payload, mixed $exception): int|string|null
     {
-        if (isset(Settings::all()[$connection])) {
-            return json_decode($payload, true)['uuid'] ?? null;
+        $driver = isset(Settings::all()[$connection]) ? Queue::connection($connection) : null;
+        if ($driver instanceof VtqQueue) {
+            $uuid = json_decode($payload, true)['uuid'] ?? null;
+            // This failure replaces an earlier one. If the table is missing, the savepoint protects a transaction.
+            rescue(fn () => DB::transaction(fn () => $this->forgetOther($uuid)), report: false);
+            if (! $driver->deadLetters->lacksLastFailure) {
+                return $uuid;
+            }
         }
 
         return $this->others->log($connection, $queue, $payload, $exception);

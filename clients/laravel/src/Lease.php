@@ -14,7 +14,12 @@ use stdClass;
  */
 final class Lease
 {
+    /** The header with the attempts that a job has used in earlier messages. */
+    public const EARLIER_ATTEMPTS = 'laravel_attempts';
+
     public readonly int $id;
+
+    public readonly bool $isCopy;
 
     public readonly int $attempts;
 
@@ -22,29 +27,44 @@ final class Lease
 
     private bool $isSettled = false;
 
+    /** The last outcome that vtq has accepted: done, deferred, retry, dead or superseded. */
+    private ?string $outcome = null;
+
     /** @param stdClass $row a row of vtq.read */
     public function __construct(private readonly Database $database, private readonly string $queue, stdClass $row)
     {
         $this->id = (int) $row->msg_id;
         $this->readCount = (int) $row->read_ct;
         $releases = $row->read_ct > $row->attempt ? self::countReleases($database, $queue, $this->id) : 0;
-        $this->attempts = (int) $row->attempt + $releases;
+        $headers = (array) json_decode($row->headers ?? '{}', true);
+        $this->isCopy = isset($headers[self::EARLIER_ATTEMPTS]);
+        $earlier = $this->isCopy && ! isset($headers['vtq_redrives']) ? (int) $headers[self::EARLIER_ATTEMPTS] : 0;
+        $this->attempts = $earlier + (int) $row->attempt + $releases;
     }
 
-    /** Laravel counts a release as an attempt, and vtq does not. A retried dead letter starts again. */
+    /**
+     * Laravel counts a release as an attempt, and vtq does not. A retried dead letter starts again. A deferral with a
+     * reason comes from another language's worker, which did not run the job.
+     */
     public static function countReleases(Database $database, string $queue, int $id): int
     {
         return (int) $database->value(<<<'SQL'
-            WITH recorded AS (SELECT read_ct, outcome, vt FROM vtq.attempts(?, ?))
+            WITH recorded AS (SELECT read_ct, outcome, vt, reason FROM vtq.attempts(?, ?))
             SELECT count(*)
             FROM recorded
-            WHERE outcome = 'deferred' AND read_ct > ALL (SELECT read_ct FROM recorded WHERE vt IS NULL)
+            WHERE outcome = 'deferred' AND reason IS NULL
+                AND read_ct > ALL (SELECT read_ct FROM recorded WHERE vt IS NULL)
             SQL, $queue, $id);
     }
 
     public function holds(string $queue, int $id): bool
     {
         return ! $this->isSettled && $this->queue === $queue && $this->id === $id;
+    }
+
+    public function outcome(): ?string
+    {
+        return $this->outcome;
     }
 
     public function extend(int $seconds): bool
@@ -84,7 +104,9 @@ final class Lease
     {
         $this->isSettled = true;
         $outcome = $this->call($call, ...$bindings);
-        if (! $outcome || $outcome === 'stale') {
+        if ($outcome && $outcome !== 'stale') {
+            $this->outcome = $outcome === true ? 'done' : (string) $outcome;
+        } elseif ($this->outcome === null) {
             Log::warning(
                 'vtq did not record the outcome of a job, because it was cancelled, released or redelivered.',
                 $this->logContext(),

@@ -40,6 +40,19 @@ final class Message
         return new self($fields['uuid'], $wasMoved ? $vtqQueue : $fields['queue'], $fields['body']);
     }
 
+    /** Restores the job object of a payload. Returns null if it has none, or after reporting an error. */
+    public static function command(string $body): mixed
+    {
+        $data = json_decode($body, true)['data'] ?? [];
+        if (! isset($data['commandName'], $data['command'])) {
+            return null;
+        }
+
+        $command = $data['command'];
+
+        return rescue(fn () => unserialize(str_starts_with($command, 'O:') ? $command : decrypt($command)));
+    }
+
     /** @return array<string, string> */
     public function toArray(): array
     {

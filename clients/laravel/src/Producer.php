@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Str;
 use InvalidArgumentException;
 use stdClass;
@@ -52,14 +53,23 @@ final class Producer
     public function send(string $queue, array $descriptions): array
     {
         $name = QueueName::inVtq($queue);
+        $connection = $this->database->connection;
+        $connection->reconnectIfMissingConnection();
+        $pdo = $connection->getPdo();
+
         $sent = $this->sendIfQueueExists($name, $descriptions);
-        if ($sent !== []) {
-            return $sent;
+        if ($sent === []) {
+            $this->database->ensureQueue($name);
+            $sent = $this->sendIfQueueExists($name, $descriptions);
+        }
+        if ($connection->getPdo() !== $pdo) {
+            Log::warning('Laravel repeated a dispatch after a lost connection, so its jobs may be queued twice.', [
+                'queue' => $name,
+                'msg_id' => $sent[0]->msg_id ?? null,
+            ]);
         }
 
-        $this->database->ensureQueue($name);
-
-        return $this->sendIfQueueExists($name, $descriptions);
+        return $sent;
     }
 
     /**

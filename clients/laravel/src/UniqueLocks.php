@@ -10,6 +10,7 @@ use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Attributes\Connection;
 use Illuminate\Queue\Attributes\Queue as QueueAttribute;
 use Illuminate\Queue\Attributes\ReadsQueueAttributes;
+use Illuminate\Queue\Attributes\UniqueFor;
 use Illuminate\Queue\Events\UniqueJobSkipped;
 use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\Log;
@@ -32,9 +33,29 @@ final class UniqueLocks
         return ! empty($job->uniqueLockOwner);
     }
 
+    /** Ties the lock of a job that was just sent to its message. The queue name is vtq's. */
+    public function track(mixed $job, VtqQueue $driver, string $queue, int $id): void
+    {
+        if (! self::mayBeHeldBy($job)) {
+            return;
+        }
+
+        // The job is queued, so a failure of the cache is only reported.
+        $record = fn () => rescue(fn () => $this->recordLocation($job, Location::of($driver, $queue, $id)));
+        $connection = $driver->database->connection;
+        if ($connection->transactionLevel() === 0) {
+            $record();
+
+            return;
+        }
+
+        $connection->afterCommit($record);
+        $connection->afterRollBack(fn () => self::release($job));
+    }
+
     public static function release(mixed $job): void
     {
-        if (self::isHeldBy($job)) {
+        if (self::mayBeHeldBy($job)) {
             // A failure is reported, but must not interrupt a rollback.
             rescue(fn () => (new UniqueLock(Cache::store()))->release($job));
         }
@@ -60,8 +81,7 @@ final class UniqueLocks
             return;
         }
 
-        $command = $data['command'];
-        self::release(rescue(fn () => unserialize(str_starts_with($command, 'O:') ? $command : decrypt($command))));
+        self::release(Message::command($message->body));
     }
 
     /** Handles a job that got the cache lock, although an earlier job still has the key in vtq. */
@@ -99,9 +119,28 @@ final class UniqueLocks
         if ($driver->database->rowsIfQueueExists($queue, $sql, $queue, Keys::uniqueKey($job)) === []) {
             Log::warning(
                 'Laravel skipped a unique job, but no job in its queue has the key. '
-                    . 'If that job was cancelled in vtq, call Cache::lock($lock)->forceRelease().',
+                    . 'If no other queue has that job, call Cache::lock($lock)->forceRelease().',
                 ['job' => $job::class, 'queue' => $name, 'lock' => UniqueLock::getKey($job)],
             );
+        }
+    }
+
+    /** Only the trait Queueable records that a job has taken its lock. */
+    private static function mayBeHeldBy(mixed $job): bool
+    {
+        return self::isHeldBy($job) || ($job instanceof ShouldBeUnique && ! property_exists($job, 'uniqueLockOwner'));
+    }
+
+    private function recordLocation(object $job, Location $location): void
+    {
+        $cache = (method_exists($job, 'uniqueVia') ? $job->uniqueVia() : null) ?? Cache::store();
+        $seconds = method_exists($job, 'uniqueFor')
+            ? $job->uniqueFor()
+            : $this->getAttributeValue($job, UniqueFor::class, 'uniqueFor');
+        // @phan-suppress-next-line PhanUndeclaredMethod The method is a macro.
+        $lock = $cache->lock(UniqueLock::getKey($job), $seconds ?? 0);
+        if ($lock instanceof TrackedLock) {
+            $lock->track($job->uniqueLockOwner ?? '', $location);
         }
     }
 }

@@ -8,6 +8,7 @@ use Illuminate\Contracts\Queue\Job as JobContract;
 use Illuminate\Queue\Jobs\Job;
 use Illuminate\Queue\ManuallyFailedException;
 use Illuminate\Queue\TimeoutExceededException;
+use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Str;
 use Throwable;
 
@@ -61,8 +62,7 @@ final class VtqJob extends Job implements JobContract
 
         parent::delete();
         if ($this->hasFailed()) {
-            $error = $this->error ?? new ManuallyFailedException();
-            $this->lease->deadLetter('permanent_failure', self::describe($error));
+            $this->recordFailure();
         } else {
             $this->lease->ack();
         }
@@ -70,6 +70,12 @@ final class VtqJob extends Job implements JobContract
 
     public function release(mixed $delay = 0): void
     {
+        if ($this->isDeleted()) {
+            $this->releaseAfterDelete($delay);
+
+            return;
+        }
+
         // The next attempt would fail without running, and hide this error.
         if ($this->error !== null && $this->retryUntil() && $this->availableAt($delay) > $this->retryUntil()) {
             $this->fail($this->error);
@@ -84,6 +90,9 @@ final class VtqJob extends Job implements JobContract
             $this->lease->defer($seconds);
         } else {
             $this->lease->fail(self::describe($this->error), $seconds);
+        }
+        if ($this->lease->outcome() === 'dead') {
+            Log::warning('vtq dead-lettered a job instead of retrying it.', $this->lease->logContext());
         }
     }
 
@@ -111,6 +120,33 @@ final class VtqJob extends Job implements JobContract
         $this->rollBack();
         $error = ['outcome' => 'timed_out'] + self::describe(TimeoutExceededException::forJob($this));
         $this->lease->fail($error, $this->driver->settings->leaseMargin);
+    }
+
+    private function recordFailure(): void
+    {
+        $letters = $this->driver->deadLetters;
+        if ($this->lease->isCopy && ! $this->isReleased()) {
+            // With a dead letter for each of its messages, `queue:retry all` would run the job several times.
+            $letters->forget((string) $this->uuid());
+        }
+
+        $this->lease->deadLetter('permanent_failure', self::describe($this->error ?? new ManuallyFailedException()));
+        $letters->lacksLastFailure = $this->isReleased() && $this->lease->outcome() !== 'dead';
+    }
+
+    /** As with the database driver, the job returns, and keeps its count of attempts. */
+    private function releaseAfterDelete(mixed $delay): void
+    {
+        if ($this->isReleased()) {
+            return;
+        }
+
+        parent::release($delay);
+        // The message still exists if a rollback has undone delete().
+        $this->lease->defer($this->driver->delaySeconds($delay));
+        if (in_array($this->lease->outcome(), ['done', 'dead'], true)) {
+            $this->driver->sendCopy($this->queue, $this->body, $this->attempts(), $delay);
+        }
     }
 
     /** A timeout can interrupt a transaction of the job, and an outcome in that transaction would never commit. */

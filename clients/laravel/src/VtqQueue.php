@@ -6,6 +6,7 @@ namespace Vtq\Laravel;
 
 use Illuminate\Contracts\Queue\ClearableQueue;
 use Illuminate\Contracts\Queue\Queue as QueueContract;
+use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Attributes\Delay;
 use Illuminate\Queue\Queue;
 use Illuminate\Support\Arr;
@@ -184,6 +185,28 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         return $seconds + (Carbon::hasTestNow() ? max(0, $this->currentTime() - time()) : 0);
     }
 
+    /**
+     * Queues a running job again, after its message has been completed or dead-lettered.
+     *
+     * @internal
+     */
+    public function sendCopy(string $queue, string $payload, int $attempts, mixed $delay): void
+    {
+        $job = Message::command($payload);
+        $description = $this->producer->describe($queue, $payload) + Keys::of($job);
+        $description['headers'] = [Lease::EARLIER_ATTEMPTS => $attempts];
+        $this->send($queue, [[$job, $description, $delay]]);
+    }
+
+    /** Laravel's own callbacks omit the lock of a unique listener. */
+    protected function registerRollbackCallbacksForJobsThatDispatchAfterCommit(mixed $job): void
+    {
+        parent::registerRollbackCallbacksForJobsThatDispatchAfterCommit($job);
+        if ($job instanceof CallQueuedListener) {
+            $this->database->connection->afterRollBack(fn () => UniqueLocks::release($job));
+        }
+    }
+
     private function vtqName(mixed $queue): string
     {
         return QueueName::inVtq($this->getQueue($queue));
@@ -215,8 +238,8 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
             }
             if ($row->outcome === 'skipped') {
                 UniqueLocks::skip($job, (int) $row->msg_id);
-            } elseif (UniqueLocks::isHeldBy($job) && $this->database->connection->transactionLevel() > 0) {
-                $this->database->connection->afterRollBack(fn () => UniqueLocks::release($job));
+            } else {
+                (new UniqueLocks())->track($job, $this, QueueName::inVtq($queue), (int) $row->msg_id);
             }
         }
 

@@ -42,6 +42,7 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
     {
         $this->listenToMigrations($events);
         $this->listenToWorker($events);
+        TrackedLock::register();
         $events->listen(UniqueJobSkipped::class, [UniqueLocks::class, 'warnIfOrphaned']);
     }
 

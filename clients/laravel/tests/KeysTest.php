@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel\Tests;
 
+use Illuminate\Bus\UniqueLock;
 use Illuminate\Queue\Events\UniqueJobSkipped;
 use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\DB;
@@ -137,10 +138,9 @@ final class KeysTest extends Scenario
         $this->assertDrainsWith('c');
     }
 
-    public function testTheLockOfACancelledJobIsReported(): void
+    public function testALockWhoseJobWasNeverSentIsReported(): void
     {
-        UniqueProbe::dispatch('a');
-        DB::select("SELECT vtq.cancel('default', 1)");
+        app(UniqueLock::class)->acquire(new UniqueProbe('a'));
         UniqueProbe::dispatch('b');
 
         $this->assertSame(1, preg_match('/WARNING.*"lock":(".*?")/', $this->log(), $match));

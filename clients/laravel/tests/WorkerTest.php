@@ -151,6 +151,7 @@ final class WorkerTest extends Scenario
         Probe::dispatch('a');
 
         $this->assertDrainsWith('a');
+        $this->assertSame(5, substr_count($this->log(), 'not a Laravel job'));
         $this->artisan('queue:flush');
         $this->assertSame(5, DB::scalar('SELECT vtq.dlq_count(?, ?)', ['default', '{"reason": "undecodable"}']));
     }

@@ -1,0 +1,141 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel;
+
+use Illuminate\Cache\Lock;
+use Illuminate\Cache\Repository;
+use Illuminate\Contracts\Cache\LockProvider;
+use Illuminate\Support\Facades\Log;
+
+/**
+ * The cache lock of a unique job, which becomes free when the job's message is removed in vtq.
+ *
+ * The message's location is stored as the owner of a second lock. Unlike a cache entry, that survives `cache:clear`
+ * whenever the first lock does.
+ *
+ * @internal
+ */
+final class TrackedLock extends Lock
+{
+    /** @param string $name without the prefix that the store has given the lock */
+    private function __construct(private readonly LockProvider $store, private readonly Lock $lock, string $name)
+    {
+        parent::__construct($name, $lock->seconds, $lock->owner);
+    }
+
+    /** Laravel fires no event when a lock discards a listener, a broadcast or a scheduled job, so this uses macros. */
+    public static function register(): void
+    {
+        foreach (['lock', 'restoreLock'] as $method) {
+            if (Repository::hasMacro($method)) {
+                continue;
+            }
+
+            $macro = function (mixed $name, mixed ...$arguments) use ($method): mixed {
+                // @phan-suppress-next-line PhanUndeclaredThis Laravel binds a macro to its repository.
+                $store = $this->getStore();
+
+                return TrackedLock::wrapIfUnique($store, $store->$method($name, ...$arguments), $name);
+            };
+            Repository::macro($method, $macro);
+        }
+    }
+
+    public static function wrapIfUnique(object $store, mixed $lock, mixed $name): mixed
+    {
+        if (! $store instanceof LockProvider || ! $lock instanceof Lock || $lock instanceof self) {
+            return $lock;
+        }
+
+        $isUnique = is_string($name) && str_starts_with($name, 'laravel_unique_job:');
+
+        return $isUnique ? new self($store, $lock, $name) : $lock;
+    }
+
+    /** @param string $owner empty for a job without the trait Queueable, which does not know its lock's owner */
+    public function track(string $owner, Location $location): void
+    {
+        $owner = $owner ?: $this->getCurrentOwner();
+        if (! $owner) {
+            return;
+        }
+
+        $this->forgetLocation($owner);
+        $this->store->lock($this->locationName($owner), $this->seconds, $location->encode())->get();
+        // A worker may have finished the job already.
+        if (! $this->isOwnedBy($owner)) {
+            $this->forgetLocation($owner);
+        }
+    }
+
+    public function acquire(): bool
+    {
+        // This comes first, because a failed attempt on the store "database" aborts the caller's transaction.
+        $this->releaseIfOrphaned();
+
+        return (bool) $this->lock->acquire();
+    }
+
+    public function refresh(mixed $seconds = null): bool
+    {
+        return $this->lock->refresh($seconds);
+    }
+
+    public function release(): bool
+    {
+        $wasReleased = (bool) $this->lock->release();
+        $this->forgetLocation($this->owner);
+
+        return $wasReleased;
+    }
+
+    public function forceRelease(): void
+    {
+        $owner = $this->getCurrentOwner();
+        $this->lock->forceRelease();
+        if ($owner) {
+            $this->forgetLocation($owner);
+        }
+    }
+
+    protected function getCurrentOwner(): ?string
+    {
+        return self::ownerOf($this->lock);
+    }
+
+    private static function ownerOf(object $lock): ?string
+    {
+        $owner = $lock instanceof Lock ? $lock->getCurrentOwner() : null;
+
+        return $owner ? (string) $owner : null;
+    }
+
+    private function releaseIfOrphaned(): void
+    {
+        $owner = $this->getCurrentOwner();
+        if ($owner === null) {
+            return;
+        }
+
+        $location = Location::decode((string) self::ownerOf($this->store->lock($this->locationName($owner))));
+        if ($location === null || ! $location->wasRemoved()) {
+            return;
+        }
+
+        $this->store->restoreLock($this->name, $owner)->release();
+        $this->forgetLocation($owner);
+        Log::info('vtq released the lock of a unique job that is no longer in its queue.', ['lock' => $this->name]);
+    }
+
+    private function forgetLocation(string $owner): void
+    {
+        $this->store->lock($this->locationName($owner))->forceRelease();
+    }
+
+    private function locationName(string $owner): string
+    {
+        return 'vtq_unique_job:' . hash('sha256', "$owner:$this->name");
+    }
+}
