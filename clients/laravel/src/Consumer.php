@@ -19,22 +19,27 @@ final class Consumer
     /** The --timeout of the running worker. Laravel announces none with --once. */
     public static int $workerTimeout = 60;
 
+    public readonly Statistics $statistics;
+
     /** @var array<string, int> */
     private array $maintainedAt = [];
 
     public function __construct(private readonly Database $database, private readonly Settings $settings)
     {
+        $this->statistics = new Statistics($database);
     }
 
     /** @return array{0: Lease, 1: Message}|null */
     public function next(string $queue): ?array
     {
+        $this->statistics->reportIfDue();
         $this->maintain($queue);
         $this->followTestClock($queue);
 
         $seconds = $this->settings->leaseFor(self::$workerTimeout);
         while ($row = $this->database->asWorker('vtq.read(w.queue, ?::interval)', $queue, "$seconds s")) {
             $lease = new Lease($this->database, $queue, $row);
+            $this->statistics->add($queue, $lease);
             $message = Message::decode($row->message, $queue);
             if ($message === null) {
                 $lease->deadLetter('undecodable', ['message' => 'The message is not a Laravel job.']);
@@ -57,9 +62,10 @@ final class Consumer
         return null;
     }
 
-    /** Removes this process from vtq's list of workers. */
+    /** Reports the remaining statistics, and removes this process from vtq's list of workers. */
     public function leave(): void
     {
+        $this->statistics->report();
         if ($this->maintainedAt !== []) {
             $this->database->rows('SELECT vtq.leave(?)', Database::workerName());
         }

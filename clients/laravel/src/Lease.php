@@ -25,6 +25,14 @@ final class Lease
 
     private readonly int $readCount;
 
+    private readonly mixed $kind;
+
+    private readonly float $waitSeconds;
+
+    private readonly float $startedAt;
+
+    private float $runSeconds = 0;
+
     private bool $isSettled = false;
 
     /** The last outcome that vtq has accepted: done, deferred, retry, dead or superseded. */
@@ -40,6 +48,10 @@ final class Lease
         $this->isCopy = isset($headers[self::EARLIER_ATTEMPTS]);
         $earlier = $this->isCopy && ! isset($headers['vtq_redrives']) ? (int) $headers[self::EARLIER_ATTEMPTS] : 0;
         $this->attempts = $earlier + (int) $row->attempt + $releases;
+
+        $this->kind = $headers['vtq_kind'] ?? null;
+        $this->waitSeconds = self::secondsBetween($row->ready_at, $row->last_read_at);
+        $this->startedAt = hrtime(true) / 1e9;
     }
 
     /**
@@ -65,6 +77,21 @@ final class Lease
     public function outcome(): ?string
     {
         return $this->outcome;
+    }
+
+    /** @return array<string, mixed>|null an entry for vtq.report_deliveries, if vtq has accepted an outcome */
+    public function delivery(): ?array
+    {
+        if ($this->outcome === null || $this->outcome === 'superseded') {
+            return null;
+        }
+
+        return [
+            'kind' => $this->kind,
+            'outcome' => $this->outcome,
+            'wait_seconds' => $this->waitSeconds,
+            'run_seconds' => $this->runSeconds,
+        ];
     }
 
     public function extend(int $seconds): bool
@@ -100,9 +127,19 @@ final class Lease
         return ['queue' => $this->queue, 'msg_id' => $this->id];
     }
 
+    /** A time that PHP cannot parse, such as -infinity, gives 0. */
+    private static function secondsBetween(string $from, string $until): float
+    {
+        $start = date_create($from);
+        $end = date_create($until);
+
+        return $start && $end ? max(0, (float) $end->format('U.u') - (float) $start->format('U.u')) : 0;
+    }
+
     private function settle(string $call, string ...$bindings): void
     {
         $this->isSettled = true;
+        $this->runSeconds = hrtime(true) / 1e9 - $this->startedAt;
         $outcome = $this->call($call, ...$bindings);
         if ($outcome && $outcome !== 'stale') {
             $this->outcome = $outcome === true ? 'done' : (string) $outcome;

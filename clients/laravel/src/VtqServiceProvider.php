@@ -89,5 +89,12 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
                 rescue($consumer->leave(...), report: false);
             }
         });
+
+        // A worker with --once fires no WorkerStopping.
+        $this->app->terminating(function (): void {
+            foreach ($this->consumers as $consumer) {
+                $consumer->statistics->report();
+            }
+        });
     }
 }
