@@ -78,7 +78,7 @@ final class Keys
         return [];
     }
 
-    private static function storable(string $key): string
+    public static function storable(string $key): string
     {
         $isText = mb_check_encoding($key, 'UTF-8') && ! str_contains($key, "\0");
 

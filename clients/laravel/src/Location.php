@@ -4,7 +4,9 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Facades\Queue;
+use PDOException;
 
 /**
  * Identifies a committed message for other processes. The queue name is vtq's.
@@ -56,7 +58,8 @@ final class Location
         return Database::json([$this->connection, $this->databaseName, $this->queue, $this->id, $this->committedAt]);
     }
 
-    public function wasRemoved(): bool
+    /** Returns false if that is unknown, or if the job has moved to another queue with its unique key. */
+    public function wasRemoved(string $key): bool
     {
         $driver = isset(Settings::all()[$this->connection]) ? Queue::connection($this->connection) : null;
         // Tenants can share a cache, and use one connection name for different databases.
@@ -64,8 +67,35 @@ final class Location
             return false;
         }
 
+        try {
+            return $this->hasLeftItsQueue($driver->database) && ! self::isKeyInUse($driver->database, $key);
+        } catch (PDOException $error) {
+            // The error has aborted the caller's transaction.
+            if ($driver->database->connection->transactionLevel() > 0) {
+                throw $error;
+            }
+
+            Log::warning('vtq could not check the job that has a unique lock.', ['error' => $error->getMessage()]);
+
+            return false;
+        }
+    }
+
+    private static function isKeyInUse(Database $database, string $key): bool
+    {
+        return (bool) $database->value(<<<'SQL'
+            WITH readable AS MATERIALIZED (
+                SELECT queue FROM jsonb_array_elements_text(?::jsonb) AS queue
+                WHERE has_table_privilege(to_regclass(format('vtq.%I', queue)), 'SELECT')
+            )
+            SELECT EXISTS (SELECT FROM readable CROSS JOIN vtq.keys(readable.queue, ?))
+            SQL, Database::json($database->queues()), $key);
+    }
+
+    private function hasLeftItsQueue(Database $database): bool
+    {
         $bindings = [$this->committedAt, $this->queue, $this->id];
-        $rows = $driver->database->rowsIfQueueExists($this->queue, self::WAS_REMOVED, ...$bindings);
+        $rows = $database->rowsIfQueueExists($this->queue, self::WAS_REMOVED, ...$bindings);
 
         return (bool) ($rows[0]->was_removed ?? true);
     }

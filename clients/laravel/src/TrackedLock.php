@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Vtq\Laravel;
 
 use Illuminate\Cache\Lock;
+use Illuminate\Cache\NoLock;
 use Illuminate\Cache\Repository;
 use Illuminate\Contracts\Cache\LockProvider;
 use Illuminate\Support\Facades\Log;
@@ -19,6 +20,9 @@ use Illuminate\Support\Facades\Log;
  */
 final class TrackedLock extends Lock
 {
+    /** The name of the lock that this process has just acquired, until its job claims it. */
+    private static ?string $unclaimed = null;
+
     /** @param string $name without the prefix that the store has given the lock */
     private function __construct(private readonly LockProvider $store, private readonly Lock $lock, string $name)
     {
@@ -51,7 +55,16 @@ final class TrackedLock extends Lock
 
         $isUnique = is_string($name) && str_starts_with($name, 'laravel_unique_job:');
 
-        return $isUnique ? new self($store, $lock, $name) : $lock;
+        return $isUnique && ! $lock instanceof NoLock ? new self($store, $lock, $name) : $lock;
+    }
+
+    /** Returns whether this lock was just acquired, but only once. */
+    public static function claim(string $name): bool
+    {
+        $wasAcquired = self::$unclaimed === $name;
+        self::$unclaimed = null;
+
+        return $wasAcquired;
     }
 
     /** @param string $owner empty for a job without the trait Queueable, which does not know its lock's owner */
@@ -75,7 +88,10 @@ final class TrackedLock extends Lock
         // This comes first, because a failed attempt on the store "database" aborts the caller's transaction.
         $this->releaseIfOrphaned();
 
-        return (bool) $this->lock->acquire();
+        $isAcquired = (bool) $this->lock->acquire();
+        self::$unclaimed = $isAcquired ? $this->name : null;
+
+        return $isAcquired;
     }
 
     public function refresh(mixed $seconds = null): bool
@@ -120,7 +136,7 @@ final class TrackedLock extends Lock
         }
 
         $location = Location::decode((string) self::ownerOf($this->store->lock($this->locationName($owner))));
-        if ($location === null || ! $location->wasRemoved()) {
+        if ($location === null || ! $location->wasRemoved(Keys::storable($this->name))) {
             return;
         }
 

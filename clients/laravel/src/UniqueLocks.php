@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Vtq\Laravel;
 
 use Illuminate\Bus\UniqueLock;
+use Illuminate\Contracts\Cache\Repository;
 use Illuminate\Contracts\Queue\ShouldBeUnique;
 use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Attributes\Connection;
@@ -12,11 +13,11 @@ use Illuminate\Queue\Attributes\Queue as QueueAttribute;
 use Illuminate\Queue\Attributes\ReadsQueueAttributes;
 use Illuminate\Queue\Attributes\UniqueFor;
 use Illuminate\Queue\Events\UniqueJobSkipped;
-use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Facades\Queue;
 use Illuminate\Support\Queue\Concerns\ResolvesQueueRoutes;
 use Throwable;
+use WeakMap;
 
 /**
  * Releases or reports the cache locks of unique jobs that will never run. Such a lock discards every later dispatch.
@@ -28,6 +29,18 @@ final class UniqueLocks
     use ReadsQueueAttributes;
     use ResolvesQueueRoutes;
 
+    /** For each unique job without the trait Queueable, whether its last dispatch has taken the lock. */
+    private static ?WeakMap $holders = null;
+
+    /** Notes whether a job has its lock, which only the trait Queueable records. Bus::dispatch() takes none. */
+    public static function noteDispatch(mixed $job): void
+    {
+        if ($job instanceof ShouldBeUnique && ! property_exists($job, 'uniqueLockOwner')) {
+            self::$holders ??= new WeakMap();
+            self::$holders[$job] = TrackedLock::claim(UniqueLock::getKey($job));
+        }
+    }
+
     public static function isHeldBy(mixed $job): bool
     {
         return ! empty($job->uniqueLockOwner);
@@ -36,7 +49,7 @@ final class UniqueLocks
     /** Ties the lock of a job that was just sent to its message. The queue name is vtq's. */
     public function track(mixed $job, VtqQueue $driver, string $queue, int $id): void
     {
-        if (! self::mayBeHeldBy($job)) {
+        if (! self::wasTakenBy($job)) {
             return;
         }
 
@@ -55,9 +68,9 @@ final class UniqueLocks
 
     public static function release(mixed $job): void
     {
-        if (self::mayBeHeldBy($job)) {
+        if (self::wasTakenBy($job)) {
             // A failure is reported, but must not interrupt a rollback.
-            rescue(fn () => (new UniqueLock(Cache::store()))->release($job));
+            rescue(fn () => (new UniqueLock(app(Repository::class)))->release($job));
         }
     }
 
@@ -125,15 +138,14 @@ final class UniqueLocks
         }
     }
 
-    /** Only the trait Queueable records that a job has taken its lock. */
-    private static function mayBeHeldBy(mixed $job): bool
+    private static function wasTakenBy(mixed $job): bool
     {
-        return self::isHeldBy($job) || ($job instanceof ShouldBeUnique && ! property_exists($job, 'uniqueLockOwner'));
+        return self::isHeldBy($job) || (is_object($job) && (self::$holders[$job] ?? false));
     }
 
     private function recordLocation(object $job, Location $location): void
     {
-        $cache = (method_exists($job, 'uniqueVia') ? $job->uniqueVia() : null) ?? Cache::store();
+        $cache = (method_exists($job, 'uniqueVia') ? $job->uniqueVia() : null) ?? app(Repository::class);
         $seconds = method_exists($job, 'uniqueFor')
             ? $job->uniqueFor()
             : $this->getAttributeValue($job, UniqueFor::class, 'uniqueFor');

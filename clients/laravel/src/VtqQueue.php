@@ -49,6 +49,8 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     public function later(mixed $delay, mixed $job, mixed $data = '', mixed $queue = null): ?int
     {
+        UniqueLocks::noteDispatch($job);
+
         return UniqueLocks::releaseOnError($job, function () use ($delay, $job, $data, $queue): ?int {
             $name = $this->getQueue($queue);
             $payload = $this->createPayload($job, $name, $data, $delay);
@@ -194,6 +196,10 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
     {
         $job = Message::command($payload);
         $description = $this->producer->describe($queue, $payload) + Keys::of($job);
+        // Such a job has released its key. With the key, its copy would discard a newer job.
+        if (($description['unique_until'] ?? null) === 'started') {
+            $description = Arr::except($description, ['unique_key', 'unique_until']);
+        }
         $description['headers'] = [Lease::EARLIER_ATTEMPTS => $attempts];
         $this->send($queue, [[$job, $description, $delay]]);
     }

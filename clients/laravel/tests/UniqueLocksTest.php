@@ -81,6 +81,52 @@ final class UniqueLocksTest extends Scenario
         $this->assertSame(1, Queue::size());
     }
 
+    public function testAMovedJobKeepsItsLock(): void
+    {
+        UniqueProbe::dispatch('a');
+        DB::select("SELECT vtq.create_queue('other')");
+        DB::select("SELECT vtq.move_all('default', 'other', '{}')");
+        UniqueProbe::dispatch('b');
+
+        $this->assertSame([0, 1], [Queue::size(), Queue::size('other')]);
+    }
+
+    public function testALockStaysIfItsJobCannotBeChecked(): void
+    {
+        dispatch(new UniqueListener());
+        DB::statement('ALTER FUNCTION vtq.outcomes RENAME TO hidden');
+        try {
+            dispatch(new UniqueListener());
+        } finally {
+            DB::statement('ALTER FUNCTION vtq.hidden RENAME TO outcomes');
+        }
+
+        $this->assertSame(1, Queue::size());
+        $this->assertStringContainsString('vtq could not check the job', $this->log());
+    }
+
+    public function testAJobThatTookNoLockReleasesNone(): void
+    {
+        dispatch(new UniqueListener());
+        DB::beginTransaction();
+        Queue::push(new UniqueListener());
+        DB::rollBack();
+        dispatch(new UniqueListener());
+
+        $this->assertSame(1, Queue::size());
+    }
+
+    public function testTheCopyOfAStartedJobDiscardsNoNewerOne(): void
+    {
+        PriceProbe::dispatch('a');
+        $job = Queue::pop();
+        $job->fire();
+        $job->release();
+        PriceProbe::dispatch('b');
+
+        $this->assertSame(2, Queue::size());
+    }
+
     public function testALockCoversOtherQueuesUntilItsJobEnds(): void
     {
         UniqueProbe::dispatch('a');
