@@ -143,6 +143,7 @@ async fn grants_policies_and_triggers_apply_to_the_new_tables() {
     s.run(&format!("SET SESSION AUTHORIZATION {name}")).await;
 
     assert_eq!(s.values::<i64>("SELECT msg_id FROM pgmq.read('q', 0, 9)").await, [1, 3]);
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM pgmq.set_vt('q', '{2,3}'::bigint[], 60)").await, [3]);
     assert_eq!(s.code("SELECT pgmq.send('q', '4')").await, "42501");
     assert_eq!(s.value::<i64>("SELECT pgmq.send('q', '5')").await, 4);
     assert!(s.value::<bool>("SELECT pgmq.archive('q', 1)").await);

@@ -1,6 +1,7 @@
 //! Queues that an upgrade, a cutover or a bulk change has left unfinished.
 
 use crate::sql::findings::{found, is_reported, only, remedy};
+use crate::sql::role::Role;
 use crate::sql::session::Session;
 
 #[tokio::test]
@@ -80,4 +81,39 @@ async fn every_sequence_and_every_column_with_ids_is_listed_for_the_repair() {
     unlisted.sort();
     expected.sort_unstable();
     assert_eq!(unlisted, expected);
+}
+
+#[tokio::test]
+async fn recreated_parts_belong_to_the_owner_of_their_queue() {
+    let s = Session::with_queue("{}").await;
+    let owner = Role::create(&s, "owner").await;
+    let name = owner.name();
+    s.run(&format!(
+        r#"ALTER TABLE vtq.q_dlq OWNER TO {name}; ALTER FUNCTION vtq."_q.read" OWNER TO {name};
+        DROP TABLE vtq._q_removed; DROP FUNCTION vtq."_q.ack""#
+    ))
+    .await;
+
+    s.run("SELECT vtq.create_queue('q')").await;
+
+    assert_eq!(
+        s.value::<String>("SELECT tableowner FROM pg_tables WHERE tablename = '_q_removed'").await,
+        name
+    );
+    assert_eq!(
+        s.value::<String>("SELECT proowner::regrole::text FROM pg_proc WHERE proname = '_q.ack'").await,
+        name
+    );
+    owner.drop(&s).await;
+}
+
+#[tokio::test]
+async fn functions_of_a_queue_are_public_despite_default_privileges() {
+    let s = Session::new().await;
+
+    s.run("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC; SELECT vtq.create_queue('r')")
+        .await;
+
+    let is_public = "SELECT bool_and(has_function_privilege('public', function, 'EXECUTE')) FROM vtq._installed_functions('r')";
+    assert!(s.value::<bool>(is_public).await);
 }

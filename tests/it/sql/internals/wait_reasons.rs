@@ -108,3 +108,18 @@ async fn unknown_reason_is_rejected() {
         assert!(refusal.starts_with("22023") && refusal.contains("one of suspended, delayed"), "{refusal}");
     }
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn more_suspended_jobs_than_a_list_of_candidates_holds_are_paged() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send_batch('q', array_fill('1'::jsonb, '{6000}'))").await;
+    for _ in 0..6 {
+        s.run("SELECT vtq.suspend('q', msg_id, read_ct, 'approved') FROM vtq.read('q', '1 h', 850)").await;
+    }
+
+    for (before, page) in [("NULL", [5100, 5099]), ("5099", [5098, 5097])] {
+        let find = format!(r#"SELECT msg_id FROM vtq.find('q', '{{"step": "approved"}}', 2, {before})"#);
+        assert_eq!(s.values::<i64>(&find).await, page);
+    }
+}
