@@ -151,5 +151,7 @@ function explainMissingSchema(error: unknown): void {
   const explained = `${message}\n${advice}`;
   Reflect.set(error as object, 'message', explained);
   // Node.js prints the stack, which usually has its own copy of the message.
-  Reflect.set(error as object, 'stack', stack?.includes(message) ? stack.replace(message, () => explained) : `${explained}\n${stack ?? ''}`);
+  const value = stack?.includes(message) ? stack.replace(message, () => explained) : `${explained}\n${stack ?? ''}`;
+  // On Node.js 24, the stack of an error from postgres.js is read-only.
+  Reflect.defineProperty(error as object, 'stack', { value, writable: true });
 }

@@ -92,8 +92,10 @@ test('the tests of the page about testing pass', async () => {
   const options = inProject('testing', shared);
   // The variable would make the file report to this test run.
   delete options.env.NODE_TEST_CONTEXT;
+  // Node.js 24 would also find the TypeScript sources.
+  const files = readdirSync(options.cwd).filter((name) => name.endsWith('.test.js'));
 
-  const output = await command(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=tap'], options);
+  const output = await command(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=tap', ...files], options);
 
   assert.match(output, /^# pass 3$/m);
 });
