@@ -464,7 +464,8 @@ def test_a_worker_without_a_process_reads_nothing_and_says_so(start, db, runs, t
         try:
             return opener.open(f"http://127.0.0.1:{port}/readyz").read().decode()
         except urllib.error.HTTPError as error:
-            return f"{error.code} {error.read().decode()}"
+            with error:
+                return f"{error.code} {error.read().decode()}"
 
     send(db, "short")
     worker = start("--http", f"127.0.0.1:{port}")

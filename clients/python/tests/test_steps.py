@@ -615,7 +615,8 @@ def test_a_replayed_error_keeps_what_handlers_branch_on():
     slotted.status, slotted.__cause__ = HTTPStatus.BAD_GATEWAY, ConnectionResetError(104, "reset")
 
     def ship():
-        raise ExceptionGroup("carriers", [slotted, HTTPError("http://carrier", 503, "down", {}, None)])
+        with HTTPError("http://carrier", 503, "down", {}, None) as response:
+            raise ExceptionGroup("carriers", [slotted, response])
 
     ctx = testing.context()
     with pytest.raises(ExceptionGroup):

@@ -17,7 +17,7 @@ from ._hooks import Failure
 from ._job import AnyJob
 from ._registry import Registry
 from ._requests import Requests
-from ._threads import Threads
+from ._threads import Threads, wrap_future
 
 # After the engine has exited, cancelled handlers get this many seconds to clean up.
 CLEANUP_SECONDS = 1
@@ -258,7 +258,7 @@ class Dispatcher:
                 return partial(future.set_result, (None, error))
 
         self._threads.submit(partial(contextvars.copy_context().run, call))
-        result, error = await asyncio.wrap_future(future)
+        result, error = await wrap_future(future)
         if error is not None:
             raise error
         return result

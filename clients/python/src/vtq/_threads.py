@@ -1,8 +1,28 @@
 """The threads for synchronous handlers."""
 
+import asyncio
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
 from queue import SimpleQueue
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+def wrap_future(future: Future[T]) -> asyncio.Future[T]:
+    """Like asyncio's function, which in Python 3.14 does not wake the loop if the thread is a greenlet."""
+    wrapped = asyncio.wrap_future(future)
+    loop = wrapped.get_loop()
+
+    def wake(_: Future[T]) -> None:
+        # The loop may have closed.
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(lambda: None)
+
+    future.add_done_callback(wake)
+    return wrapped
 
 
 class Threads:

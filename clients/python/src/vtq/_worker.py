@@ -17,6 +17,7 @@ from ._log import has_output, logger
 from ._options import Duration, reject_unknown, seconds
 from ._registry import Registry
 from ._send import to_json
+from ._threads import wrap_future
 
 _DURATION_FLAGS = {"drain_timeout": "--drain-timeout", "grace": "--grace", "visibility_timeout": "--vt"}
 
@@ -77,7 +78,7 @@ class Worker:
         dispatcher = Dispatcher(self._app, self._engine.channel)
         result: Future[Summary] = Future()
         result.set_running_or_notify_cancel()
-        finished = asyncio.wrap_future(result)
+        finished = wrap_future(result)
 
         with _signals.watch(self._on_signal) if signals and is_main_thread else nullcontext():
             args = (dispatcher, result, owns_process)
