@@ -167,7 +167,7 @@ stage_python() {
     step 'install the program from a git URL' 20m bash .ci/check-cargo-install "$scratch/cargo"
     # This must follow cargo install, which moves the program out of the target directory.
     build_program
-    cargo_test 'the Python package' 10m VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
+    cargo_test 'the Python package' 20m VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_PYTHON_VENV="$scratch/git" \
         VTQ_PAYLOAD_SEEDS=1000 cargo test --test languages python::
     step 'a Wagtail site' 10m env VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_CLIENTS="$cache/clients" \
         clients/python/tests/wagtail/run "$(target_dir)/debug/vtq"

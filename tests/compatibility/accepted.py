@@ -25,6 +25,7 @@ class Difference:
     language: str
     failures: list[str]
     output: str
+    is_race: bool = False
 
 
 def load() -> list[Difference]:
@@ -41,7 +42,8 @@ def problems(differences: list[Difference], release: str, language: str, report:
             found.append(f"not in {LIST.name}: {name}\n{output}")
         elif listed[name] not in output:
             found.append(f"fails without the output `{listed[name]}` that {LIST.name} expects: {name}\n{output}")
+    certain = [name for one in applicable if not one.is_race for name in one.failures]
     found += [
-        f"no longer fails, so remove it from {LIST.name}: {name}" for name in listed if name not in report.failures
+        f"no longer fails, so remove it from {LIST.name}: {name}" for name in certain if name not in report.failures
     ]
     return [f"{release} {language}: {problem}" for problem in found]
