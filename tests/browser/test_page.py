@@ -52,7 +52,9 @@ def test_queue_page_shows_its_workers_and_settings(demo, browse):
     assert page.inner_text(".node.dead dd") == demo.ask("SELECT dead FROM vtq.metrics('demo')")
     # Those that the demo has killed count as running until they have been silent for two minutes.
     running = demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '2 min'").splitlines()
-    assert sorted(page.locator("#workers tbody span.m").all_inner_texts()) == sorted(running)
+    # The page shows a cached list, so it may still have a worker that has just passed that limit.
+    recent = demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '4 min'").splitlines()
+    assert running and set(running) <= set(page.locator("#workers tbody span.m").all_inner_texts()) <= set(recent)
     assert page.inner_text("#settings dt:text-is('Max attempts') + dd") == "4"
     assert page.locator(".facts dt").count() >= 4
 
