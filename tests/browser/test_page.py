@@ -50,11 +50,16 @@ def test_queue_page_shows_its_workers_and_settings(demo, browse):
     page = browse(with_token(demo, "/q/demo"))
 
     assert page.inner_text(".node.dead dd") == demo.ask("SELECT dead FROM vtq.metrics('demo')")
-    # Those that the demo has killed count as running until they have been silent for two minutes.
-    running = demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '2 min'").splitlines()
-    # The page shows a cached list, so it may still have a worker that has just passed that limit.
-    recent = demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '4 min'").splitlines()
-    assert running and set(running) <= set(page.locator("#workers tbody span.m").all_inner_texts()) <= set(recent)
+    # The page caches its list for up to a minute.
+    for _ in range(120):
+        # Those that the demo has killed count as running until they have been silent for two minutes.
+        running = sorted(demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '2 min'").splitlines())
+        shown = sorted(page.locator("#workers tbody span.m").all_inner_texts())
+        if shown == running:
+            break
+        page.wait_for_timeout(1000)
+        page.reload()
+    assert shown == running
     assert page.inner_text("#settings dt:text-is('Max attempts') + dd") == "4"
     assert page.locator(".facts dt").count() >= 4
 
