@@ -6,6 +6,7 @@ from typing import Any
 from uuid import UUID
 
 import pytest
+from pydantic import BaseModel, Field
 
 import vtq
 from vtq import testing
@@ -14,6 +15,10 @@ from vtq import testing
 @dataclass
 class Upload:
     fields: dict | None = None
+
+
+class Account(BaseModel, extra="allow"):
+    token: str = Field(default="", exclude=True)
 
 
 def warnings(caplog):
@@ -31,10 +36,11 @@ def job_with(annotation):
     ("annotation", "value", "problem"),
     [
         (dict, {7: "a"}, "value has a key of the type int"),
-        (Any, [{"a": {7: "a"}}], "value.0.a has a key of the type int"),
+        (Any, [{"a": {7: "a"}}], "value.0.* has a key of the type int"),
         (Upload, Upload({7: "a"}), "value.fields has a key of the type int"),
         (Any, Upload({7: "a"}), "value.fields has a key of the type int"),
-        (dict[int, Any], {1: {True: "a"}}, "value.1 has a key of the type bool"),
+        (dict[int, Any], {1: {True: "a"}}, "value.* has a key of the type bool"),
+        (Account, Account(ada={7: "a"}), "value.* has a key of the type int"),
         (dict[UUID | str, int], {UUID(int=1): 1}, "value has a key of the type UUID"),
     ],
 )
@@ -77,3 +83,15 @@ def test_a_result_is_reported_only_if_it_is_kept(app, db, caplog):
 
     (warning,) = warnings(caplog)
     assert "job 'kept', result has a key" in warning
+
+
+def test_the_warning_about_a_reduced_result_omits_keys_too(app, db, caplog):
+    @app.job(keep_result=True)
+    def accounts() -> dict[str, Account]:
+        return {"ada@example.com": Account(token="secret")}
+
+    accounts.enqueue(db)
+
+    assert testing.run_jobs(db, app).done == 1
+    assert "result.*.token would arrive with another value" in caplog.text
+    assert "ada@example.com" not in caplog.text

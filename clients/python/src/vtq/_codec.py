@@ -8,7 +8,7 @@ from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from . import _json, _plain, _unset
-from ._compare import Difference, Findings, Path, changed_keys, check_validated, compare
+from ._compare import Difference, Findings, Path, changed_keys, check_validated, compare, redacted
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
 from ._log import logger
@@ -78,7 +78,7 @@ class Codec:
             text, findings = self._encode(value, validated, allows_losses=True)
             losses = passed.losses + findings.losses
         if losses:
-            problem = f"{self._name(losses[0].path)} {losses[0]}"
+            problem = f"{self._name(redacted(losses[0].path, validated, self._shape))} {losses[0]}"
             logger.warning(
                 "a part of the result of %s is not stored: %s", self._owner, problem, extra={"event": "result_reduced"}
             )
@@ -126,23 +126,23 @@ class Codec:
                     problems.append(error)
                     continue
                 if not findings.has_model_as_dict:
-                    self._warn_about_keys(findings)
+                    self._warn_about_keys(findings, validated)
                     return text, findings
                 # Another form may arrive as the model.
                 inexact.append((text, findings))
         except PayloadError as error:
             problems.append(error)
         if inexact:
-            self._warn_about_keys(inexact[0][1])
+            self._warn_about_keys(inexact[0][1], validated)
             return inexact[0]
         raise problems[0] from None
 
-    def _warn_about_keys(self, findings: Findings) -> None:
+    def _warn_about_keys(self, findings: Findings, value: Any) -> None:
         if changed := findings.changed_key:
             self._warns_about_keys = False
             logger.warning(
                 "for %s, %s %s. Use string keys, or annotate their type, as in dict[int, str] (repeats are not logged)",
-                *(self._owner, self._name(changed.path), str(changed)),
+                *(self._owner, self._name(redacted(changed.path, value, self._shape)), str(changed)),
                 extra={"event": "keys_changed"},
             )
 

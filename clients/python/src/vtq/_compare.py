@@ -200,6 +200,21 @@ def _jsonb_order(key: object) -> tuple[int, bytes]:
     return len(encoded), encoded
 
 
+def redacted(path: Path, value: Any, shape: Shape) -> Path:
+    """Returns a path into `value` for the log. An asterisk replaces each key that is data, such as an address."""
+    shown = []
+    for key in path:
+        if (items := children(value)) is None:
+            break
+        shown.append("*" if shape.is_data(value, key) else key)
+        if key not in items:
+            break
+        if not shape.is_untyped:
+            shape = shape.child(value, key)
+        value = items[key]
+    return tuple(shown)
+
+
 def changed_keys(sent: Any, received: Any, path: Path = ()) -> Iterator[Difference]:
     """Yields the keys that would arrive as strings, so that a lookup with the original key finds nothing."""
     if (items := children(sent)) is None or (arrived := children(received)) is None:

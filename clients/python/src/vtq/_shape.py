@@ -54,6 +54,15 @@ class Shape:
                 elif isinstance(origin, type) and isinstance(value, origin):
                     yield from (arguments[-1:] if isinstance(value, Mapping) else arguments) or [Any]
 
+    def is_data(self, value: object, key: object) -> bool:
+        """Returns whether a key of `value` comes from the data, unlike a position or the name of a field."""
+        if isinstance(value, BaseModel):
+            return key in (value.model_extra or {})
+        if not isinstance(value, Mapping):
+            return False
+        origins = (get_origin(one) or one for one in self._alternatives)
+        return not any(is_typeddict(origin) and key in _hints(origin) for origin in origins)
+
     def has_typed_keys(self) -> bool:
         """Returns whether the keys of a mapping here are restored from their JSON form."""
         return any(len(keys := get_args(one)) == 2 and not Shape(keys[:1]).is_untyped for one in self._alternatives)
