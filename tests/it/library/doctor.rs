@@ -142,3 +142,27 @@ async fn standbys_prepared_transactions_and_a_full_server_are_reported() {
     );
     assert!(stuck.iter().all(|diagnosis| diagnosis.object != "connection"), "{stuck:?}");
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn time_limit_grows_with_the_number_of_checked_queues() {
+    let db = TestDb::new().await;
+    let client = db.client().await;
+    let names: Vec<_> = (0..201).map(|number| vtq::QueueName::new(&format!("q{number}")).unwrap()).collect();
+    for name in &names {
+        client.execute("SELECT vtq.create_queue($1)", &[&name.as_str()]).await.unwrap();
+    }
+    let options = vtq::ConnectOptions::from_url(db.url()).unwrap();
+    let vtq = options.statement_limit(Duration::from_secs(3)).connect().await.unwrap();
+    // The check of the schema version waits for the first lock. Counting the queues must not wait for the second.
+    client.batch_execute("BEGIN; LOCK vtq._migration, vtq._queue").await.unwrap();
+
+    let (all, named, fewer) = tokio::join!(vtq.doctor(&[]), vtq.doctor(&names), vtq.doctor(&names[1..]));
+
+    for (result, limit) in [(all, "6 s"), (named, "6 s"), (fewer, "3 s")] {
+        assert_eq!(
+            result.unwrap_err().to_string(),
+            format!("run the doctor checks: timed out after {limit}")
+        );
+    }
+}

@@ -28,6 +28,13 @@ const HAS_UNAFFECTED_WORKER: &str = "\
     < vtq._worker_silence(worker_id))";
 const SERVER_VERSION: &str = "SELECT current_setting('server_version_num')::integer";
 const ROLE: &str = "SELECT current_user::text";
+/// Counts the dead-letter tables, because `vtq._queue` may be missing, locked or unreadable for the role.
+const QUEUE_COUNT: &str = "\
+    SELECT count(*) FROM pg_catalog.pg_class \
+    WHERE relnamespace = to_regnamespace('vtq') AND relkind = 'r' AND right(relname, 4) = '_dlq'";
+
+/// How many queues the checks must examine within one statement limit.
+const QUEUES_PER_LIMIT: u32 = 200;
 
 /// The oldest supported PostgreSQL version, and the newest tested one.
 const OLDEST: i32 = 14;
@@ -81,6 +88,7 @@ impl Vtq {
     ///
     /// The checks change nothing, never scan a table, and wait at most 100 ms for a lock. A check that is skipped for
     /// lack of privileges is reported as a note. A role that cannot use vtq at all is reported as an error.
+    /// The call waits for one [statement limit](crate::ConnectOptions::statement_limit) per 200 queues, rounded up.
     ///
     /// # Errors
     /// If the database is unreachable, or a queue does not exist.
@@ -130,8 +138,11 @@ impl Vtq {
     }
 
     async fn examine_one(&self, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {
-        let client = self.client().await?;
-        let mut found = client.bounded("run the doctor checks", examine(&*client, queues)).await?;
+        let what = "run the doctor checks";
+        let mut client = self.client().await?;
+        let count = client.bounded(what, count_queues(&*client, queues)).await?;
+        client.multiply_limit(count.div_ceil(QUEUES_PER_LIMIT).max(1));
+        let mut found = client.bounded(what, examine(&*client, queues)).await?;
         match self.listener().await {
             Ok(None) if !self.has_unaffected_worker().await => found.push(pooled()),
             // A standby or a full server explains the error, and has been reported above.
@@ -151,6 +162,15 @@ impl Vtq {
         let values = self.values::<bool>("check the workers", HAS_UNAFFECTED_WORKER, &[]).await;
         values.is_ok_and(|values| values == [true])
     }
+}
+
+/// Returns how many queues the checks will examine.
+async fn count_queues<C: Caller>(client: &C, queues: &[QueueName]) -> Result<u32> {
+    let count = match queues.len() {
+        0 => call::value::<_, i64>(client, "count the queues", QUEUE_COUNT, &[]).await?.try_into(),
+        named => named.try_into(),
+    };
+    Ok(count.unwrap_or(u32::MAX))
 }
 
 async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {

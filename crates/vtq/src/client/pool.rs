@@ -439,6 +439,11 @@ pub(crate) struct PooledClient {
 }
 
 impl PooledClient {
+    /// Multiplies the statement limit of this client's calls.
+    pub(crate) fn multiply_limit(&mut self, factor: u32) {
+        self.limit = self.limit.saturating_mul(factor);
+    }
+
     /// Awaits a call on this client, up to the statement limit.
     ///
     /// If the call times out or is dropped, its statement is cancelled and the connection is closed.
