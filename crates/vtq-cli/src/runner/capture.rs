@@ -108,7 +108,7 @@ async fn read(
         held.extend_from_slice(&chunk[..length]);
         let end = match output {
             Output::Raw => held.len(),
-            _ => end_of_lines(&held),
+            _ => end_of_lines(&held, held.len() - length),
         };
         forward(&mut to, &held[..end], output).await;
         held.drain(..end);
@@ -120,9 +120,10 @@ async fn read(
 }
 
 /// Returns how many buffered bytes can be forwarded: all complete lines, or a line that has reached `MAX_LINE`.
-fn end_of_lines(held: &[u8]) -> usize {
-    match held.iter().rposition(|byte| *byte == b'\n') {
-        Some(position) => position + 1,
+/// The first `searched` bytes are known to have no line break.
+fn end_of_lines(held: &[u8], searched: usize) -> usize {
+    match held[searched..].iter().rposition(|byte| *byte == b'\n') {
+        Some(position) => searched + position + 1,
         None if held.len() < MAX_LINE => 0,
         // Do not split a character.
         None => {
