@@ -18,7 +18,7 @@ const DROP_MARGIN: Duration = Duration::from_secs(1);
 pub(crate) const STUCK_WAIT: Duration = Duration::from_secs(300);
 
 /// The reason why a handler is asked to stop early.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CancelCause {
     /// The message was redelivered or cancelled, so this attempt can no longer complete it.
@@ -32,7 +32,7 @@ pub enum CancelCause {
 }
 
 /// Where the handlers of a worker pool run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Location {
     /// In this process.
     #[default]
@@ -44,7 +44,7 @@ pub enum Location {
 }
 
 /// What is known about an attempt when its message is read.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Rules {
     pub(crate) location: Location,
     pub(crate) timeout: Option<Duration>,
@@ -55,7 +55,7 @@ pub(crate) struct Rules {
     pub(crate) has_retry: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum State {
     /// Leased, and not passed to a handler. At the deadline, the message returns to its queue.
     Prefetched { deadline: Option<Instant> },
@@ -106,7 +106,7 @@ pub(crate) enum Event {
 }
 
 /// The outcome to record for an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Record {
     /// The handler's outcome.
     Returned,
@@ -135,7 +135,7 @@ pub(crate) struct Actions {
 }
 
 /// The status of the message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Fate {
     Leased,
     /// The handler has recorded an outcome in a transaction, or a client has deleted the message.
@@ -146,7 +146,7 @@ enum Fate {
 }
 
 /// Other modules only see copies, so [`step`](Self::step) makes every change.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Attempt {
     pub(crate) rules: Rules,
     state: State,

@@ -39,7 +39,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
 }
 
 /// An attempt, and what an observer has seen of it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Observed {
     attempt: Attempt,
     now: Instant,
@@ -199,17 +199,17 @@ fn explore(rules: Rules) -> u64 {
     let events = events(rules.location);
     let mut level = vec![(Observed::new(rules, Instant::now()), Vec::new(), 1)];
     for _ in 0..DEPTH {
-        let mut next = std::collections::HashMap::<String, (Observed, Vec<Event>, u64)>::new();
+        let mut next = std::collections::HashMap::<Observed, (Vec<Event>, u64)>::new();
         for (observed, history, orders) in level {
             for &(wait, event) in &events {
                 let (mut observed, history) = (observed, [&history[..], &[event]].concat());
                 if let Err(rule) = observed.step(wait, event) {
                     panic!("{rule}: {rules:?} after {history:?}");
                 }
-                next.entry(format!("{observed:?}")).or_insert((observed, history, 0)).2 += orders;
+                next.entry(observed).or_insert((history, 0)).1 += orders;
             }
         }
-        level = next.into_values().collect();
+        level = next.into_iter().map(|(observed, (history, orders))| (observed, history, orders)).collect();
     }
     level.iter().map(|(_, _, orders)| orders).sum()
 }
