@@ -182,10 +182,27 @@ pub(crate) async fn seed(session: &Session) -> f64 {
 }
 
 /// The buffers that a statement and the functions in it touch, when it runs for the second time in its session.
+///
+/// DDL in other tests' databases can overflow the server's invalidation queue, which resets this session's caches. The
+/// statement then reads the catalog again, so the measurement is repeated.
 pub(crate) async fn buffers(s: &Session, sql: &str) -> u64 {
-    // The first run in a session also reads the catalogue, and compiles the functions.
-    s.run(&format!("BEGIN; {sql}; ROLLBACK")).await;
-    let plan = explain(&s.client, sql, &[]).await;
+    let mut repeats_left = 5;
+    let plan = loop {
+        // The literal gets a new value when the statement is analyzed again, as it is after a reset.
+        let probe = s.client.prepare("SELECT timestamptz 'now'::text").await.unwrap();
+        let analyzed_at = async || s.client.query_one(&probe, &[]).await.unwrap().get::<_, String>(0);
+        let before = analyzed_at().await;
+        // The first run in a session also reads the catalogue, and compiles the functions.
+        s.run(&format!("BEGIN; {sql}; ROLLBACK")).await;
+        s.run("BEGIN").await;
+        let plan = explain(&s.client, sql, &[]).await;
+        if analyzed_at().await == before || repeats_left == 0 {
+            s.run("COMMIT").await;
+            break plan;
+        }
+        s.run("ROLLBACK").await;
+        repeats_left -= 1;
+    };
     let of = |key: &str| plan["Plan"][key].as_u64().unwrap();
     of("Shared Hit Blocks") + of("Shared Read Blocks")
 }
