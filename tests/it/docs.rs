@@ -54,7 +54,12 @@ async fn check(page: &Page, open: impl AsyncFnOnce(TestDb) -> Session) {
     let right = page::filled_in(&text, &mut session).await;
 
     if is_writing {
-        fs::write(&path, right).unwrap();
+        if right != text {
+            // Other tests read the page meanwhile, so it is replaced in one step.
+            let draft = path.with_extension("draft");
+            fs::write(&draft, right).unwrap();
+            fs::rename(draft, path).unwrap();
+        }
     } else if let Some(difference) = difference(&text, &right) {
         panic!(
             "docs/{} is out of date: run `bash docs/generate`, and read what it changes\n{difference}",
