@@ -59,6 +59,7 @@ def test_queue_page_shows_its_workers_and_settings(demo, browse):
             break
         page.wait_for_timeout(1000)
         page.reload()
+    assert running
     assert shown == running
     assert page.inner_text("#settings dt:text-is('Max attempts') + dd") == "4"
     assert page.locator(".facts dt").count() >= 4
