@@ -7,6 +7,7 @@ from uuid import UUID
 
 import pytest
 from pydantic import BaseModel, Field
+from typing_extensions import TypedDict
 
 import vtq
 from vtq import testing
@@ -15,6 +16,11 @@ from vtq import testing
 @dataclass
 class Upload:
     fields: dict | None = None
+
+
+@dataclass
+class Unresolvable:
+    fields: "dict.missing"
 
 
 class Account(BaseModel, extra="allow"):
@@ -40,6 +46,7 @@ def job_with(annotation):
         (Upload, Upload({7: "a"}), "value.fields has a key of the type int"),
         (Any, Upload({7: "a"}), "value.fields has a key of the type int"),
         (dict[int, Any], {1: {True: "a"}}, "value.* has a key of the type bool"),
+        (dict, {"a": Unresolvable({7: "a"})}, "value.*.fields has a key of the type int"),
         (Account, Account(ada={7: "a"}), "value.* has a key of the type int"),
         (dict[UUID | str, int], {UUID(int=1): 1}, "value has a key of the type UUID"),
     ],
@@ -95,3 +102,17 @@ def test_the_warning_about_a_reduced_result_omits_keys_too(app, db, caplog):
     assert testing.run_jobs(db, app).done == 1
     assert "result.*.token would arrive with another value" in caplog.text
     assert "ada@example.com" not in caplog.text
+
+
+def test_the_warning_names_a_field_that_a_typed_dict_lacks(app, db, caplog):
+    class Report(TypedDict):
+        rows: int
+
+    @app.job(keep_result=True)
+    def report() -> Report:
+        return {"rows": 1, "pages": 2}
+
+    report.enqueue(db)
+
+    assert testing.run_jobs(db, app).done == 1
+    assert "result.pages is not in the annotation" in caplog.text

@@ -58,10 +58,7 @@ class Shape:
         """Returns whether a key of `value` comes from the data, unlike a position or the name of a field."""
         if isinstance(value, BaseModel):
             return key in (value.model_extra or {})
-        if not isinstance(value, Mapping):
-            return False
-        origins = (get_origin(one) or one for one in self._alternatives)
-        return not any(is_typeddict(origin) and key in _hints(origin) for origin in origins)
+        return isinstance(value, Mapping) and not self._has_named_keys
 
     def has_typed_keys(self) -> bool:
         """Returns whether the keys of a mapping here are restored from their JSON form."""
