@@ -51,6 +51,7 @@ async fn role_without_access_gets_the_required_grant() {
     let role = format!("{}_stranger", db.name());
     let client = db.client().await;
     client.batch_execute(&format!("DROP ROLE IF EXISTS {role}; CREATE ROLE {role}")).await.unwrap();
+    client.batch_execute("REVOKE SELECT ON pg_class FROM public").await.unwrap();
     client.batch_execute(&format!("SET ROLE {role}")).await.unwrap();
     let options = vtq::ConnectOptions::from_url(db.url())
         .unwrap()

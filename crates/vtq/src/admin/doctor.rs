@@ -164,13 +164,16 @@ impl Vtq {
     }
 }
 
-/// Returns how many queues the checks will examine.
+/// Returns how many queues the checks will examine, or 0 if the role may not count them.
 async fn count_queues<C: Caller>(client: &C, queues: &[QueueName]) -> Result<u32> {
-    let count = match queues.len() {
-        0 => call::value::<_, i64>(client, "count the queues", QUEUE_COUNT, &[]).await?.try_into(),
-        named => named.try_into(),
-    };
-    Ok(count.unwrap_or(u32::MAX))
+    if !queues.is_empty() {
+        return Ok(queues.len().try_into().unwrap_or(u32::MAX));
+    }
+    match call::value::<_, i64>(client, "count the queues", QUEUE_COUNT, &[]).await {
+        Ok(count) => Ok(count.try_into().unwrap_or(u32::MAX)),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(0),
+        Err(error) => Err(error),
+    }
 }
 
 async fn examine<C: Caller>(client: &C, queues: &[QueueName]) -> Result<Vec<Diagnosis>> {
