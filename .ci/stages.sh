@@ -268,14 +268,14 @@ stage_upgrade() {
     build_program
     fetch_newest_server
     local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
-    for release in 0.3.0 0.2.0 0.1.0; do
+    for release in 0.4.0 0.3.0 0.2.0 0.1.0; do
         step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
         step "upgrade from $release under load" 30m \
             env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
     done
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-0.3.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
+        env VTQ_PREVIOUS="$cache/vtq-0.4.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 # Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
@@ -300,13 +300,14 @@ stage_compatibility() {
 stage_comparison() {
     packages base python node
     build_program
+    step 'build release 0.4.0' 20m bash .ci/build-for-upgrade "$cache" 0.4.0
+    step 'ordinary applications on 0.4.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.4.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
     step 'build release 0.3.0' 20m bash .ci/build-for-upgrade "$cache" 0.3.0
-    step 'ordinary applications on 0.3.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.3.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
     step 'build release 0.2.0' 20m bash .ci/build-for-upgrade "$cache" 0.2.0
-    step 'programs with steps on workers of three releases' 15m env VTQ_CLIENTS="$cache/clients" \
+    step 'programs with steps on workers of four releases' 15m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
-        clients/python/tests/python tests/comparison/steps.py "$cache/vtq-0.3.0" "$cache/vtq-0.2.0"
+        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.4.0,0.3.0,0.2.0}
 }
 
 stage_release() {
