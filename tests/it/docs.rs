@@ -19,6 +19,7 @@ mod developing;
 mod examples;
 mod filters;
 mod guarantees;
+mod inspecting;
 mod links;
 mod operating;
 mod options;

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod bench;
 pub(crate) mod demo;
+pub(crate) mod dev;
 pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod duration;
@@ -39,7 +40,7 @@ mod typo;
 pub(crate) mod undo;
 mod usage;
 
-pub(crate) use self::global::{CHOOSE_ONE, Color, Global};
+pub(crate) use self::global::{CHOOSE_ONE, Color, Global, NO_DATABASE};
 pub(crate) use self::usage::Usage;
 use clap::builder::Resettable;
 use clap::error::ErrorKind;
@@ -80,6 +81,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Shards(shards::ShardsCommand),
     Demo(demo::DemoArgs),
+    Dev(dev::DevArgs),
     Send(send::SendArgs),
     #[command(subcommand)]
     Batch(batch::BatchCommand),

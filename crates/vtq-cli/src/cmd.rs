@@ -8,6 +8,7 @@ mod bench;
 mod cancel;
 mod completions;
 mod demo;
+mod dev;
 mod dlq;
 mod doctor;
 mod explain;
@@ -55,8 +56,8 @@ use crate::traceparent;
 /// Runs a command until it ends or is interrupted. An interrupt also cancels its running statements.
 pub(crate) async fn run(global: &Global, command: Command) -> anyhow::Result<Exit> {
     let interrupt = match command {
-        // These two commands handle signals themselves.
-        Command::Start(_) | Command::Demo(_) => Interrupt::never(),
+        // These commands handle signals themselves.
+        Command::Start(_) | Command::Demo(_) | Command::Dev(_) => Interrupt::never(),
         _ => Interrupt::listen(),
     };
     let signals_to_abort = if stops_gracefully(&command) { 2 } else { 1 };
@@ -176,5 +177,6 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Mcp(args) => serve::mcp(global, &args).await,
         Command::Health(args) => health::run(output, &args).await,
         Command::Demo(args) => demo::run(global, args).await,
+        Command::Dev(args) => dev::run(output, args).await,
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use strsim::osa_distance;
 use vtq::{Error, ErrorKind};
 
-use crate::args::{CHOOSE_ONE, Global};
+use crate::args::{CHOOSE_ONE, Global, NO_DATABASE};
 use crate::output::clean;
 
 /// The timeout for looking up a similar queue name.
@@ -13,6 +13,9 @@ const HINT_LIMIT: Duration = Duration::from_secs(3);
 
 /// The SQLSTATE of a statement that gave up waiting for a lock.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// The SQLSTATE of a connection to a database that does not exist.
+const UNKNOWN_DATABASE: &str = "3D000";
 
 /// Formats an error with its causes, and adds a hint if there is one.
 pub(crate) async fn sentence(global: &Global, error: &anyhow::Error) -> String {
@@ -54,11 +57,15 @@ async fn hint(global: &Global, error: &anyhow::Error) -> Option<String> {
         _ if error.code() == Some(LOCK_NOT_AVAILABLE) => {
             Some("another session holds a lock. Run vtq doctor to identify it".to_owned())
         }
-        (ErrorKind::Unavailable, _) if !global.names_a_database() => {
-            Some("no database was specified: set DATABASE_URL, or use --database-url".to_owned())
-        }
+        _ if is_connection_failure(error) && !global.names_a_database() => Some(NO_DATABASE.to_owned()),
         _ => None,
     }
+}
+
+/// A local server that was not set up for this user rejects the role (class 28), or lacks the database.
+fn is_connection_failure(error: &Error) -> bool {
+    error.kind() == ErrorKind::Unavailable
+        || error.code().is_some_and(|code| code.starts_with("28") || code == UNKNOWN_DATABASE)
 }
 
 /// The queue whose name is nearest to this one, if one is near.

@@ -36,6 +36,18 @@ impl Account {
         }
     }
 
+    /// Returns the user for an existing data directory. For root, that is the directory's owner, because installing
+    /// PostgreSQL changes the result of [`choose`](Self::choose).
+    pub(crate) fn for_data(path: &Path) -> Result<Self, Error> {
+        if !geteuid().is_root() {
+            return Ok(Self::Own);
+        }
+        let metadata = path.metadata().map_err(Error::on("read", path))?;
+        let (uid, gid) = (metadata.uid(), metadata.gid());
+        let user = User::from_uid(uid.into()).ok().flatten();
+        Ok(Self::Other { name: user.map_or_else(|| uid.to_string(), |user| user.name), uid, gid })
+    }
+
     /// A command that runs as this user in `folder`, with none of our libpq or locale settings.
     pub(crate) fn command(&self, program: &Path, folder: &Path) -> Command {
         let mut command = Command::new(program);

@@ -77,9 +77,7 @@ impl Builder {
         let account = Account::choose()?;
         let binaries = match Binaries::configured(self.bin_dir.as_deref(), &account)? {
             Some(binaries) => binaries,
-            None if self.may_fetch => {
-                Binaries::search(&account).or_else(|missing| fetch::private_copy(&account, &missing))?
-            }
+            None if self.may_fetch => fetch::installed_or_private_copy(&account)?,
             None => Binaries::search(&account)?,
         };
         Cluster::create(account, binaries, self.base_dir.as_deref(), self.settings)

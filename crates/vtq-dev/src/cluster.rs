@@ -1,6 +1,5 @@
 //! The cluster handle.
 
-use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use crate::account::Account;
-use crate::conf::{self, Settings};
+use crate::conf::Settings;
 use crate::folder::Folder;
 use crate::locate::{Binaries, on_path};
 use crate::server::{self, Launch, Server};
@@ -18,6 +17,9 @@ use crate::{Error, Kept, initdb, shell};
 
 /// Another program may take a port between our asking for a free one and the server's binding it.
 const PORT_TRIES: u32 = 5;
+
+/// Text sorts the same on every machine.
+const LOCALE: &str = "C";
 
 /// How long a restart is retried while a killed server still holds its resources.
 const RESTART_LIMIT: Duration = Duration::from_secs(15);
@@ -80,7 +82,7 @@ impl Cluster {
             folder: cluster.folder.path(),
             group: cluster.watchdog.group(),
         }
-        .run(&cluster.password)?;
+        .run(&cluster.password, LOCALE)?;
         for tries in 1.. {
             cluster.port = free_port()?;
             match cluster.launch() {
@@ -114,8 +116,7 @@ impl Cluster {
 
     /// A libpq URL of the database `db`, over TCP, with its password.
     pub fn url_for(&self, db: &str) -> String {
-        let Self { password, port, .. } = self;
-        format!("postgresql://postgres:{password}@127.0.0.1:{port}/{}", percent_encode(db))
+        tcp_url(&self.password, self.port, db)
     }
 
     /// A libpq URL of the database `db`, over the Unix socket; it has no password and needs none.
@@ -249,11 +250,7 @@ impl Cluster {
     }
 
     fn launch(&mut self) -> Result<(), Error> {
-        let text = self.settings.render(self.socket_dir(), self.port)?;
-        let file = self.data_dir().join(conf::FILE);
-        fs::write(&file, text)
-            .and_then(|()| self.account.give(&file))
-            .map_err(|error| Error::caused(format!("cannot write {}", file.display()), error))?;
+        self.settings.write(&self.data_dir(), &self.account, self.socket_dir(), self.port)?;
         self.server = Some(Server::start(&self.launch_plan())?);
         Ok(())
     }
@@ -267,6 +264,10 @@ impl Cluster {
             group: self.watchdog.group(),
         }
     }
+}
+
+pub(crate) fn tcp_url(password: &str, port: u16, db: &str) -> String {
+    format!("postgresql://postgres:{password}@127.0.0.1:{port}/{}", percent_encode(db))
 }
 
 fn free_port() -> Result<u16, Error> {

@@ -1,8 +1,10 @@
 //! The server's settings, as a file beside `postgresql.conf`.
 
+use std::fs;
 use std::path::Path;
 
 use crate::Error;
+use crate::account::Account;
 
 /// The file that `postgresql.conf` includes. It is rewritten at each start, and alone sets the port and socket folder.
 pub(crate) const FILE: &str = "vtq-dev.conf";
@@ -50,8 +52,21 @@ impl Settings {
         }
     }
 
+    /// Writes the file into a data directory.
+    pub(crate) fn write(
+        &self,
+        data: &Path,
+        owner: &Account,
+        socket_dir: &Path,
+        port: u16,
+    ) -> Result<(), Error> {
+        let text = self.render(socket_dir, port)?;
+        let file = data.join(FILE);
+        fs::write(&file, text).and_then(|()| owner.give(&file)).map_err(Error::on("write", &file))
+    }
+
     /// The text of the file for a server whose socket is in `socket_dir`.
-    pub(crate) fn render(&self, socket_dir: &Path, port: u16) -> Result<String, Error> {
+    fn render(&self, socket_dir: &Path, port: u16) -> Result<String, Error> {
         let socket_dir = socket_dir.to_string_lossy();
         let port = port.to_string();
         // These come last so that they cannot be overridden, because the cluster's URLs depend on them.

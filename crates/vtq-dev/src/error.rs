@@ -1,6 +1,7 @@
 //! The one error type.
 
-use std::fmt;
+use std::path::Path;
+use std::{fmt, io};
 
 type Source = Box<dyn std::error::Error + Send + Sync>;
 
@@ -21,6 +22,11 @@ impl Error {
 
     pub(crate) fn caused(message: impl Into<String>, source: impl Into<Source>) -> Self {
         Self { source: Some(source.into()), ..Self::new(message) }
+    }
+
+    /// Returns a function for `map_err` that names a failed action and its file.
+    pub(crate) fn on(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::caused(format!("cannot {action} {}", path.display()), error)
     }
 
     pub(crate) fn not_installed(message: impl Into<String>) -> Self {

@@ -41,8 +41,13 @@ impl From<io::Error> for Failure {
     }
 }
 
+/// Returns the installed PostgreSQL, or else a private copy.
+pub(crate) fn installed_or_private_copy(account: &Account) -> Result<Binaries, Error> {
+    Binaries::search(account).or_else(|missing| private_copy(account, &missing))
+}
+
 /// Returns the cached copy, and downloads it first if necessary. `missing` is the error of the search for an installed one.
-pub(crate) fn private_copy(account: &Account, missing: &Error) -> Result<Binaries, Error> {
+fn private_copy(account: &Account, missing: &Error) -> Result<Binaries, Error> {
     let give_up =
         |why: &str| Error::not_installed(format!("{missing}. No private copy was downloaded: {why}"));
     let allowed = allowed_sources(&env::var(VARIABLE).unwrap_or_default())?;

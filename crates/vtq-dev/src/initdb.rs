@@ -20,36 +20,58 @@ pub(crate) struct Run<'a> {
     pub(crate) initdb: PathBuf,
     /// The folder in which the data directory, `data`, is created.
     pub(crate) folder: &'a Path,
-    /// The watchdog's process group.
+    /// The process group to run in, such as the watchdog's.
     pub(crate) group: i32,
 }
 
 impl Run<'_> {
-    /// Makes a cluster whose superuser `postgres` has this password.
-    pub(crate) fn run(&self, password: &str) -> Result<(), Error> {
+    /// Makes a cluster whose superuser `postgres` has this password. `locale` sets how text sorts and changes case.
+    pub(crate) fn run(&self, password: &str, locale: &str) -> Result<(), Error> {
         let failed = |error: io::Error| Error::caused("cannot make a data directory", error);
         let password_file = self.folder.join("password");
         write_private(&password_file, &secret(password)).map_err(failed)?;
         self.account.give(&password_file).map_err(failed)?;
 
+        // `password` goes over the loopback interface only, and
+        // unlike SCRAM does not cost an unoptimized client many milliseconds a connection.
+        let created = self.initdb(&[
+            "--username=postgres",
+            "--encoding=UTF8",
+            "--no-locale",
+            &format!("--lc-collate={locale}"),
+            &format!("--lc-ctype={locale}"),
+            "--no-sync",
+            "--no-instructions",
+            "--auth-local=trust",
+            "--auth-host=password",
+            "--pwfile=password",
+        ]);
+
+        fs::remove_file(&password_file).map_err(failed)?;
+        created?;
+        self.include_settings().map_err(failed)
+    }
+
+    /// Writes the new cluster to disk, so that it survives a power failure.
+    pub(crate) fn sync(&self) -> Result<(), Error> {
+        self.initdb(&["--sync-only"])
+    }
+
+    fn initdb(&self, arguments: &[&str]) -> Result<(), Error> {
         let output = self
             .account
             .command(&self.initdb, self.folder)
-            // `--no-locale`: text sorts the same everywhere. `password` goes over the loopback interface only, and
-            // unlike SCRAM does not cost an unoptimized client many milliseconds a connection.
-            .args(["--username=postgres", "--encoding=UTF8", "--no-locale", "--no-sync", "--no-instructions"])
-            .args(["--auth-local=trust", "--auth-host=password", "--pwfile=password", "--pgdata=data"])
+            .args(arguments)
+            .arg("--pgdata=data")
             .process_group(self.group)
             .output()
-            .map_err(failed)?;
+            .map_err(Error::on("run", &self.initdb))?;
         if !output.status.success() {
             let text = [output.stdout, output.stderr].concat();
             let message = format!("initdb failed: {}", output.status);
             return Err(Error::caused(message, String::from_utf8_lossy(&text).trim().to_owned()));
         }
-
-        fs::remove_file(&password_file).map_err(failed)?;
-        self.include_settings().map_err(failed)
+        Ok(())
     }
 
     fn include_settings(&self) -> io::Result<()> {

@@ -14,14 +14,14 @@ use nix::unistd::Pid;
 use crate::Error;
 use crate::account::Account;
 
-const POLL: Duration = Duration::from_millis(10);
+pub(crate) const POLL: Duration = Duration::from_millis(10);
 
 /// The startup timeout. It allows for WAL replay on a standby or after a crash.
-const START_LIMIT: Duration = Duration::from_secs(60);
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const START_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// How much of the log an error carries.
-const TAIL_LINES: usize = 15;
+pub(crate) const TAIL_LINES: usize = 15;
 const TAIL_BYTES: u64 = 64 * 1024;
 
 /// What it takes to start the server.
@@ -187,7 +187,7 @@ pub(crate) fn stop_stray(data: &Path) {
     }
 }
 
-fn is_server_of(pid: u32, data: &Path) -> bool {
+pub(crate) fn is_server_of(pid: u32, data: &Path) -> bool {
     let arguments = match fs::read(format!("/proc/{pid}/cmdline")) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).trim_end_matches('\0').replace('\0', " "),
         Err(_) => Command::new("ps")
@@ -199,29 +199,31 @@ fn is_server_of(pid: u32, data: &Path) -> bool {
     arguments.ends_with(&format!("/postgres -D {}", data.display()))
 }
 
-fn pid(number: u32) -> Pid {
+pub(crate) fn pid(number: u32) -> Pid {
     Pid::from_raw(number.cast_signed())
 }
 
 /// What the server says of itself in `postmaster.pid`.
-struct PidFile {
-    pid: u32,
+pub(crate) struct PidFile {
+    pub(crate) pid: u32,
+    pub(crate) port: Option<u16>,
     /// `starting`, `stopping`, `ready` or `standby`; empty until the server has got that far.
-    state: String,
+    pub(crate) state: String,
 }
 
 impl PidFile {
-    fn read(data: &Path) -> Option<Self> {
+    pub(crate) fn read(data: &Path) -> Option<Self> {
         let text = fs::read_to_string(data.join("postmaster.pid")).ok()?;
         Self::parse(&text)
     }
 
-    /// Line 1 is the process id, line 8 the state (`LOCK_FILE_LINE_*` in the server's `pidfile.h`).
+    /// Line 1 is the process id, line 4 the port, line 8 the state (`LOCK_FILE_LINE_*` in the server's `pidfile.h`).
     fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines().map(str::trim);
         let pid = lines.next()?.parse().ok().filter(|pid| *pid > 1)?;
-        let state = lines.nth(6).unwrap_or_default().to_owned();
-        Some(Self { pid, state })
+        let port = lines.nth(2).and_then(|port| port.parse().ok());
+        let state = lines.nth(3).unwrap_or_default().to_owned();
+        Some(Self { pid, port, state })
     }
 }
 
@@ -235,6 +237,7 @@ mod tests {
 
         let file = PidFile::parse(text).unwrap();
         assert_eq!((file.pid, file.state.as_str()), (4711, "ready"));
+        assert_eq!(file.port, Some(5433));
 
         let early = PidFile::parse("4711\n/data\n").unwrap();
         assert_eq!((early.pid, early.state.as_str()), (4711, ""));

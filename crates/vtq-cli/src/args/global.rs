@@ -14,6 +14,9 @@ use crate::environment::is_set;
 /// The hint for an operation that does not support shards.
 pub(crate) const CHOOSE_ONE: &str = "choose one, for example with --shard 0";
 
+/// The hint for a failed connection to libpq's default server.
+pub(crate) const NO_DATABASE: &str = "no database was specified: set DATABASE_URL, or use --database-url. `vtq dev` starts one for development";
+
 /// The options that every command accepts.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Global options")]
@@ -73,6 +76,14 @@ impl Global {
     /// Chooses between the options that name databases, and rejects conflicts.
     pub(super) fn choose_databases(&mut self, matches: &ArgMatches) -> Result<(), String> {
         let is_typed = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
+        if matches.subcommand_name() == Some("dev") {
+            if ["database_url", "shard_urls", "shard"].into_iter().any(is_typed) {
+                return Err(
+                    "vtq dev runs its own database: omit --database-url, --shard-urls and --shard".into()
+                );
+            }
+            return Ok(());
+        }
         if is_typed("database_url") {
             if is_typed("shard_urls") {
                 return Err("--database-url and --shard-urls exclude each other".into());
@@ -134,7 +145,13 @@ impl Global {
         if self.shard_urls().is_empty() {
             // The check uses a separate handle, so that its connection is closed afterwards.
             let vtq = self.lazy(identity)?;
-            tokio::spawn(async move { warn_of_other_shards(&vtq).await });
+            let is_default = !self.names_a_database();
+            tokio::spawn(async move {
+                if is_default && vtq.ping().await.is_err() {
+                    tracing::warn!("cannot connect, and {NO_DATABASE}");
+                }
+                warn_of_other_shards(&vtq).await;
+            });
         }
         self.lazy(identity)
     }

@@ -7,8 +7,8 @@ use clap::Command;
 use crate::exit::CODES;
 
 /// The commands that most users need, in the order of first use.
-const COMMON: [&str; 10] =
-    ["demo", "migrate", "queue", "send", "start", "queues", "messages", "dlq", "doctor", "serve"];
+const COMMON: [&str; 11] =
+    ["demo", "dev", "migrate", "queue", "send", "start", "queues", "messages", "dlq", "doctor", "serve"];
 
 /// The other commands, by topic. A test checks that no command is missing.
 const OTHERS: [(&str, &[&str]); 5] = [

@@ -12,7 +12,6 @@ mod sample;
 mod supervisor;
 mod watch;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use vtq::{Outgoing, SendOptions};
@@ -86,12 +85,7 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
 /// Binds the web UI with all permissions, which is safe because the database contains only the demo's messages.
 async fn serve(database: &Database) -> anyhow::Result<WebServer> {
     let page = PageArgs { allow: vec![Right::Read, Right::Act], ..PageArgs::default() };
-    let usual = SocketAddr::from(([127, 0, 0, 1], 7979));
-    match WebServer::bind(&database.vtq, usual, &page).await {
-        Ok(served) => Ok(served),
-        // The port is taken, so use any free one.
-        Err(_) => WebServer::bind(&database.vtq, SocketAddr::from(([127, 0, 0, 1], 0)), &page).await,
-    }
+    WebServer::bind_loopback(&database.vtq, 7979, &page).await
 }
 
 async fn run_scenario(
@@ -135,7 +129,8 @@ fn what_next(database: &Database, facts: &Facts, page: Option<&str>) -> String {
              terminal:\n  {psql}\n  export DATABASE_URL='{url}'\n{commands}"
         ),
         (Some(_), ..) => format!(
-            "\nThe database was removed. Run `vtq demo --keep` to try the web UI, psql and:\n{commands}"
+            "\nThe database was removed. Run `vtq demo --keep` to try the web UI, psql and:\n{commands}\n\
+             For your own project, `vtq dev` starts a database that keeps its data."
         ),
         (None, ..) => format!(
             "\nQueue {QUEUE} was kept in {}. Try next:\n{commands}\n  vtq queue drop {QUEUE} --yes",

@@ -56,7 +56,8 @@ pub(crate) async fn stdout_closed() {
 /// Prints one line to standard error, with the prefix `vtq:`.
 pub(crate) fn print_error(text: &str) {
     // Write errors are ignored, because there is nowhere to report them.
-    let _ = writeln!(io::stderr().lock(), "vtq: {}", clean(text));
+    // A single write keeps the line whole beside the output of other processes.
+    let _ = io::stderr().write_all(format!("vtq: {}\n", clean(text)).as_bytes());
 }
 
 /// Asks for confirmation. Returns `None` if there is no terminal.

@@ -1,4 +1,4 @@
-//! Serves the web UI for `vtq serve`, `vtq start --http` and `vtq demo`.
+//! Serves the web UI for `vtq serve`, `vtq start --http`, `vtq dev` and `vtq demo`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -68,6 +68,14 @@ impl WebServer {
             page = page.audit_retention(retention);
         }
         Ok(Self { listener, page, address, link })
+    }
+
+    /// Binds this port of 127.0.0.1, or any free one if it is taken.
+    pub(crate) async fn bind_loopback(vtq: &Vtq, port: u16, args: &PageArgs) -> anyhow::Result<Self> {
+        match Self::bind(vtq, SocketAddr::from(([127, 0, 0, 1], port)), args).await {
+            Ok(served) => Ok(served),
+            Err(_) => Self::bind(vtq, SocketAddr::from(([127, 0, 0, 1], 0)), args).await,
+        }
     }
 
     /// Makes the health probes report on this worker.

@@ -41,7 +41,7 @@ fn usage_errors_are_one_line_and_exit_with_2() {
     let mut nowhere = bare(&["queues"]);
     nowhere.env("PGPORT", "1");
     let refusal = run(nowhere).failed();
-    assert!(refusal.contains("set DATABASE_URL, or use --database-url"), "{refusal}");
+    assert!(refusal.contains("set DATABASE_URL, or use --database-url. `vtq dev`"), "{refusal}");
     let nothing = run(bare(&[]));
     nothing.expect(2);
     assert!(nothing.stderr().contains("Common commands:"));

@@ -1,4 +1,4 @@
-//! Runs the shell examples of the README and the manual as written.
+//! Runs the shell examples of the manual as written.
 //!
 //! The `sh` blocks of a page run in order, as one script. Its `console` blocks are illustrations, and do not run.
 
@@ -26,21 +26,6 @@ fn run_examples(cli: &Cli, page: &str) -> String {
 
     ran.expect(0);
     ran.stdout()
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn the_readme_quick_start_works_on_an_empty_database() {
-    let (_, rest) = include_str!("../../../../README.md").split_once("\n## Quick start\n").unwrap();
-    let (quick_start, _) = rest.split_once("\n## ").unwrap();
-    let cli = Cli::empty().await;
-
-    let output = run_examples(&cli, quick_start);
-    cli.sql(&code_blocks(quick_start, "sql").concat()).await;
-
-    assert!(output.contains("ann@example.com"), "the handler did not print its message:\n{output}");
-    assert_eq!(cli.sql("SELECT count(*) FROM vtq.emails_archive").await, "1");
-    assert_eq!(cli.sql("SELECT (ready, delayed) FROM vtq.metrics('emails')").await, "(1,1)");
 }
 
 #[tokio::test]

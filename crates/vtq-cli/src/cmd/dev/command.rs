@@ -1,0 +1,60 @@
+//! `vtq dev -- COMMAND`.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Context;
+use vtq_dev::Session;
+
+use super::database;
+use crate::exit::Exit;
+use crate::output::{clean, print_error};
+
+/// Variables with these prefixes would lead to another server, or make a client reject this one.
+const FOREIGN_VARIABLES: [&str; 9] = [
+    "PGCHANNELBINDING",
+    "PGGSS",
+    "PGHOSTADDR",
+    "PGREQUIRE",
+    "PGSERVICE",
+    "PGSSL",
+    "PGTARGETSESSIONATTRS",
+    "VTQ_LISTEN_URL",
+    "VTQ_SHARD_URLS",
+];
+
+/// The exit codes of a shell for a command that it cannot start.
+const NOT_EXECUTABLE: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
+/// Replaces this process with the command, which therefore gets the terminal and each signal exactly as without vtq.
+/// Returns only if the command cannot start.
+pub(super) fn exec(session: &Session, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<Exit> {
+    let mut command = Command::new(program);
+    for (name, _) in env::vars_os() {
+        if FOREIGN_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+    let error = command
+        .args(arguments)
+        .env("DATABASE_URL", session.url_for(database::NAME))
+        .envs(session.variables_for(database::NAME))
+        .env("PATH", search_path(session)?)
+        .exec();
+    print_error(&clean(&format!("cannot run `{}`: {error}", program.display())));
+    Ok(Exit::As(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }))
+}
+
+/// Adds the directories of vtq and psql. They come last, because they can contain other programs too.
+fn search_path(session: &Session) -> anyhow::Result<OsString> {
+    let inherited = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    let mut directories: Vec<PathBuf> = env::split_paths(&inherited).collect();
+    directories.extend(env::current_exe()?.parent().map(PathBuf::from));
+    directories.push(session.bin_dir().to_owned());
+    env::join_paths(directories).context("cannot add the directories of vtq and psql to PATH")
+}
