@@ -4,7 +4,7 @@
 
 # Cargo resolves features from the selected packages, so -p would build most dependencies again. The steps select all
 # packages or the default members, which have the same features.
-workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features)
+workspace=(--workspace --exclude vtq-sqlx-tests --no-default-features --features all-tests --features chaos)
 
 # The benchmarks are a separate workspace, because their peers are hundreds of extra crates.
 benchmarks=(--manifest-path crates/vtq-bench/Cargo.toml)
@@ -14,8 +14,6 @@ core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} 
 
 # The suites that have test = false, and that a full run needs.
 client_suites=(--test languages --test conformance --test conversions --test incidents)
-
-long_model_tests=(model::combined::{mutations::,histories_})
 
 # packages GROUP...  installs the missing system packages of these groups: see .ci/install-packages.
 packages() {
@@ -55,7 +53,7 @@ stage_quick() {
     packages base
     check_sources
     cargo_test 'unit tests' 20m cargo test --lib --bins
-    cargo_test 'core tests' 20m cargo test --test it -- docs:: library::released sql::internals:: \
+    cargo_test 'main SQL and worker tests' 20m cargo test --features all-tests --test it -- docs:: library::released sql::internals:: \
         sql::promises::{dead_letter,fail,fence,read,send}:: worker::{job,outcomes,shutdown}::
 }
 
@@ -77,7 +75,7 @@ stage_lint() {
     step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
     aside 'tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
-    step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test chaos --test http_clients "${client_suites[@]}" -- -D warnings
+    step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps
     step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
     rejoin 'tsc and eslint'
@@ -98,13 +96,14 @@ stage_test() {
 stage_long() {
     packages base
     fetch_newest_server
-    cargo_test 'cargo long-tests' 50m "${newest_server[@]}" cargo long-tests "${long_model_tests[@]/#/--skip=}"
+    step 'build the other Rust tests' 20m cargo test --features all-tests --tests --no-run
+    cargo_test 'the other Rust tests' 50m "${newest_server[@]}" bash .ci/other-rust-tests
 }
 
 stage_mutations() {
     packages base
     fetch_newest_server
-    cargo_test "the model's mutations and special histories" 40m "${newest_server[@]}" cargo test --test it -- --ignored "${long_model_tests[@]}"
+    cargo_test "the model's mutations" 40m "${newest_server[@]}" cargo test --features all-tests --test it model::combined::mutations::
 }
 
 # The server from conda-forge has the header files for the plugin that records statements.
@@ -127,7 +126,7 @@ stage_postgres() {
     packages base
     step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
     if [[ -e $bin ]]; then
-        cargo_test "SQL tests on PostgreSQL $version" 20m VTQ_PG_BIN="$bin" cargo test --test it -- --include-ignored "${filters[@]}"
+        cargo_test "SQL tests on PostgreSQL $version" 20m VTQ_PG_BIN="$bin" cargo test --features all-tests --test it -- "${filters[@]}"
     elif [[ ${2:-} == required ]]; then
         give_up "PostgreSQL $version could not be installed"
     else
@@ -139,6 +138,7 @@ stage_clients() {
     packages base python clients
     build_program
     step 'build and install the Python wheel' 10m env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
+    check_first_job "$scratch"/wheel/dist/*.whl
     cargo_test 'language packages, examples, metrics and file conversions' 25m VTQ_PYTHON_VENV="$scratch/wheel" \
         cargo test --test languages --test conversions
     # These three suites mostly wait.
@@ -147,6 +147,42 @@ stage_clients() {
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
     # In a full run, the browser continues beside the remaining stages.
     [[ -n $is_full ]] || rejoin 'web UI in Chromium'
+}
+
+# check_first_job WHEEL
+check_first_job() {
+    local machine=(bash .ci/without-postgres)
+    if ((EUID != 0)); then
+        note 'hiding PostgreSQL needs root, so vtq dev uses the installed one'
+        machine=()
+    fi
+    step "the README's Python example under vtq dev" 8m "${machine[@]}" bash .ci/check-first-job "$1"
+}
+
+# The stages rails and laravel run the adapters' complete suites.
+stage_adapters() {
+    local program
+    packages base
+    build_program
+    program=$(target_dir)/debug/vtq
+    rails_job "$program"
+    laravel_job "$program"
+    go_job "$program"
+}
+
+# go_job PROGRAM  runs the manual's Go program. Debian has pgx 5 only since release 14.
+go_job() {
+    local tree=$cache/debian-forky work=$scratch/go
+    if ((EUID != 0)); then
+        note 'installing pgx needs root, so the Go program did not run'
+        return
+    fi
+    step 'Go and pgx in a tree of Debian 14' 15m \
+        bash .ci/debian-tree install "$tree" forky golang-go golang-github-jackc-pgx-v5-dev postgresql
+    chmod 755 "$scratch"
+    # The tree cannot see a target directory outside the checkout.
+    install -D "$1" "$work/vtq"
+    step "the manual's Go program" 10m bash .ci/debian-tree run "$tree" env XDG_DATA_HOME="$work/data" "$work/vtq" dev -- tests/go/run
 }
 
 stage_pgmq() {
@@ -186,11 +222,11 @@ stage_chaos() {
     local pooler
     packages base python node suites chaos
     step 'build a PgBouncer that supports prepared statements' 4m bash .ci/fetch-pgbouncer "$cache"
-    cargo_test 'chaos suite' 20m cargo test --test chaos
+    cargo_test 'chaos suite' 20m cargo test --features chaos --test chaos
     pooler=$(compgen -G "$cache/pgbouncer-*/pgbouncer" | head -n 1 || true)
     if [[ -n $pooler ]]; then
         cargo_test 'chaos suite, PgBouncer with prepared statements' 4m \
-            VTQ_PGBOUNCER="$pooler" cargo test --test chaos pooler
+            VTQ_PGBOUNCER="$pooler" cargo test --features chaos --test chaos pooler
     else
         note 'no PgBouncer with max_prepared_statements is available, so its tests did not run'
     fi
@@ -249,7 +285,7 @@ check_other_users() {
     step 'demo as a plain user' 90s bash .ci/as-plain-user "$plain" "$scratch/vtq" demo
     # One module is enough: only the start of the cluster differs for a plain user.
     step 'SQL tests as a plain user' 4m \
-        bash .ci/require-tests bash .ci/as-plain-user "$plain" "$scratch/it" sql::promises::admin
+        bash .ci/require-tests bash .ci/as-plain-user "$plain" "$scratch/it" sql::promises::fail
 
     if ((EUID != 0)); then
         note 'hiding PostgreSQL needs root, so the download of a private copy was not tested'

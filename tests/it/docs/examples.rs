@@ -56,10 +56,7 @@ fn rust_programs_print_what_their_pages_show() {
 /// The programs read `DATABASE_URL` and handle signals, so they need their own process.
 fn run(page: &str, db: &TestDb) {
     let mut command = Command::new(env::current_exe().unwrap());
-    command
-        .args(["--exact", RUNNER, "--ignored", "--nocapture"])
-        .env(PAGE_VARIABLE, page)
-        .env("DATABASE_URL", db.url());
+    command.args(["--exact", RUNNER, "--nocapture"]).env(PAGE_VARIABLE, page).env("DATABASE_URL", db.url());
 
     let output = command.output().unwrap();
 

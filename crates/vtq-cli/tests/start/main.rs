@@ -19,6 +19,7 @@ mod schedule;
 mod server;
 mod signal;
 mod socket;
+mod spawn;
 mod stop;
 mod telemetry;
 mod url;
