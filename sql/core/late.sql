@@ -252,6 +252,22 @@ BEGIN
 END;
 $$;
 
+-- vtq._probe_locks: fails if a lock on a table keeps workers from extending the leases of a queue.
+--   queue    queue name
+--   raises   VT001; 55P03
+-- It hardly waits, because the caller's connection also reads other queues.
+CREATE OR REPLACE FUNCTION vtq._probe_locks(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET lock_timeout = '20ms'
+AS $$
+BEGIN
+    PERFORM vtq._setting(queue);
+    EXECUTE format('LOCK TABLE vtq.%I IN ROW EXCLUSIVE MODE', queue);
+END;
+$$;
+
 -- vtq._renew_lapsed: after an outage, extends the leases that expired during it.
 --   queue    queue name
 --   away     how long the calling worker could not reach the database

@@ -136,7 +136,7 @@ BEGIN
 END;
 $$;
 
--- vtq._postpone_suspects: returns suspects to their queue for a while, because too many wait for an extra process.
+-- vtq._postpone_suspects: returns suspects to their queue for a while, because too many wait to run alone.
 --   delay    when they are due again
 --   other arguments, returns, raises   as in vtq.release
 --   writes   vtq.<queue>, vtq.<queue>_attempts

@@ -10,7 +10,8 @@
 --              breaker_open    a worker's circuit breaker is open
 --              failing         in the last 5 minutes, at least 5 attempts failed and more failed than succeeded; or
 --                              a job kind keeps failing: see vtq.failing_kinds; or a worker cannot record outcomes; or
---                              crashes have left more suspects than the workers can hold
+--                              crashes have left more suspects than the workers can hold; or the handler is unavailable
+--                              in every worker, or in some while messages wait and none succeeds
 --              falling_behind  a message has been ready for over 5 minutes, or one expired in the last 5 minutes; or
 --                              due messages have waited behind their key for over 15 minutes, or for a handler
 --              healthy         this includes a backlog that advances at its limit: see vtq._drains_in_time
@@ -84,12 +85,14 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     period CONSTANT interval := '5 min';
+    standstill CONSTANT interval := '15 s';
     setting vtq._queue := vtq._setting(queue);
     counts record;
     workers record;
     breaker record;
     failures record;
     kinds record;
+    unavailable record;
     first_expired_at timestamptz;
     backlog text;
     has_no_worker boolean;
@@ -175,6 +178,16 @@ BEGIN
         INTO state, since, detail, last_error_class, last_error;
         RETURN;
     END IF;
+    SELECT u.* INTO unavailable FROM vtq._unavailable_handlers(queue, at) AS u;
+    -- The other workers may be gone, as when a deployment has killed them.
+    IF FOUND AND (
+        unavailable.worker_ct >= worker_ct
+        OR counts.oldest_ready_age > standstill AND (vtq._recently_archived(queue, setting, at - standstill)).done_ct = 0
+    ) THEN
+        SELECT 'failing', unavailable.since, unavailable.says, vtq._unavailable_class(), unavailable.error
+        INTO state, since, detail, last_error_class, last_error;
+        RETURN;
+    END IF;
     IF counts.oldest_ready_age > period OR expired_ct > 0 THEN
         limited := vtq._queue_pace(setting, at);
         remaining := vtq._drain_time(counts.ready, limited.pace);
@@ -220,7 +233,7 @@ AS $$
 BEGIN
     RETURN QUERY EXECUTE format($sql$
         SELECT min(a.ended_at),
-            'crashes of handler processes have left at least ' || vtq._number(count(*), 'job') || ' waiting to run alone'
+            'crashes have left at least ' || vtq._number(count(*), 'job') || ' waiting to run alone'
         FROM (
             SELECT r.msg_id, r.read_ct, r.reason, r.ended_at FROM vtq.%2$I AS r
             WHERE r.ended_at >= $1

@@ -135,3 +135,31 @@ async fn listener_without_a_network_delays_by_at_most_the_poll_interval() {
         worker.stop().await;
     }
 }
+
+/// Neither the poll nor the listener's periodic test comes within `RECOVERY`.
+#[tokio::test(flavor = "multi_thread")]
+async fn busy_queue_keeps_moving_when_its_listener_falls_silent() {
+    let mut stage = Stage::new("packets dropped, busy listener", short_lease(3600)).await;
+    let proxy = Proxy::start(stage.cluster.port()).await;
+    stage.work_with(options(&proxy.url(&stage.cluster)), |builder| builder.slowest_poll(2 * RECOVERY));
+    let events = stage.workers[0].events.clone();
+    let sleep_ct = || events.count(|event| matches!(event, WorkerEvent::Asleep));
+    wait_until(RECOVERY, "the worker to sleep", async || sleep_ct() > 0).await;
+    let client = stage.client().await;
+    for _ in 0..15 {
+        let since = now();
+        send_one(&client).await;
+        stage.recovered(since).await;
+    }
+
+    assert_eq!(proxy.drop_packets(Role::Listen), 1);
+    let before = sleep_ct();
+    wait_until(RECOVERY, "the worker to sleep again", async || sleep_ct() > before).await;
+    let since = now();
+    send_one(&client).await;
+
+    stage.recovered(since).await;
+    for worker in stage.workers.drain(..) {
+        worker.stop().await;
+    }
+}

@@ -238,6 +238,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_DEAD_COUNTS,
         oldest_revision: 1,
     },
+    Migration {
+        version: 18,
+        name: "record_worker_states",
+        files: files!("migrations/0018_record_worker_states"),
+        is_there: install::HAS_WORKER_STATES,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -300,6 +307,8 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/unique",
     "core/values",
     "core/workers",
+    "core/availability",
+    "core/isolation",
     "admin/audit",
     "admin/idempotency",
     "admin/bulk",
@@ -490,13 +499,16 @@ pub(crate) mod per_queue {
     }
 
     /// Reads the tables directly. Its only parameter is an array of message ids.
+    ///
+    /// The third column has whether each of the last two deliveries ended with its worker, the latest first. It omits
+    /// releases, which do not show that a message is harmless, unless a crashed handler process may have caused them.
     pub(crate) fn suspects(queue: &QueueName) -> String {
         format!(
             "SELECT m.msg_id, m.unstarted_ct::integer, \
-                 ARRAY(SELECT m.read_ct - a.read_ct FROM vtq.\"{queue}_attempts\" AS a \
-                     WHERE a.msg_id = m.msg_id AND a.read_ct >= m.read_ct - 2 \
-                     AND a.read_ct > coalesce(m.stopped_read_ct, 0) \
-                     AND a.outcome IN ('abandoned', 'never_started')), \
+                 ARRAY(SELECT a.outcome IN ('abandoned', 'never_started') FROM vtq.\"{queue}_attempts\" AS a \
+                     WHERE a.msg_id = m.msg_id AND a.read_ct > coalesce(m.stopped_read_ct, 0) \
+                     AND (a.outcome <> 'released' OR m.crash_ct > 0 AND a.read_ct <= m.started_read_ct) \
+                     ORDER BY a.read_ct DESC LIMIT 2), \
                  CASE WHEN isfinite(m.expires_at) THEN extract(epoch FROM m.expires_at - clock_timestamp())::float8 END, \
                  coalesce(m.crash_ct, 0), m.has_crashed_alone IS TRUE \
              FROM vtq.\"{queue}\" AS m WHERE m.msg_id = ANY ($1)"
@@ -605,6 +617,10 @@ pub(crate) const CHECK_QUEUES: &str =
     "SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_queues($1, $2, $3)";
 pub(crate) const WITHDRAW_ANNOUNCEMENTS: &str = "SELECT vtq._withdraw_announcements($1, $2)";
 pub(crate) const NOTIFY_EACH: &str = "SELECT pg_notify($1, payload) FROM unnest($2) AS payload";
+pub(crate) const RECORD_UNAVAILABLE_HANDLERS: &str = "SELECT vtq._record_unavailable_handlers($1, $2)";
+pub(crate) const BEGIN_ISOLATION: &str = "SELECT vtq._begin_isolation($1, $2)";
+pub(crate) const EXTEND_ISOLATION: &str = "SELECT vtq._extend_isolation($1, $2)";
+pub(crate) const PROBE_LOCKS: &str = "SELECT vtq._probe_locks($1)";
 pub(crate) const RENEW_LAPSED: &str = "SELECT vtq._renew_lapsed($1, $2, $3)";
 pub(crate) const HEARTBEAT: &str = "\
 SELECT b.queue, b.visibility_timeout, b.priorities, b.worker_no, b.worker_ct, q.max_in_flight, \

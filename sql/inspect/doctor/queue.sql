@@ -1,5 +1,6 @@
 -- Doctor findings about the messages of a queue.
 
+-- Finding queue.handler_unavailable: A worker cannot start or reach its handler.
 -- Finding queue.unknown_kind: No worker has had a handler for the kind of some jobs.
 -- Finding queue.outcomes_not_recorded: A worker cannot record outcomes, so finished jobs stay in flight.
 -- Finding queue.suspects_waiting: Crashes have left more jobs to run alone than the workers can hold.
@@ -50,6 +51,14 @@ DECLARE
     -- vtq bench puts this comment on its queues. It drops them unless it is killed.
     is_benchmark boolean := coalesce(obj_description(to_regclass(format('vtq.%I', queue)), 'pg_class') LIKE 'Made by vtq bench%', false);
 BEGIN
+    RETURN QUERY
+    SELECT 'queue.handler_unavailable', CASE WHEN health.state IN ('failing', 'breaker_open') THEN 'error' ELSE 'warning' END,
+        format('queue %s', queue), u.says || ' since ' || vtq._minute(u.since),
+        format('Fix the command or the endpoint. The log of worker %s has the details', u.worker_id), u.error
+    FROM vtq._unavailable_handlers(queue, at) AS u;
+    IF FOUND AND health.last_error_class = vtq._unavailable_class() THEN
+        RETURN;
+    END IF;
     IF health.state = 'healthy' AND vtq._is_plainly_empty(queue) THEN
         RETURN;
     END IF;
@@ -74,7 +83,7 @@ BEGIN
     IF health.state = 'failing' AND EXISTS (SELECT FROM vtq._postponed_suspects(queue, at)) THEN
         RETURN QUERY SELECT 'queue.suspects_waiting', 'warning', object, health.detail,
             'Fix the cause of the crashes, which the log of the worker shows. If the jobs only run out of memory together, '
-            || 'lower the concurrency. Each worker runs two of these jobs at a time', NULL;
+            || 'lower the concurrency. More workers can run more of these jobs at a time', NULL;
         RETURN;
     END IF;
     -- Failures do not hide this finding, because the head of the key may be what fails.
@@ -313,6 +322,10 @@ BEGIN
             '%s%s times since %s. This does not count toward max_attempts, so it can repeat indefinitely',
             CASE WHEN worst.delivery_ct >= 1000 THEN 'at least ' END, worst.delivery_ct, vtq._minute(worst.first_at)
         );
+        IF has_table_privilege('vtq._worker', 'SELECT') THEN
+            -- The finding queue.handler_unavailable names the cause.
+            EXIT WHEN EXISTS (SELECT FROM vtq._unavailable_handlers(queue, at));
+        END IF;
         IF worst.outcome = 'released' THEN
             code := 'message.interrupted';
             severity := 'warning';

@@ -93,7 +93,8 @@ BEGIN
             'the handler of %s/%s%s ignores its timeout, and has run for %s%s', s.queue, s.msg_id, ' (' || s.kind || ')',
             vtq._span(at - s.started_at), CASE WHEN s.stuck_ct > 1 THEN format('. In all, %s handlers are stuck', s.stuck_ct) END
         ),
-        'Restart the worker, and make the handler stop when it is cancelled'
+        'Restart the worker, and make the handler stop when it is cancelled. In a worker command, --processes 2 or '
+        'Python''s --preload shortens the pause of other jobs'
     FROM (
         SELECT DISTINCT ON (h.worker_id) h.*, count(*) OVER (PARTITION BY h.worker_id) AS stuck_ct
         FROM vtq.stuck_handlers() AS h

@@ -157,6 +157,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (15, "record_outcome_errors"),
             (16, "record_children_digests"),
             (17, "keep_rates_and_dead_counts"),
+            (18, "record_worker_states"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -238,6 +239,7 @@ async fn second_migration_changes_nothing() {
         "record_outcome_errors",
         "record_children_digests",
         "keep_rates_and_dead_counts",
+        "record_worker_states",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

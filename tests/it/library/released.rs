@@ -4,7 +4,9 @@ use tokio_postgres::Client;
 use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
-use super::dumps::{Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMATS, RELEASE_0_2_0, restore};
+use super::dumps::{
+    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_9, FORMATS, RELEASE_0_2_0, restore,
+};
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
 /// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows and earlier IDs that it moves to
@@ -123,6 +125,15 @@ async fn data_of_format_5_is_usable() {
         ["0"],
         "the orphan is cancelled"
     );
+}
+
+#[tokio::test]
+async fn data_of_format_9_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_9).await;
+
+    client.batch_execute("UPDATE vtq._worker SET heartbeat_at = now()").await.unwrap();
+
+    assert_eq!(values(&client, "SELECT last_error FROM vtq.health('texts')").await, ["app.jar is missing"]);
 }
 
 #[tokio::test]

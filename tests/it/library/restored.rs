@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 17] = [
+const ALL: [(i32, &str); 18] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -46,6 +46,7 @@ const ALL: [(i32, &str); 17] = [
     (15, "record_outcome_errors"),
     (16, "record_children_digests"),
     (17, "keep_rates_and_dead_counts"),
+    (18, "record_worker_states"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

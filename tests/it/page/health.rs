@@ -164,3 +164,21 @@ async fn doctor_that_cannot_run_is_reported_instead_of_no_findings() {
     assert_eq!(sample(&site, failed).await, Some(1.0));
     assert!(site.see("/").await.contains("Other issues are unknown"));
 }
+
+#[tokio::test]
+async fn unavailable_handler_is_shown_with_its_error_and_fails_a_queue_without_another_worker() {
+    let mut site = Site::new().await;
+    let record = r#"SELECT vtq._record_unavailable_handlers('w', '[{"queue": "shop", "error": "S3CRET", "seconds": 5}]')"#;
+
+    for (worker, state) in [("w", "failing"), ("another", "healthy")] {
+        change(&mut site, &format!("{}; {record}", heartbeat(worker))).await;
+
+        assert_eq!(sample(&site, &format!(r#"vtq_health{{queue="shop",state="{state}"}}"#)).await, Some(1.0));
+        let (reader, anonymous) = (site.see("/").await, site.glance("/").await);
+        assert!(reader.contains("S3CRET"), "{reader}");
+        assert!(
+            anonymous.contains("handler is unavailable in 1 worker") && !anonymous.contains("S3CRET"),
+            "{anonymous}"
+        );
+    }
+}

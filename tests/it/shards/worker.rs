@@ -147,7 +147,7 @@ async fn prefetched_messages_of_other_shards_are_released_for_a_suspect() {
     let steps = async {
         runs.have_begun(1).await;
         shards
-            .sql(1, "SELECT vtq.send('q', '1'); SELECT vtq.read('q', '1 ms'); SELECT pg_sleep(0.002)")
+            .sql(1, "SELECT vtq.send('q', '1', max_attempts => 2); SELECT vtq.read('q', '1 ms'); SELECT pg_sleep(0.002)")
             .await;
         has_in_flight(&shards, 2).await;
         has_accepted(&shards, 1).await;

@@ -126,8 +126,8 @@ async fn started_attempt_counts_when_its_worker_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn suspect_runs_in_isolation() {
-    let fixture = fixture(3, 1).await;
+async fn suspect_runs_in_isolation_on_its_last_attempt() {
+    let fixture = fixture(2, 1).await;
     fixture.queue.read(&vtq::ReadOptions::new().visibility_timeout(Duration::from_millis(1))).await.unwrap();
     fixture.send_all(0..20).await;
     let (running, beside_suspect) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
@@ -187,7 +187,7 @@ async fn messages_read_with_a_poison_message_all_complete() {
     assert_eq!(runs.load(Ordering::SeqCst), 3);
     let most = "SELECT coalesce(max(ct), 0) FROM (SELECT count(*) AS ct FROM vtq.q_attempts \
                 WHERE msg_id <> 1 AND outcome <> 'released' GROUP BY msg_id) AS per_message";
-    assert!(fixture.number(most).await <= 1, "a neighbour has died with the poison more than once");
+    assert!(fixture.number(most).await <= 2, "a neighbour has died with the poison more than twice");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -76,8 +76,8 @@ async fn message_of_a_crashed_worker_goes_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn message_with_an_expired_lease_runs_in_isolation_and_shows_why() {
-    let fixture = Fixture::new(long_lease()).await;
+async fn last_attempt_after_an_expired_lease_runs_in_isolation_and_shows_why() {
+    let fixture = Fixture::new(long_lease().max_attempts(2)).await;
     fixture.send_all(0..1).await;
     // A reader that dies.
     fixture.number("SELECT count(*) FROM vtq.read('q', '1 ms')").await;
@@ -89,7 +89,7 @@ async fn message_with_an_expired_lease_runs_in_isolation_and_shows_why() {
 
     assert_eq!(events.count(|e| matches!(e, WorkerEvent::RunsAlone { id: 1, .. })), 1);
     let why = fixture.text("SELECT vtq.explain('q', 1) ->> 'why'").await;
-    assert!(why.ends_with("recorded no outcome, so its worker isolates it from other messages"), "{why}");
+    assert!(why.ends_with("recorded no outcome, so it may have crashed a worker"), "{why}");
     worker.kill();
 }
 

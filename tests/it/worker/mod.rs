@@ -12,6 +12,7 @@ mod interrupt;
 mod job;
 mod leases;
 mod limits;
+mod locks;
 mod log;
 mod long_poll;
 mod many_queues;

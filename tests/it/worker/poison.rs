@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use vtq::worker::Location;
 use vtq::{Capsule, Condition, Handler, Message, QueueOptions, WorkerEvent, handler_fn};
 
 use super::{Fixture, LONG_LEASE, Running, gated, until};
@@ -23,6 +24,10 @@ async fn after_a_crash(max_attempts: u16, count: usize) -> Fixture {
 
 fn started(worker: &Running) -> usize {
     worker.events.count(|event| matches!(event, WorkerEvent::RunStarted { .. }))
+}
+
+fn isolated(worker: &Running) -> usize {
+    worker.events.count(|event| matches!(event, WorkerEvent::RunsAlone { .. }))
 }
 
 /// Adds a permit to `crash` after `SLOW`, and never finishes. Suspects start in any order, so the poison message is
@@ -82,7 +87,10 @@ async fn second_crash_makes_the_isolation_complete_even_if_no_start_was_recorded
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn last_attempt_waits_unleased_for_a_suspect_whose_isolation_has_ended() {
-    let fixture = after_a_crash(5, 1).await;
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let blocked_process = "SELECT vtq.send('q', '1'); SELECT vtq.read('q');
+        SELECT vtq._release_suspects('q', '{1}', '{1}', NULL, NULL)";
+    fixture.client.batch_execute(blocked_process).await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
     let worker = fixture.start(gated(gate.clone()), |builder| builder.visibility_timeout(LONG_LEASE));
     until("the suspect to start", async || started(&worker) == 1).await;
@@ -155,4 +163,63 @@ async fn dead_letter_says_never_started_only_if_a_start_would_have_been_recorded
     let dead = "SELECT string_agg(concat_ws(' ', b ->> 'reason', b ->> 'attempts'), ', ' ORDER BY msg_id)
         FROM vtq.q_dlq, jsonb_extract_path(headers, 'vtq_dead_letter') AS b";
     assert_eq!(fixture.text(dead).await, "worker_died 1, never_started 0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_of_a_lost_worker_run_beside_each_other() {
+    let fixture = after_a_crash(3, 3).await;
+
+    let worker =
+        fixture.start(gated(Arc::new(Semaphore::new(0))), |builder| builder.visibility_timeout(LONG_LEASE));
+
+    until("all to start", async || started(&worker) == 3).await;
+    assert_eq!(isolated(&worker), 0);
+    worker.kill();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn releases_do_not_end_the_isolation_of_a_last_attempt() {
+    let fixture = after_a_crash(2, 1).await;
+    let release =
+        "SELECT vtq.release('q', '{1}', ARRAY[read_ct], holder => 99) FROM vtq.read('q', holder => 99);";
+    fixture.client.batch_execute(&release.repeat(3)).await.unwrap();
+    let capsule = Capsule::new(["q"], handler_fn(|_, _| async {})).location(Location::Supervised);
+
+    let worker = fixture.start_custom(|builder| builder.capsule(capsule).visibility_timeout(LONG_LEASE));
+
+    until("it to complete", async || fixture.archived().await == 1).await;
+    assert_eq!(isolated(&worker), 1);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn one_of_three_workers_keeps_reading_while_suspects_are_isolated() {
+    let fixture = after_a_crash(2, 4).await;
+    fixture.client.batch_execute("SELECT vtq.create_queue('other')").await.unwrap();
+    let gate = Arc::new(Semaphore::new(0));
+    let other = Capsule::new(["other"], handler_fn(|_, _| async {}));
+    let start = |()| {
+        fixture.start(gated(gate.clone()), |builder| {
+            builder.capsule(other.clone()).visibility_timeout(LONG_LEASE)
+        })
+    };
+    let workers = [(); 3].map(start);
+    let isolated_ct = || workers.iter().map(isolated).sum::<usize>();
+    until("two isolations", async || isolated_ct() == 2).await;
+    let refused = "SELECT count(*) FROM vtq.q_attempts
+        WHERE reason = vtq._postponement_reason() AND started_at > (SELECT max(isolating_since) FROM vtq._worker)";
+    until("the third worker to be refused", async || fixture.number(refused).await > 0).await;
+
+    fixture.number("SELECT vtq.send('other', '1')").await;
+
+    until("the other job", async || fixture.number("SELECT count(*) FROM vtq.other_archive").await == 1)
+        .await;
+    assert_eq!(isolated_ct(), 2);
+    gate.add_permits(4);
+    until("every suspect", async || fixture.archived().await == 4).await;
+    assert_eq!(isolated_ct(), 4);
+    for worker in workers {
+        worker.stop().await;
+    }
 }

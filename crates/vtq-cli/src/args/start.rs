@@ -160,10 +160,11 @@ pub(crate) struct StartArgs {
 
     /// How to forward the output of commands
     ///
-    /// --exec forwards standard output and standard error. --pipe forwards only standard error. Use `hide` if commands
+    /// --exec forwards standard output and standard error. --pipe forwards standard error, and with an explicit `show`
+    /// or `raw` also the log lines on standard output. The default is `show`. Use `hide` if commands
     /// print sensitive data, and `raw` if they print colors or data for another program.
-    #[arg(long, value_enum, default_value_t = Output::Show, value_name = "MODE")]
-    pub(crate) output: Output,
+    #[arg(long, value_enum, value_name = "MODE")]
+    pub(crate) output: Option<Output>,
 
     /// Exit when no message is ready or running. Messages blocked by a queue limit stay queued
     #[arg(long)]
@@ -249,9 +250,10 @@ impl StartArgs {
 }
 
 /// How to forward the output of commands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
     /// Forward each line, with control characters escaped.
+    #[default]
     Show,
     /// Forward the output unchanged.
     Raw,

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::value::RawValue;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::task::JoinSet;
+use vtq::worker::Availability;
 use vtq::{Context, Failure, Message, MessageId};
 
 use super::capture::{Capture, Stream};
@@ -23,6 +24,9 @@ use crate::traceparent;
 const UNDECODABLE: i32 = 65;
 const TEMPORARY: i32 = 75;
 const PERMANENT: i32 = 100;
+/// The exit codes of a shell that cannot run a program.
+const NOT_EXECUTABLE: i32 = 126;
+const NOT_FOUND: i32 = 127;
 
 /// How long to wait for the end of output that is a result. Incomplete output must not be stored as one.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +39,7 @@ pub(super) struct Exec {
     pub(super) defer: Duration,
     pub(super) output: Output,
     pub(super) shutdown: Shutdown,
+    pub(super) availability: Availability,
 }
 
 impl Exec {
@@ -51,10 +56,11 @@ impl Exec {
                 );
                 return RunResult::failed("headers too long", failure.class("headers too long"));
             }
-            Err(error) => return RunResult::not_started(&error, context).await,
+            Err(error) => return RunResult::not_started(&error, context, &self.availability).await,
         };
         let Some((stdout, stderr)) = child.stdout().zip(child.stderr()) else {
-            return RunResult::not_started(&io::Error::other("the new process has no pipes"), context).await;
+            let error = io::Error::other("the new process has no pipes");
+            return RunResult::not_started(&error, context, &self.availability).await;
         };
         let collected = Stdout::new(context);
         let mut out = Capture::follow(collected.inspect(stdout), Stream::Out, self.output);
@@ -85,7 +91,10 @@ impl Exec {
             Ok(status) if is_stop_signal(status) && self.shutdown.begins_soon(context).await => {
                 self.shutdown.release()
             }
-            Ok(status) => self.classify(status, id, &out, &err),
+            Ok(status) => {
+                self.report_availability(status);
+                self.classify(status, id, &out, &err)
+            }
             Err(error) => {
                 RunResult::failed("lost", Failure::new(format!("cannot wait for the command: {error}")))
             }
@@ -107,6 +116,16 @@ impl Exec {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         self.program.start(&mut command)
+    }
+
+    /// The error omits the command's output, which may quote the payload.
+    fn report_availability(&self, status: ExitStatus) {
+        let error = match status.code() {
+            Some(NOT_EXECUTABLE) => "the --exec command ended with exit 126: a program is not executable",
+            Some(NOT_FOUND) => "the --exec command ended with exit 127: a program was not found",
+            _ => return self.availability.set_available(),
+        };
+        self.availability.set_error(error, Instant::now());
     }
 
     /// Decides the outcome. A special exit code takes precedence over a reply in the last line of output. The error

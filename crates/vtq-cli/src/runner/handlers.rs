@@ -1,6 +1,6 @@
 //! Builds a handler for each worker pool from `--exec`, `--pipe`, `--url`, `--socket-fd` or `--spawn`.
 
-use vtq::worker::{Capsule, Handler, Location, Outcome};
+use vtq::worker::{Availability, Capsule, Handler, Location, Outcome};
 use vtq::{Context, Message, events};
 
 use super::child::{Groups, Program};
@@ -38,6 +38,10 @@ impl Handlers {
             Ok(match &runner {
                 // Each worker pool has separate child processes.
                 Runner::Pipe(pipe) => Runner::Pipe(pipe.sibling()),
+                // The command may run another program for each queue.
+                Runner::Exec(exec) => {
+                    Runner::Exec(Exec { availability: Availability::default(), ..exec.clone() })
+                }
                 other => other.clone(),
             })
         })
@@ -80,8 +84,11 @@ impl Handlers {
                     .location(pool.location())
                     .holds_spares(pool.holds_spares()),
                 // The attempt starts when a process reads the message. Suspects get no extra process.
-                Runner::Pipe(_) => capsule.location(Location::Parent),
-                _ => capsule,
+                Runner::Pipe(pipe) => {
+                    capsule.location(Location::Parent).availability(pipe.availability().clone())
+                }
+                Runner::Exec(exec) => capsule.availability(exec.availability),
+                Runner::Post(post) => capsule.availability(post.availability),
             };
             handlers.capsules.push(capsule.concurrency(spec.slots));
         }
@@ -111,7 +118,8 @@ fn runner(
             let exec = Exec {
                 program: program(line),
                 defer: args.defer,
-                output: args.output,
+                output: args.output.unwrap_or_default(),
+                availability: Availability::default(),
                 shutdown: shutdown.clone(),
             };
             ("--exec".to_owned(), Runner::Exec(exec))
@@ -121,6 +129,7 @@ fn runner(
         }
         (_, _, Some(address)) => {
             let post = Post::new(address, args.finals.clone().unwrap_or_default(), shutdown.clone())?;
+            let post = if args.once { post } else { post.wait_for_receiver() };
             (format!("--url {}", post.origin()), Runner::Post(post))
         }
         (None, None, None) => anyhow::bail!("one of --exec, --pipe or --url is required"),

@@ -9,10 +9,14 @@
 //! | `process.rs` | exchanges a request and a reply with one process |
 //! | `stdin.rs` | writes a request, and tells whether it was read |
 //! | `stdout.rs`, `line.rs` | separate replies from stray output |
+//! | `log_entries.rs` | learns which log entries are replies |
+//! | `forward.rs` | forwards stray output |
 //! | `group_memory.rs` | measures a process together with its descendants |
 
+mod forward;
 mod group_memory;
 mod line;
+mod log_entries;
 mod pool;
 mod process;
 mod starts;
@@ -25,7 +29,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use vtq::worker::Outcome;
+use vtq::worker::{Availability, Outcome};
 use vtq::{Context, Failure, Message, events};
 
 use self::pool::{Pool, Wanted};
@@ -60,7 +64,7 @@ impl Pipe {
         Self {
             pool: Arc::new(Pool::new(program, args, log, WorkerControl::new(args, shutdown))),
             defer: args.defer,
-            output: args.output,
+            output: args.output.unwrap_or_default(),
             log: log.clone(),
             shutdown: shutdown.clone(),
             has_warned_of_stray_output: Arc::default(),
@@ -80,6 +84,10 @@ impl Pipe {
         &self.pool.starts.worker
     }
 
+    pub(super) fn availability(&self) -> &Availability {
+        &self.pool.starts.availability
+    }
+
     pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
         let line = reply::request(&message, context);
         let request = Request {
@@ -96,7 +104,7 @@ impl Pipe {
                 cause = context.until_cancelled() => return RunResult::cancelled(cause, ""),
                 process = excused(context, self.pool.take(wanted)) => match process {
                     Ok(process) => process,
-                    Err(error) => return RunResult::not_started(&error, context).await,
+                    Err(error) => return RunResult::not_started(&error, context, self.availability()).await,
                 },
                 () = self.shutdown.begun() => return unread_at_shutdown(),
             };
@@ -116,9 +124,8 @@ impl Pipe {
                 return Next::Return(RunResult::cancelled(cause, &process.stop().await));
             }
         };
-        if process.has_stray_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
-            let text =
-                "a --pipe process wrote a non-reply line to standard output; write logs to standard error";
+        if process.has_hidden_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
+            let text = "a --pipe process wrote a non-reply line to standard output; write logs to standard error, or use --output show";
             self.log.emit(Line::new(events::STRAY, text));
         }
         match answer.and_then(|reply| self.result_of(&reply, context).map_err(ReplyError::Bad)) {

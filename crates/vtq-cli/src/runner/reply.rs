@@ -18,6 +18,10 @@ pub(super) const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "
 /// The longest delay that the database accepts.
 const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
 
+/// JSON allows these characters in a string, but some readers end a line at them, such as Java's `Scanner`.
+const LINE_SEPARATORS: [(char, &str); 3] =
+    [('\u{85}', r"\u0085"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
+
 #[derive(Serialize)]
 struct Request<'a> {
     msg_id: MessageId,
@@ -40,10 +44,15 @@ pub(super) fn request(message: &Message, context: &Context) -> Vec<u8> {
         headers: message.headers.as_deref(),
         message: &message.body,
     };
-    let mut line = serde_json::to_vec(&request).expect("a request is always serializable");
+    let mut line = serde_json::to_string(&request).expect("a request is always serializable");
+    for (separator, escaped) in LINE_SEPARATORS {
+        if line.contains(separator) {
+            line = line.replace(separator, escaped);
+        }
+    }
     // PostgreSQL prints jsonb on one line, and escapes the line breaks in strings.
-    line.push(b'\n');
-    line
+    line.push('\n');
+    line.into_bytes()
 }
 
 /// A command's reply for one message.

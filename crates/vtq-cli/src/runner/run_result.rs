@@ -2,11 +2,11 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use tokio::time::timeout;
-use vtq::worker::{CancelCause, Outcome};
+use vtq::worker::{Availability, CancelCause, Outcome};
 use vtq::{Context, Failure};
 
 /// The maximum length of an error message in a dead letter, in characters.
@@ -56,8 +56,13 @@ impl RunResult {
     /// Defers the message without using an attempt, because a failure to start the command is not its fault.
     ///
     /// The slot stays busy briefly. Otherwise a machine that is out of processes would spin through the whole backlog.
-    pub(super) async fn not_started(error: &std::io::Error, context: &Context) -> Self {
+    pub(super) async fn not_started(
+        error: &std::io::Error,
+        context: &Context,
+        availability: &Availability,
+    ) -> Self {
         let reason = format!("the command cannot be started: {error}");
+        availability.set_error(&reason, Instant::now());
         let _ = timeout(SPAWN_PAUSE, context.until_cancelled()).await;
         let outcome = Outcome::Deferred { delay: SPAWN_RETRY_DELAY, reason: Some(reason.clone()) };
         Self { outcome, why: Some(reason.clone()), warning: Some((vtq::events::NOT_STARTED, reason)) }

@@ -5,12 +5,14 @@ mod retry_after;
 mod secrets;
 
 use std::fmt;
-use std::time::Duration;
+use std::io;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, ClientBuilder, Url, redirect};
-use vtq::{Context, Failure, Message};
+use vtq::worker::{Availability, Outcome};
+use vtq::{Context, Failure, Message, events};
 
 use self::response::HttpResponse;
 use self::secrets::Secrets;
@@ -28,6 +30,10 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(4);
 /// Common servers and proxies, such as nginx and Apache, reject a header line of more than 8 KiB.
 const MAX_HEADER_BYTES: usize = 8000;
+/// How long a receiver may refuse connections before that uses a message's last attempt.
+const START_LIMIT: Duration = Duration::from_secs(60);
+/// How long such a message keeps its slot, so that the worker does not spin through the backlog.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Posts each message.
 #[derive(Clone)]
@@ -37,6 +43,8 @@ pub(super) struct Post {
     secrets: Secrets,
     finals: FinalStatuses,
     shutdown: Shutdown,
+    pub(super) availability: Availability,
+    start_limit: Duration,
 }
 
 // `Debug` is not derived, because the URL may contain a secret.
@@ -61,7 +69,20 @@ impl Post {
         let example = client.post(url.clone()).build().map_err(reqwest::Error::without_url);
         let example = example.context("cannot build a request for --url")?;
         let secrets = Secrets::of(&url, example.headers().get(AUTHORIZATION));
-        Ok(Self { client, url, secrets, finals, shutdown })
+        Ok(Self {
+            client,
+            url,
+            secrets,
+            finals,
+            shutdown,
+            availability: Availability::default(),
+            start_limit: Duration::ZERO,
+        })
+    }
+
+    /// Keeps last attempts for a receiver that may still be starting.
+    pub(super) fn wait_for_receiver(self) -> Self {
+        Self { start_limit: START_LIMIT, ..self }
     }
 
     /// Returns the URL's origin. It omits the credentials, path and query, which may contain secrets.
@@ -74,6 +95,7 @@ impl Post {
             Ok(headers) => headers,
             Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
+        let is_last_attempt = message.attempt >= context.max_attempts();
         let body = Box::<str>::from(message.body).into_string();
         let request = self.client.post(self.url.clone()).headers(headers).body(body);
         let exchange = async {
@@ -87,10 +109,33 @@ impl Post {
             }
         };
         match answer {
-            Ok(answer) => answer.classify(&self.finals),
+            Ok(answer) => {
+                self.availability.set_available();
+                answer.classify(&self.finals)
+            }
             // A receiver in the same container or pod is stopped together with the worker.
             Err(_) if self.shutdown.has_begun() => self.shutdown.release(),
+            // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
+            Err(error) if is_last_attempt && is_refusal(&error) && self.may_be_starting(Instant::now()) => {
+                self.release_after_refusal(context).await
+            }
             Err(error) => self.no_answer(&error.without_url()),
+        }
+    }
+
+    fn may_be_starting(&self, now: Instant) -> bool {
+        now < self.availability.unavailable_since().unwrap_or(now) + self.start_limit
+    }
+
+    async fn release_after_refusal(&self, context: &Context) -> RunResult {
+        let reason = format!("{} refuses connections", self.origin());
+        self.availability.set_error(&reason, Instant::now());
+        context.excuse(REFUSAL_PAUSE);
+        let _ = tokio::time::timeout(REFUSAL_PAUSE, self.shutdown.begun()).await;
+        let warning = Some((events::NOT_STARTED, format!("its last attempt waits, because {reason}")));
+        RunResult {
+            warning,
+            ..RunResult::other("cannot connect", Outcome::Released { reason: Some(reason) })
         }
     }
 
@@ -109,8 +154,16 @@ impl Post {
                 text.push_str(&format!(": {cause_text}"));
             }
         }
+        if error.is_connect() {
+            self.availability.set_error(&text, Instant::now());
+        }
         RunResult::failed(class, Failure::new(run_result::tail(&text)).class(class).code(code))
     }
+}
+
+fn is_refusal(error: &reqwest::Error) -> bool {
+    let mut causes = anyhow::Chain::new(error).filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// Returns an HTTP client builder. With `is_plain` it loads no root certificates.
@@ -180,6 +233,22 @@ mod tests {
     fn headers_are_written_in_ascii() {
         assert_eq!(ascii(r#"{"a": "é😀\n"}"#), r#"{"a": "\u00e9\ud83d\ude00\n"}"#);
         assert_eq!(ascii("\"\u{7f}\""), r#""\u007f""#);
+    }
+
+    #[test]
+    fn receiver_has_a_minute_from_its_first_refusal_since_a_response() {
+        let post = Post::new(&"http://host/".into(), FinalStatuses::default(), Shutdown::default()).unwrap();
+        let start = Instant::now();
+        assert!(!post.may_be_starting(start));
+        let post = post.wait_for_receiver();
+
+        post.availability.set_error("refused", start);
+        post.availability.set_error("refused", start + START_LIMIT / 2);
+
+        assert!(post.may_be_starting(start + START_LIMIT / 2));
+        assert!(!post.may_be_starting(start + START_LIMIT));
+        post.availability.set_available();
+        assert!(post.may_be_starting(start + START_LIMIT));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(super) fn section(
                     @for (finding, queue) in found {
                         li {
                             i class=(finding.severity) { (finding.severity) }
-                            p { (finding.object) ": " span { (description(finding, queue, visitor)) (key(finding, queue, visitor)) } }
+                            p { (finding.object) ": " span { (description(finding, queue, visitor)) (key(finding, queue, visitor)) (handler_error(finding, queue, visitor)) } }
                             (remedy(finding, queue, visitor))
                         }
                     }
@@ -88,6 +88,13 @@ fn key(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) ->
     let key = queue
         .and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Key, finding.key.as_deref()));
     html! { @if let Some(key) = key { ". Key: " bdi.m { (cut(key, 100)) } } }
+}
+
+/// Quotes the error of an unavailable handler, if the visitor may read it. Its queue may be healthy, and then shows none.
+fn handler_error(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+    let error = finding.error_message.as_deref().filter(|_| finding.code == "queue.handler_unavailable");
+    let error = queue.and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Error, error));
+    html! { @if let Some(error) = error { ". Last error: " bdi { (cut(error, 200)) } } }
 }
 
 fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {

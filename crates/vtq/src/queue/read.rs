@@ -193,11 +193,11 @@ pub(crate) async fn look_up_suspects<C: Caller>(
     let ids: Vec<MessageId> = suspects.keys().copied().collect();
     for row in call::rows(client, &what, &sql::per_queue::suspects(queue), &[&ids]).await? {
         let Some(message) = suspects.get_mut(&call::column(&row, 0, &what)?) else { continue };
-        let lapses_ago: Vec<i32> = call::column(&row, 2, &what)?;
+        let lapses: Vec<bool> = call::column(&row, 2, &what)?;
         let expires_in =
             call::column::<Option<f64>>(&row, 3, &what)?.and_then(|s| Duration::try_from_secs_f64(s).ok());
         message.unstarted_ct = call::column(&row, 1, &what)?;
-        message.lapsed_ct = [1, 2].iter().take_while(|ago| lapses_ago.contains(ago)).count() as i32;
+        message.lapsed_ct = lapses.into_iter().take_while(|has_lapsed| *has_lapsed).count() as i32;
         message.crash_ct = call::column(&row, 4, &what)?;
         message.has_crashed_alone = call::column(&row, 5, &what)?;
         message.expires_at = expires_in.and_then(|time| Instant::now().checked_add(time));

@@ -449,10 +449,11 @@ pub(crate) async fn postpone_suspects<C: Caller>(
     client: &C,
     queue: &QueueName,
     leases: &[Lease],
+    delay: Duration,
     holder: Holder,
 ) -> Result<Vec<MessageId>> {
     let leases = LeaseParams::new(queue, leases);
-    let delay = Interval(Duration::from_secs(10));
+    let delay = Interval(delay);
     let params = leases.and(&[&delay, &holder]);
     call::values(client, &format!("postpone suspects in queue `{queue}`"), sql::POSTPONE_SUSPECTS, &params)
         .await

@@ -234,6 +234,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._step'
 pub(super) const HAS_DEAD_COUNTS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch_count') AND a.attname = 'dead_ct')";
 
+/// Whether migration 18 has run.
+pub(super) const HAS_WORKER_STATES: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'unavailable_handlers')";
+
 /// Whether migration 15 has run.
 pub(super) const HAS_OUTCOME_ERRORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'outcome_errors')";

@@ -77,8 +77,8 @@ pub(crate) enum Event {
     Parked { deadline: Option<Instant> },
     /// The message returns to its queue, unless a handler has it.
     Release(&'static str),
-    /// Like `Release`, for a suspect that must not be read again immediately.
-    Postpone,
+    /// Like `Release`, for a suspect that must not be read again for this long.
+    Postpone(Duration),
     /// A slot passes the message to its handler.
     Begin { may_have_expired: bool },
     /// Another process has started the handler.
@@ -116,7 +116,7 @@ pub(crate) enum Record {
     /// A release, with its reason.
     Released(&'static str),
     /// A release with a delay.
-    Postponed,
+    Postponed(Duration),
     /// A release of a handler that the shutdown has cut off.
     CutOff,
 }
@@ -194,9 +194,9 @@ impl Attempt {
                 self.state = State::Prefetched { deadline };
                 self.was_parked = true;
             }
-            (State::Prefetched { .. }, Event::Postpone) => {
+            (State::Prefetched { .. }, Event::Postpone(delay)) => {
                 self.state = State::Ended;
-                self.decide(Record::Postponed, &mut actions);
+                self.decide(Record::Postponed(delay), &mut actions);
             }
             (State::Prefetched { .. }, Event::Release(why)) => self.release(why, &mut actions),
             (State::Prefetched { .. }, Event::Clock) if is_due => {
@@ -213,7 +213,7 @@ impl Attempt {
             }
             (State::Prefetched { .. }, Event::Orphaned) => self.state = State::Ended,
             (State::Prefetched { .. }, _)
-            | (_, Event::Parked { .. } | Event::Release(_) | Event::Postpone | Event::Begin { .. }) => {}
+            | (_, Event::Parked { .. } | Event::Release(_) | Event::Postpone(_) | Event::Begin { .. }) => {}
 
             (_, Event::Started) => self.start(now),
             (State::Running { deadline }, Event::Excused(time)) => {

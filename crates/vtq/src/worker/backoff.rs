@@ -2,10 +2,10 @@
 //! privilege is missing. The queue is retried with growing delays, and does not block other queues. The fetcher and the
 //! settler each have a separate backoff.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::error::{Error, chain};
-use crate::worker::connection::RetryDelay;
+use crate::worker::connection::{LOCK_TIMEOUT, RetryDelay};
 use crate::worker::event::WorkerEvent;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
@@ -27,7 +27,9 @@ impl QueueBackoff {
     /// persistent error is reported once.
     pub(crate) fn note(&mut self, shared: &Shared, queue: usize, error: &Error) -> bool {
         self.retry_at = Some(Instant::now() + self.retry_delay.next());
-        let lasts = self.since.is_some() || !error.is_retryable();
+        // A probe fails after a few milliseconds, and many locks last a little longer.
+        let patience = if error.is_lock_timeout() { LOCK_TIMEOUT } else { Duration::ZERO };
+        let lasts = self.since.is_some_and(|since| since.elapsed() >= patience) || !error.is_retryable();
         self.since.get_or_insert_with(Moment::now);
         if lasts && !std::mem::replace(&mut self.is_reported, true) {
             let queue = shared.queues[queue].name.clone();

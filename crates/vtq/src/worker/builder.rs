@@ -11,6 +11,7 @@ use crate::error::{Error, Result};
 use crate::message::Message;
 use crate::name::QueueName;
 use crate::worker::attempt::Location;
+use crate::worker::availability::Availability;
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::dead_letter_hook::DeadLetterHook;
@@ -34,6 +35,7 @@ pub struct Capsule {
     pub(super) concurrency: usize,
     pub(super) location: Location,
     pub(super) holds_spares: bool,
+    pub(super) availability: Availability,
     pub(super) handler: Arc<dyn AnyHandler>,
     /// The job types that the handler dispatches to. It is empty for any other handler.
     pub(super) jobs: Kinds,
@@ -55,6 +57,7 @@ impl Capsule {
             concurrency: 10,
             location: Location::Local,
             holds_spares: false,
+            availability: Availability::default(),
             handler: Arc::new(handler),
             jobs: Kinds::default(),
             has_custom_concurrency: false,
@@ -79,6 +82,13 @@ impl Capsule {
     #[doc(hidden)]
     pub fn holds_spares(mut self, holds_spares: bool) -> Self {
         self.holds_spares = holds_spares;
+        self
+    }
+
+    /// Supplies the state in which the handler reports that it is unavailable. For `vtq start`.
+    #[doc(hidden)]
+    pub fn availability(mut self, availability: Availability) -> Self {
+        self.availability = availability;
         self
     }
 

@@ -17,6 +17,7 @@ use crate::worker::notice;
 use crate::worker::plans::CachedPlans;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
+use crate::worker::stall::{Statement, Timings};
 
 /// The minimum timeout of the settler's statements. Recording a batch can take several round trips. On a slow network a
 /// shorter timeout would drop a working connection, and reconnecting loses more leases than waiting does.
@@ -107,6 +108,9 @@ pub(super) struct Session {
     open: Option<Open>,
     /// When the last statement was sent.
     asked_at: Mutex<Moment>,
+    timings: Mutex<Timings>,
+    /// When a statement that met a stall was sent. Cleared by `take_outage`.
+    stalled_at: Mutex<Option<Moment>>,
     /// When the database stopped responding on this connection.
     lost_at: Option<Moment>,
     /// The start of an outage so long that leases may have expired. Cleared by `take_outage`.
@@ -210,6 +214,8 @@ impl Session {
             part,
             open: None,
             asked_at: Mutex::new(Moment::now()),
+            timings: Mutex::default(),
+            stalled_at: Mutex::default(),
             lost_at: None,
             unavailable_since: None,
             primary: None,
@@ -238,7 +244,13 @@ impl Session {
             };
             match opened {
                 // This does not prove that the database is back: a standby accepts connections too. See `worked`.
-                Ok(open) => self.adopt(open),
+                Ok(open) => {
+                    // A paused pooler can also delay the login.
+                    if began.elapsed() >= Statement::Other.stall() {
+                        lock(&self.stalled_at).get_or_insert(began);
+                    }
+                    self.adopt(open);
+                }
                 Err(error) => {
                     self.lose(began);
                     shared.connectivity.down(self.part.name(), &error);
@@ -293,10 +305,10 @@ impl Session {
         self.lost_at.get_or_insert(broke_at.unwrap_or(at));
     }
 
-    /// Returns and clears the start of an outage, if it was so long that leases may have expired.
+    /// Returns and clears the start of an outage or a stall in which leases may have expired.
     pub(super) fn take_outage(&mut self) -> Option<Moment> {
         self.record_outage();
-        self.unavailable_since.take()
+        self.unavailable_since.take().or(lock(&self.stalled_at).take())
     }
 
     fn record_outage(&mut self) {
@@ -359,15 +371,35 @@ impl Session {
         what: &str,
         operation: impl Future<Output = Result<T>>,
     ) -> Result<T> {
+        self.bounded_as(Statement::Other, what, operation).await
+    }
+
+    /// Like [`bounded`](Self::bounded), for a statement with its own limits.
+    pub(super) async fn bounded_as<T>(
+        &self,
+        statement: Statement,
+        what: &str,
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let mut limit = self.shared.vtq.statement_limit();
+        if let Some(timeout) = lock(&self.timings).timeout(statement, || self.shared.half_lease()) {
+            limit = limit.min(timeout);
+        }
         if self.part == Part::Settle {
             limit = limit.min(self.shared.renew_interval().max(MIN_TIMEOUT));
         }
-        *lock(&self.asked_at) = Moment::now();
-        match &self.open {
+        let began = Moment::now();
+        *lock(&self.asked_at) = began;
+        let answer = match &self.open {
             Some(open) => open.client.bounded(limit, what, operation).await,
             None => tokio::time::timeout(limit, operation).await.map_err(|_| Error::timeout(what, limit))?,
+        };
+        // A lock timeout concerns only one queue, whose reader handles it.
+        let is_locked = answer.as_ref().is_err_and(Error::is_lock_timeout);
+        if !is_locked && lock(&self.timings).record(statement, began.elapsed()) {
+            lock(&self.stalled_at).get_or_insert(began);
         }
+        answer
     }
 
     /// Handles an error. If the database or the network is at fault, returns how long to wait before the next try. If

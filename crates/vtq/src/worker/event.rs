@@ -31,8 +31,8 @@ pub enum WorkerEvent {
         attempt: i32,
     },
     /// A message runs in isolation, because its previous delivery recorded no outcome and may have crashed the worker.
-    /// No other message starts in this process for 5 s. After repeated crashes or near the attempt limit, the isolation
-    /// lasts for the entire attempt.
+    /// That applies after two such deliveries in a row, or before its last attempt. No other message starts in this
+    /// process meanwhile.
     RunsAlone {
         /// The queue.
         queue: QueueName,

@@ -1,5 +1,7 @@
 //! The listener: runs LISTEN on a dedicated connection, and verifies that notifications really arrive.
 
+mod stream;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tokio_postgres::{Client, Notification};
 
+use self::stream::Stream;
 use crate::client::{CachingClient, Vtq};
 use crate::error::{Error, Result, chain};
 use crate::sql;
@@ -24,6 +27,8 @@ use crate::worker::shared::wake::WakeReason;
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The listener is tested again after this long without a notification.
 const TEST_INTERVAL: Duration = Duration::from_secs(90);
+/// How often the fetcher checks its queues while it relies on a listener that has yet to pass its test.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The channel of `vtq._notify_queue_change`. No queue's channel has this name.
 const QUEUE_CHANGES: &str = "vtq__queue";
 /// The minimum time between two searches for queues, so that a script that creates many queues causes few searches.
@@ -107,7 +112,7 @@ async fn listen(
     retry_delay: &mut RetryDelay,
     status: &mut Status,
 ) -> Result<()> {
-    let Some(listener) = vtq.listener().await? else {
+    let Some(listener) = with_checks(shared, vtq.listener()).await? else {
         let reason = "the listener is connected to a transaction pooler. Use a direct connection for LISTEN, or poll only";
         status.broken(shared, &Error::unavailable(reason));
         shared.sleep_until_poll(TEST_INTERVAL).await;
@@ -121,13 +126,15 @@ async fn listen(
         subscribed.clone().map(|queue| shared.queues[queue].channel.clone()).collect();
     channels.extend([own.clone(), sql::SCHEDULES.into(), hint::CHANNEL.into()]);
     channels.extend(shared.has_patterns().then(|| QUEUE_CHANGES.into()));
-    subscribe(&client, &channels).await?;
-    test_listener(shared, lender, &own, &mut notifications).await?;
+    with_checks(shared, subscribe(&client, &channels)).await?;
+    with_checks(shared, test_listener(shared, lender, &own, &mut notifications)).await?;
     *retry_delay = RetryDelay::to_connect();
     status.listening(shared);
     catch_up(shared);
     let (mut search_at, mut last_search) = (None, Instant::now());
+    let mut stream = Stream::default();
     loop {
+        let test_at = stream.test_at();
         let next = tokio::select! {
             biased;
             () = shared.queues.changed.notified() => {
@@ -146,6 +153,7 @@ async fn listen(
                 continue;
             }
             notification = notifications.recv() => Ok(notification),
+            () = sleep_until(test_at.unwrap_or_else(Instant::now)), if test_at.is_some() => Err(()),
             () = shared.sleep_until_poll(TEST_INTERVAL) => Err(()),
         };
         match next {
@@ -165,15 +173,29 @@ async fn listen(
                     queues.find(|&queue| shared.queues[queue].channel == notification.channel())
                 {
                     shared.hear(queue, Heard::Notification);
+                    stream.count(Instant::now());
                 }
             }
             Ok(None) => return Err(Error::unavailable("the listener's connection was lost")),
             Err(()) => {
+                stream = Stream::default();
                 // While it waited for its own notification, the test may have discarded others.
-                if test_listener(shared, lender, &own, &mut notifications).await? > 0 {
+                if with_checks(shared, test_listener(shared, lender, &own, &mut notifications)).await? > 0 {
                     catch_up(shared);
                 }
             }
+        }
+    }
+}
+
+/// Keeps the queues moving while a step of the listener is overdue.
+async fn with_checks<T>(shared: &Shared, step: impl Future<Output = T>) -> T {
+    let mut step = std::pin::pin!(step);
+    loop {
+        match tokio::time::timeout(CHECK_INTERVAL, &mut step).await {
+            Ok(output) => return output,
+            Err(_) if shared.is_listening() => shared.wake.up(WakeReason::Missed),
+            Err(_) => {}
         }
     }
 }

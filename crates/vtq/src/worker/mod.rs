@@ -7,6 +7,7 @@
 //! thread.
 
 mod attempt;
+mod availability;
 mod backoff;
 mod builder;
 mod connection;
@@ -31,6 +32,7 @@ mod schedule;
 mod settle;
 mod shards;
 mod shared;
+mod stall;
 mod upkeep;
 mod watch;
 
@@ -38,6 +40,8 @@ pub use attempt::CancelCause;
 pub(crate) use attempt::Event;
 #[doc(hidden)]
 pub use attempt::Location;
+#[doc(hidden)]
+pub use availability::Availability;
 pub use builder::{Capsule, WakeUp, WorkerBuilder};
 pub use ending::Ending;
 pub use event::WorkerEvent;

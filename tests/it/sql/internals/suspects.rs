@@ -115,3 +115,29 @@ async fn kill_of_a_stopping_worker_uses_an_attempt_and_makes_no_suspect() {
         assert_eq!(read(&s).await, json!([[1, 3, true], [2, 3, true]]), "the record covers one delivery");
     }
 }
+
+/// Registers workers, or renews their heartbeats.
+async fn heartbeats(s: &Session, workers: &str, queues: &str) {
+    s.run(&format!("SELECT vtq._worker_heartbeat(w, 'host', 1, '1.0.0', '{queues}', NULL, 0) FROM unnest('{workers}'::text[]) AS w")).await;
+}
+
+async fn may_isolate(s: &Session, worker: &str) -> bool {
+    s.value(&format!("SELECT vtq._begin_isolation('{worker}', '1 h') IS NULL")).await
+}
+
+#[tokio::test]
+async fn at_most_half_of_the_live_workers_of_a_queue_isolate() {
+    let s = Session::with_queue("{}").await;
+    heartbeats(&s, "{a,b,c,lost1,lost2}", "{q}").await;
+    heartbeats(&s, "{elsewhere}", "{other}").await;
+    assert!(may_isolate(&s, "a").await);
+    assert!(!may_isolate(&s, "b").await, "no third worker is known to be alive");
+
+    heartbeats(&s, "{a,b,c}", "{q}").await;
+
+    assert!(may_isolate(&s, "b").await);
+    assert!(!may_isolate(&s, "c").await);
+    assert!(may_isolate(&s, "elsewhere").await);
+    s.run("SELECT vtq._extend_isolation('a', NULL), vtq._extend_isolation('b', '0')").await;
+    assert!(may_isolate(&s, "c").await, "one isolation has ended, and the other has expired");
+}

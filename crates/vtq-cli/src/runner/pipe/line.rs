@@ -1,6 +1,7 @@
 //! Decides whether a line of a `--pipe` process is meant as a reply. Such a line may still be an invalid reply.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde_json::value::RawValue;
 use vtq::MessageId;
@@ -8,25 +9,43 @@ use vtq::MessageId;
 use crate::runner::reply::{self, OUTCOMES, Reply};
 
 /// The keys in which JSON loggers put the level.
-const LEVEL_KEYS: [&str; 5] = ["level", "levelname", "log.level", "severity", "@level"];
+const LEVEL_KEYS: [&str; 8] =
+    ["level", "levelname", "level_name", "log.level", "severity", "@level", "Level", "LogLevel"];
 /// How many bytes of a line that is not JSON are searched for the keys of a reply.
 const HEAD: usize = 1024;
 /// How many opening braces are tried as the start of a trailing reply. Each may need a pass over the line.
 const MAX_BRACES: usize = 16;
 
-/// Returns whether the line is an object with `outcome`.
-pub(super) fn is_reply(line: &[u8]) -> bool {
+/// A hash of the keys of an object.
+pub(super) type Keys = u64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// An object with `outcome`.
+    Reply,
+    /// An object with a log level and a valid `outcome`.
+    LogEntry(Keys),
+    Other,
+}
+
+pub(super) fn kind(line: &[u8]) -> Kind {
     if !line.trim_ascii_start().starts_with(b"{") {
-        return false;
+        return Kind::Other;
     }
     let Ok(object) = reply::parse_as::<BTreeMap<String, Box<RawValue>>>(line) else {
         // A reply with wrong quotes must fail now, and not at the timeout.
-        return names_outcome(&first_words(line));
+        return if names_outcome(&first_words(line)) { Kind::Reply } else { Kind::Other };
     };
-    let Some(outcome) = object.get("outcome") else { return false };
-    let is_log_entry = LEVEL_KEYS.iter().any(|key| object.contains_key(*key));
-    !is_log_entry
-        || serde_json::from_str::<String>(outcome.get()).is_ok_and(|name| OUTCOMES.contains(&&*name))
+    let Some(outcome) = object.get("outcome") else { return Kind::Other };
+    if !LEVEL_KEYS.iter().any(|key| object.contains_key(*key)) {
+        return Kind::Reply;
+    }
+    if !serde_json::from_str::<String>(outcome.get()).is_ok_and(|name| OUTCOMES.contains(&&*name)) {
+        return Kind::Other;
+    }
+    let mut hasher = DefaultHasher::new();
+    object.keys().for_each(|key| key.hash(&mut hasher));
+    Kind::LogEntry(hasher.finish())
 }
 
 /// Returns whether a line that is too long to keep begins like a reply.
@@ -62,6 +81,10 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    fn is_reply(line: &[u8]) -> bool {
+        kind(line) != Kind::Other
+    }
 
     #[test]
     fn oversized_reply_is_recognized_by_its_beginning() {

@@ -10,7 +10,8 @@ use vtq::Context;
 use vtq::events;
 
 use super::group_memory::GroupMemory;
-use super::line;
+use super::line::{self, Keys};
+use super::log_entries::{LogEntries, Meaning};
 use super::starts::{Started, Starts};
 use super::stdin::Stdin;
 use super::stdout::{IdleState, MAX_REPLY, Printed, Stdout};
@@ -31,6 +32,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(300);
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// If no reply follows stray output within this time, that output may have been meant as the reply.
 const REPLY_OVERDUE: Duration = Duration::from_secs(10);
+/// A candidate counts as the reply if its process neither replies nor exits within this time.
+const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a child may take to exit after its input is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After each of a child's first replies, vtq briefly waits for extra output. This detects a program that replies twice
@@ -40,6 +43,11 @@ const EXTRA_OUTPUT_TIMEOUT: Duration = Duration::from_millis(1);
 
 const NO_REPLY: &str = "the --pipe process has written to standard output, but has not replied; \
     a reply is a JSON object with \"outcome\", on one line of its own";
+const NO_OUTPUT: &str = "the --pipe process has never replied; if it has finished the job, \
+    check that it and every other program of its pipeline flush standard output after each line";
+const LONG_REQUEST: &str = "the request is longer than 64 KiB, which is the default limit of some line readers, \
+    such as Go's bufio.Scanner";
+const COMMON_LINE_LIMIT: usize = 64 * 1024;
 
 /// A message for a process.
 #[derive(Debug)]
@@ -80,6 +88,18 @@ struct Exchange {
     /// When the process was sent SIGTERM, because it had not read the request.
     terminated_at: Option<Instant>,
     trailing_reply: Option<Vec<u8>>,
+    candidate: Option<Candidate>,
+    request_bytes: usize,
+}
+
+/// The latest log entry that may be the reply. See `log_entries.rs`.
+#[derive(Debug)]
+struct Candidate {
+    keys: Keys,
+    line: Vec<u8>,
+    printed_at: Instant,
+    /// Whether an earlier one had the same keys, which then identify no reply.
+    is_repeat: bool,
 }
 
 /// Why there was no reply.
@@ -107,10 +127,11 @@ pub(super) struct Exited {
     pub(super) trailing_reply: Option<Vec<u8>>,
     /// The error in its output.
     pub(super) printed: ErrorInfo,
+    request_bytes: usize,
 }
 
 impl Exchange {
-    fn new() -> Self {
+    fn new(request_bytes: usize) -> Self {
         let now = Instant::now();
         Self {
             sent_at: now,
@@ -119,12 +140,19 @@ impl Exchange {
             printed_at: None,
             terminated_at: None,
             trailing_reply: None,
+            candidate: None,
+            request_bytes,
         }
     }
 }
 
 impl Process {
-    pub(super) fn start(program: &Program, output: Output, starts: Arc<Starts>) -> io::Result<Self> {
+    pub(super) fn start(
+        program: &Program,
+        output: Option<Output>,
+        log_entries: LogEntries,
+        starts: Arc<Starts>,
+    ) -> io::Result<Self> {
         let spawned_at = Instant::now();
         let (stdin, for_process) = Stdin::new()?;
         let mut child = program
@@ -135,14 +163,14 @@ impl Process {
             memory: GroupMemory::new(child.pid()),
             child,
             stdin,
-            stdout: Stdout::new(stdout),
-            stderr: Capture::follow(stderr, Stream::Err, output),
+            stdout: Stdout::new(stdout, output, log_entries),
+            stderr: Capture::follow(stderr, Stream::Err, output.unwrap_or_default()),
             reply_ct: 0,
             spawned_at,
             starts,
             started: None,
             has_warned: false,
-            exchange: Exchange::new(),
+            exchange: Exchange::new(0),
         })
     }
 
@@ -150,8 +178,8 @@ impl Process {
         self.child.pid()
     }
 
-    pub(super) fn has_stray_output(&self) -> bool {
-        self.stdout.has_stray_output
+    pub(super) fn has_hidden_output(&self) -> bool {
+        self.stdout.has_hidden_output
     }
 
     pub(super) fn is_reusable(&self) -> bool {
@@ -172,19 +200,23 @@ impl Process {
 
     /// Writes a request and reads the output concurrently, because either pipe may fill up. Returns the reply.
     pub(super) async fn ask(&mut self, request: &Request<'_>) -> Result<Vec<u8>, ReplyError> {
-        self.exchange = Exchange::new();
+        self.exchange = Exchange::new(request.line.len());
         self.stdin.begin_request();
         let mut check = std::pin::pin!(sleep(POLL_INTERVAL));
         let mut reply = None;
         loop {
             let is_written = self.stdin.has_written(request.line);
             if let Some(reply) = reply.take_if(|_| is_written) {
+                self.stdout.flush().await;
                 return Ok(reply);
             }
             tokio::select! {
                 biased;
                 written = self.stdin.write(request.line), if !is_written => written.map_err(|_| ReplyError::Gone)?,
-                () = &mut check => check.set(sleep(self.check(request).await?)),
+                () = &mut check => {
+                    reply = reply.or_else(|| self.check_candidate());
+                    check.set(sleep(self.check(request).await?));
+                }
                 printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request)?),
             }
         }
@@ -195,7 +227,19 @@ impl Process {
         match printed {
             Printed::Reply(reply) => {
                 self.set_read(request.context);
+                // Another process may have shown in the meantime that entries with these keys are replies.
+                if let Some(Candidate { keys, .. }) = self.exchange.candidate.take()
+                    && line::kind(&reply) != line::Kind::LogEntry(keys)
+                {
+                    self.stdout.log_entries.learn(keys, Meaning::Log);
+                }
                 Ok(Some(reply))
+            }
+            Printed::Candidate(keys, line) => {
+                if self.has_read(request.context) {
+                    self.hold_candidate(keys, line, request.context);
+                }
+                Ok(None)
             }
             Printed::OversizedReply => {
                 Err(ReplyError::Bad(format!("the reply is longer than {MAX_REPLY} bytes")))
@@ -204,6 +248,7 @@ impl Process {
                 self.exchange.printed_at = Some(Instant::now());
                 Ok(None)
             }
+            Printed::End if self.exchange.candidate.is_some() => Ok(self.accept_candidate()),
             Printed::End => {
                 if self.stdin.is_open() {
                     self.exchange.trailing_reply = self.trailing_reply(request);
@@ -211,6 +256,37 @@ impl Process {
                 Err(ReplyError::Gone)
             }
         }
+    }
+
+    fn hold_candidate(&mut self, keys: Keys, line: Vec<u8>, context: &Context) {
+        let earlier = self.exchange.candidate.take().map(|earlier| earlier.keys);
+        match earlier {
+            // The handler may have finished in time.
+            None => context.excuse(CANDIDATE_TIMEOUT + OUTPUT_INTERVAL),
+            Some(earlier) if earlier != keys => self.stdout.log_entries.learn(earlier, Meaning::Log),
+            Some(_) => {}
+        }
+        let is_repeat = earlier == Some(keys);
+        self.exchange.candidate = Some(Candidate { keys, line, printed_at: Instant::now(), is_repeat });
+    }
+
+    /// Closes the input if no reply has followed the candidate. Returns the candidate if that has no effect either.
+    fn check_candidate(&mut self) -> Option<Vec<u8>> {
+        let waited = self.exchange.candidate.as_ref()?.printed_at.elapsed();
+        if waited >= self.stdout.log_entries.reply_wait() {
+            self.stdin.close();
+        }
+        if waited >= CANDIDATE_TIMEOUT { self.accept_candidate() } else { None }
+    }
+
+    fn accept_candidate(&mut self) -> Option<Vec<u8>> {
+        let candidate = self.exchange.candidate.take()?;
+        // A process that has ended by itself may have crashed before its reply.
+        if !self.stdin.is_open() && !candidate.is_repeat {
+            self.stdout.log_entries.learn(candidate.keys, Meaning::Reply);
+        }
+        self.stdin.close();
+        Some(candidate.line)
     }
 
     /// Applies the time limits, and returns the time until the next check.
@@ -289,9 +365,13 @@ impl Process {
     /// Stops a busy process, whose late reply would be mistaken for the next one. Returns its standard error for this
     /// message, with a hint if it may have tried to reply.
     pub(super) async fn stop(mut self) -> String {
-        let hint = if self.stdout.unanswered_since.is_some() { NO_REPLY } else { "" };
+        let hint = match self.stdout.unanswered_since {
+            Some(_) => NO_REPLY,
+            None if self.starts.has_replies() => "",
+            None => NO_OUTPUT,
+        };
         let _ = self.stdout.drain_during(self.child.stop()).await;
-        self.stderr.end().await;
+        let _ = tokio::join!(self.stderr.end(), timeout(EOF_TIMEOUT, self.stdout.end()));
         format!("{}\n{hint}", self.stderr.text()).trim().to_owned()
     }
 
@@ -325,6 +405,7 @@ impl Process {
             read_for: self.has_read(context).then_some(ran),
             stalled_for: self.exchange.terminated_at.map(|at| at - self.exchange.sent_at),
             trailing_reply: self.exchange.trailing_reply,
+            request_bytes: self.exchange.request_bytes,
             printed: in_stderr.unwrap_or_else(|| self.stdout.error_info()),
         }
     }
@@ -338,7 +419,7 @@ impl Process {
             }
         };
         let status = self.stdout.drain_during(exit).await;
-        let _ = tokio::join!(self.stderr.end(), timeout(EOF_TIMEOUT, self.stdout.drain()));
+        let _ = tokio::join!(self.stderr.end(), timeout(EOF_TIMEOUT, self.stdout.end()));
         status.ok()
     }
 }
@@ -355,9 +436,14 @@ impl Exited {
         }
     }
 
-    pub(super) fn into_error(self) -> ErrorInfo {
+    pub(super) fn into_error(mut self) -> ErrorInfo {
         let (class, code) = self.class_and_code();
-        let text = format!("the --pipe process exited without replying: {class}");
+        let mut text = format!("the --pipe process exited without replying: {class}");
+        if self.request_bytes > COMMON_LINE_LIMIT && self.status.is_some_and(|status| status.success()) {
+            // What the process has printed is probably no error.
+            self.printed.detail = self.printed.detail.or(self.printed.message.take());
+            text = format!("{text}; {LONG_REQUEST}");
+        }
         self.printed.or(ErrorInfo { class: Some(class), code: Some(code), message: Some(text), detail: None })
     }
 }

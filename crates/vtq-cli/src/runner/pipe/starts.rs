@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use vtq::events;
-use vtq::worker::{Readiness, WorkerHealth};
+use vtq::worker::{Availability, Readiness, WorkerHealth};
 
 use crate::args::start::StartArgs;
 use crate::runner::log::{Line, Log};
@@ -27,6 +27,8 @@ pub(crate) struct WorkerControl {
     shutdown: Shutdown,
     health: Arc<OnceLock<WorkerHealth>>,
     readiness: watch::Sender<Readiness>,
+    /// Counts the pauses of all worker pools. A message that is read during any of them could wait for its end.
+    pauses: TaskTracker,
     /// Counts the started processes of all worker pools.
     started: TaskTracker,
 }
@@ -38,6 +40,7 @@ impl WorkerControl {
             shutdown: shutdown.clone(),
             health: Arc::default(),
             readiness: watch::Sender::new(Readiness::Ready),
+            pauses: TaskTracker::new(),
             started: TaskTracker::new(),
         }
     }
@@ -53,10 +56,17 @@ impl WorkerControl {
     /// Leaves the released messages to other workers for a while.
     fn pause_reading(&self, pause: Duration) {
         let readiness = self.readiness.clone();
+        let pauses = self.pauses.clone();
+        let token = pauses.token();
         readiness.send_replace(Readiness::Missing);
         tokio::spawn(async move {
             sleep(pause).await;
-            readiness.send_replace(Readiness::Ready);
+            drop(token);
+            readiness.send_modify(|state| {
+                if pauses.is_empty() {
+                    *state = Readiness::Ready;
+                }
+            });
         });
     }
 
@@ -72,6 +82,7 @@ impl WorkerControl {
 #[derive(Debug)]
 pub(super) struct Starts {
     pub(super) worker: WorkerControl,
+    pub(super) availability: Availability,
     /// Counts the pool's started processes.
     started: TaskTracker,
     state: Mutex<State>,
@@ -86,6 +97,7 @@ struct State {
     failures: Backoff,
     /// Processes that read a message, but never sent a valid reply. Any reply resets it.
     deaths: Backoff,
+    has_replies: bool,
 }
 
 #[derive(Debug, Default)]
@@ -111,7 +123,12 @@ impl Backoff {
 
 impl Starts {
     pub(super) fn new(worker: WorkerControl) -> Self {
-        Self { worker, started: TaskTracker::new(), state: Mutex::default() }
+        Self {
+            worker,
+            availability: Availability::default(),
+            started: TaskTracker::new(),
+            state: Mutex::default(),
+        }
     }
 
     /// Returns the time before which no process should start.
@@ -122,11 +139,20 @@ impl Starts {
 
     pub(super) fn count_start(&self) -> Started {
         self.state().failures = Backoff::default();
+        self.availability.set_available();
         [self.started.token(), self.worker.started.token()]
     }
 
     pub(super) fn count_reply(&self) {
-        self.state().deaths = Backoff::default();
+        let mut state = self.state();
+        state.deaths = Backoff::default();
+        state.has_replies = true;
+        self.availability.set_available();
+    }
+
+    /// Returns whether any process of the pool has ever replied.
+    pub(super) fn has_replies(&self) -> bool {
+        self.state().has_replies
     }
 
     pub(super) fn count_death(&self) {
@@ -140,7 +166,11 @@ impl Starts {
             return;
         }
         failures.add();
-        log.emit(Line::new(events::PROCESS_NOT_STARTED, format!("a --pipe process failed to start: {why}")));
+        let error = format!("a --pipe process failed to start: {why}");
+        if self.started.is_empty() {
+            self.availability.set_error(&error, Instant::now());
+        }
+        log.emit(Line::new(events::PROCESS_NOT_STARTED, error));
         // A program that binds a port can run only once, but that process can handle all messages of its pool.
         if self.worker.is_once && failures.count >= MAX_FAILED_STARTS && self.started.is_empty() {
             self.worker.give_up(format!(

@@ -9,7 +9,10 @@ use tokio::task::yield_now;
 use tokio::time::timeout_at;
 use vtq::Context;
 
-use super::line;
+use super::forward::Forwarder;
+use super::line::{self, Keys, Kind};
+use super::log_entries::{LogEntries, Meaning};
+use crate::args::start::Output;
 use crate::runner::capture::{Buffer, error_in};
 use crate::runner::progress;
 use crate::runner::run_result::ErrorInfo;
@@ -29,8 +32,10 @@ pub(super) struct Stdout {
     is_truncated: bool,
     /// The number of bytes consumed since the last request.
     position: u64,
-    /// Whether the process has ever printed stray output.
-    pub(super) has_stray_output: bool,
+    /// Whether the process has ever printed stray output that was not forwarded.
+    pub(super) has_hidden_output: bool,
+    forwarder: Option<Forwarder>,
+    pub(super) log_entries: LogEntries,
     /// The stray output for the current message. PHP prints fatal errors there.
     stray: Option<Box<Buffer>>,
     /// The last line, if it was stray output.
@@ -43,6 +48,8 @@ pub(super) struct Stdout {
 #[derive(Debug)]
 pub(super) enum Printed {
     Reply(Vec<u8>),
+    /// A log entry that may be the reply.
+    Candidate(Keys, Vec<u8>),
     OversizedReply,
     /// Progress, stray output, or a part of a line.
     Other,
@@ -62,13 +69,15 @@ pub(super) enum IdleState {
 }
 
 impl Stdout {
-    pub(super) fn new(stdout: ChildStdout) -> Self {
+    pub(super) fn new(stdout: ChildStdout, output: Option<Output>, log_entries: LogEntries) -> Self {
         Self {
             reader: BufReader::new(stdout),
             line: Vec::new(),
             is_truncated: false,
             position: 0,
-            has_stray_output: false,
+            has_hidden_output: false,
+            forwarder: Forwarder::new(output),
+            log_entries,
             stray: None,
             last_stray_line: Vec::new(),
             unanswered_since: None,
@@ -79,6 +88,7 @@ impl Stdout {
     ///
     /// Cancel safe.
     pub(super) async fn read(&mut self, context: Option<&Context>) -> Printed {
+        self.flush().await;
         // Endless output would use up the task's budget, and the timer of the attempt's timeout would never be polled.
         if self.position > 0 && self.reader.buffer().is_empty() {
             yield_now().await;
@@ -110,12 +120,47 @@ impl Stdout {
         } else if context.is_some_and(|context| progress::report(&self.line, context)) {
             self.line.clear();
             self.unanswered_since = None;
-        } else if line::is_reply(&self.line) {
-            return Printed::Reply(std::mem::take(&mut self.line));
         } else {
-            self.end_stray_line();
+            match line::kind(&self.line) {
+                Kind::Reply => {
+                    self.log_entries.note_plain_reply();
+                    return Printed::Reply(std::mem::take(&mut self.line));
+                }
+                Kind::LogEntry(keys) => return self.end_log_entry(keys),
+                Kind::Other => self.end_stray_line(),
+            }
         }
         Printed::Other
+    }
+
+    fn end_log_entry(&mut self, keys: Keys) -> Printed {
+        let meaning = self.log_entries.meaning(keys);
+        if meaning == Some(Meaning::Log) {
+            self.end_stray_line();
+            return Printed::Other;
+        }
+        let line = std::mem::take(&mut self.line);
+        if let Some(forwarder) = &mut self.forwarder {
+            forwarder.push(&line);
+        }
+        if meaning.is_some() { Printed::Reply(line) } else { Printed::Candidate(keys, line) }
+    }
+
+    /// Forwards the lines that have been read.
+    ///
+    /// Cancel safe.
+    pub(super) async fn flush(&mut self) {
+        if let Some(forwarder) = &mut self.forwarder {
+            forwarder.flush().await;
+        }
+    }
+
+    /// Reads and forwards the remaining output of a process that has exited.
+    pub(super) async fn end(&mut self) {
+        self.drain().await;
+        if let Some(forwarder) = self.forwarder.take() {
+            forwarder.end().await;
+        }
     }
 
     fn truncate_line(&mut self) -> Printed {
@@ -127,7 +172,10 @@ impl Stdout {
 
     fn end_stray_line(&mut self) {
         if !self.line.is_empty() {
-            self.has_stray_output = true;
+            match &mut self.forwarder {
+                Some(forwarder) => forwarder.push(&self.line),
+                None => self.has_hidden_output = true,
+            }
             self.stray.get_or_insert_default().push(&self.line);
             self.last_stray_line = std::mem::take(&mut self.line);
         }
@@ -152,9 +200,11 @@ impl Stdout {
             match printed {
                 Printed::Reply(_) | Printed::OversizedReply => return IdleState::ExtraReply,
                 Printed::End => return IdleState::Gone,
+                Printed::Candidate(keys, _) => self.log_entries.learn(keys, Meaning::Log),
                 Printed::Other => {}
             }
         }
+        self.flush().await;
         self.position = 0;
         self.stray = None;
         self.last_stray_line = Vec::new();

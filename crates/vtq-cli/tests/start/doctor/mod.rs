@@ -6,6 +6,7 @@ mod queues;
 mod schema;
 mod server;
 mod standstill;
+mod unavailable;
 mod workers;
 
 use std::path::Path;

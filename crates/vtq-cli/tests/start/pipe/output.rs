@@ -133,3 +133,81 @@ async fn reply_at_the_end_of_the_last_line_counts_unless_it_may_be_the_payload()
     assert_eq!(world.fate(plain).await, "done");
     assert_eq!(world.fate(like_reply).await, "dead");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_lines_are_forwarded_when_the_user_asks_for_output() {
+    let world = World::new().await;
+    let handler = format!("{}; echo end", serving(r"printf '\033a\n'"));
+    for (mode, expected) in [("raw", "\x1ba\nend\n"), ("show", "\\u001ba\nend\n"), ("hide", "")] {
+        world.send("1").await;
+
+        let ended = in_one_slot(&world, &handler, &["--output", mode]).await;
+
+        assert_eq!(ended.stdout, expected, "{}", ended.stderr);
+    }
+}
+
+const LOG_DONE: &str = r#"echo '{"level":"INFO","outcome":"done"}'"#;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn log_entry_with_an_outcome_is_not_taken_for_the_reply() {
+    let reply = r#"echo "{\"outcome\":\"permanent\",\"error\":\"$(wc -l < runs)\"}""#;
+    let run = async |work: String| {
+        let world = with_messages(ONE_ATTEMPT, 3).await;
+        in_one_slot(&world, &format!("while read -r line; do echo >> runs; {work}; done"), &[]).await;
+        assert_eq!(world.count("vtq.q_attempts WHERE error_message = msg_id::text").await, 3, "{work}");
+    };
+
+    tokio::join!(
+        run(format!("{LOG_DONE}; sleep 0.1; {reply}")),
+        run(format!("{LOG_DONE}; mkdir first && sleep 3.5; {reply}")),
+        run(format!("{reply}; sleep 0.1; {LOG_DONE}")),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn handler_that_replies_through_its_logger_is_restarted_only_once() {
+    let world = with_messages(r#"{"max_attempts": 1, "timeout": 2}"#, 5).await;
+
+    let ended = in_one_slot(&world, &format!("while read -r line; do {LOG_DONE}; done"), &[]).await;
+
+    assert_eq!(world.count("vtq.q_archive").await, 5, "{}", ended.stderr);
+    assert_eq!(world.words("pids").len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_has_no_character_at_which_a_reader_could_end_the_line() {
+    let world = World::new().await;
+    let payload = json!("Zoë\\\u{85}\u{2028}\u{2029}\u{b}\u{c}\u{1c}\r");
+    world.send(&payload.to_string()).await;
+
+    in_one_slot(&world, &serving(r#"printf %s "$line" > received"#), &[]).await;
+
+    let line = fs::read_to_string(world.path("received")).unwrap();
+    assert!(line.chars().all(|character| matches!(character, ' '..='~' | 'ë')), "{line:?}");
+    assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["message"], payload);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn errors_suggest_an_unflushed_reply_and_a_line_limit() {
+    let world = World::with_options(r#"{"max_attempts": 1, "timeout": 1}"#).await;
+    for (length, handler, column, hint) in [
+        (1, format!("{} | sort", serving(":")), "error_detail", "flush standard output"),
+        (
+            200_000,
+            "echo ready >&2; head -c 65536 > /dev/null".to_owned(),
+            "error_message",
+            "longer than 64 KiB",
+        ),
+    ] {
+        let id = world.send(&json!("x".repeat(length)).to_string()).await;
+
+        in_one_slot(&world, &handler, &[]).await;
+
+        let attempt = world.attempt(id).await;
+        assert!(attempt[column].as_str().unwrap().contains(hint), "{attempt}");
+    }
+}

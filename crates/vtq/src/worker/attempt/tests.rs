@@ -16,7 +16,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
     let immediate = [
         Event::Parked { deadline: None },
         Event::Release("test"),
-        Event::Postpone,
+        Event::Postpone(Duration::ZERO),
         Event::Begin { may_have_expired: false },
         Event::Begin { may_have_expired: true },
         Event::Excused(GRACE),

@@ -169,7 +169,8 @@ impl<'a> Fetcher<'a> {
             return 0;
         }
         let held = shared.deliveries().of(queues);
-        let (factor, share) = (shared.prefetch_factor(queues), shared.in_flight_share(queues));
+        let factor = if self.planner.may_prefetch(queues) { shared.prefetch_factor(queues) } else { 0 };
+        let share = shared.in_flight_share(queues);
         let room = shared.capsules[capsule].room(held, factor, share).min(MAX_READ_SIZE);
         shared.free_process_ct().map_or(room, |free_ct| room.min(free_ct))
     }
@@ -197,9 +198,14 @@ impl<'a> Fetcher<'a> {
     async fn read(&mut self, read: Read, room: usize) -> Option<usize> {
         let queue = read.queue;
         self.session.close_if_large();
-        let client = self.connect().await?;
+        let mut client = self.connect().await?;
         // The statements before the claim may keep failing, for example behind a lock. That is not a stalled worker.
         self.note_try();
+        if self.planner.needs_probe(queue, self.shared.visibility_timeout(queue), Instant::now()) {
+            self.probe_locks(queue, &client).await?;
+            // The readers must learn of a stall that the probe has met.
+            client = self.connect().await?;
+        }
         let report = match self.readers[queue].read(&mut self.session, &client, read, room).await {
             Ok(report) => report?,
             Err(error) => {
@@ -217,6 +223,17 @@ impl<'a> Fetcher<'a> {
             self.sweep(queue).await;
         }
         Some(report.found)
+    }
+
+    /// Returns `None` if the queue cannot be read now.
+    async fn probe_locks(&mut self, queue: usize, client: &CachingClient) -> Option<()> {
+        if let Err(error) = self.readers[queue].probe_locks(&self.session, client).await {
+            self.back_off(queue, error).await;
+            self.readers[queue].probe_again_soon();
+            return None;
+        }
+        self.planner.after_probe(queue, Instant::now());
+        Some(())
     }
 
     /// Sweeps one queue.

@@ -201,6 +201,20 @@ impl Planner {
         reads
     }
 
+    /// Returns whether a worker pool may read more than it can start. Without a backlog, another worker may be idle.
+    pub(super) fn may_prefetch(&self, queues: &[usize]) -> bool {
+        queues.iter().any(|&queue| self.queues[queue].as_ref().is_some_and(QueuePlan::is_in_series))
+    }
+
+    /// Returns whether a lock may have kept workers from extending their leases, so that a probe must precede the read.
+    pub(super) fn needs_probe(&self, queue: usize, lease: Duration, now: Instant) -> bool {
+        self.queues[queue].as_ref().is_some_and(|plan| plan.needs_probe(lease, now))
+    }
+
+    pub(super) fn after_probe(&mut self, queue: usize, now: Instant) {
+        self.plan(queue).note_writable(now);
+    }
+
     pub(super) fn after_read(&mut self, read: Read, report: ReadReport, now: Instant) {
         let jitter = self.new_jitter();
         self.plan(read.queue).after_read(read, report, jitter, now);

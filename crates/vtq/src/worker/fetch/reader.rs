@@ -6,6 +6,7 @@ use crate::client::CachingClient;
 use crate::error::{Error, Result};
 use crate::queue::read::{self, Claimed, Positions, ReadOptions};
 use crate::queue::settle;
+use crate::sql::{self, call};
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::fetch::accept::accept;
@@ -18,11 +19,12 @@ use crate::worker::shared::breaker::Permit;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::state::Shared;
+use crate::worker::stall::Statement;
 
 /// How long to use plain reads for a queue that lacks its quick claim, before trying the quick claim again.
 const WITHOUT_QUICK_CLAIM: Duration = Duration::from_secs(60);
-/// Half of the duration by which `vtq._renew_lapsed` extends a lease.
-const SLOW_RENEWAL: Duration = Duration::from_secs(5);
+/// The longest time between the probes of a locked table.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The parameters of a claim.
 struct Request {
@@ -148,6 +150,24 @@ impl<'a> Reader<'a> {
         let _ = session.bounded("look up suspects", look_up).await;
     }
 
+    /// Looks for a lock or a paused pooler, which a claim must not be the first to meet. The claim reports other errors.
+    pub(super) async fn probe_locks(&self, session: &Session, client: &CachingClient) -> Result<()> {
+        let name = self.served.name.as_str();
+        let what = format!("read queue `{name}`");
+        match session
+            .bounded_as(Statement::Probe, &what, call::rows(client, &what, sql::PROBE_LOCKS, &[&name]))
+            .await
+        {
+            Err(error) if error.is_retryable() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Shortens the backoff after a probe has failed. A probe hardly delays other queues.
+    pub(super) fn probe_again_soon(&mut self) {
+        self.backoff.retry_at = self.backoff.retry_at.min(Some(Instant::now() + PROBE_INTERVAL));
+    }
+
     /// After an outage, extends the leases that expired during it, so that their workers have time to reconnect. See
     /// `vtq._renew_lapsed`.
     async fn renew_lapsed(&mut self, session: &Session, client: &CachingClient) -> Result<()> {
@@ -155,10 +175,11 @@ impl<'a> Reader<'a> {
         // If the commit waited long for a standby, the renewed leases may be about to expire, so renew them again.
         for _ in 0..2 {
             let began = Instant::now();
-            let renewal =
-                settle::renew_lapsed(client, &self.served.name, since.elapsed(), self.shared.holder());
-            session.bounded("renew leases", renewal).await?;
-            if began.elapsed() < SLOW_RENEWAL {
+            // An idle worker may notice an outage only when the first lease expires.
+            let away = since.elapsed() + self.shared.visibility_timeout(self.queue);
+            let renewal = settle::renew_lapsed(client, &self.served.name, away, self.shared.holder());
+            session.bounded_as(Statement::Renewal, "renew leases", renewal).await?;
+            if began.elapsed() < Statement::Renewal.stall() {
                 break;
             }
         }
@@ -223,7 +244,7 @@ impl<'a> Reader<'a> {
         let positions = request.positions.as_ref();
         let claim =
             read::claim(client, &self.served.name, &options, positions, self.shared.holder(), is_quick);
-        match session.bounded("read", claim).await {
+        match session.bounded_as(Statement::Claim { queue: self.queue }, "read", claim).await {
             Err(error) if is_quick && error.is_lock_timeout() => {
                 // The claim was rolled back, and other workers may have moved the front past its messages. A read
                 // from the start finds them, and waits for locks.
@@ -251,6 +272,9 @@ impl<'a> Reader<'a> {
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
         // The queue itself may be missing, and may be recreated with all its functions.
         self.lacked_quick_claim = None;
+        if error.is_lock_timeout() {
+            self.record_outage(Moment::now());
+        }
         self.backoff.note(self.shared, self.queue, error)
     }
 

@@ -13,7 +13,8 @@ use crate::worker::log;
 
 /// The delay of a message with an unknown kind doubles from 1 s up to this.
 const MAX_DELAY: Duration = Duration::from_secs(60);
-/// Before that, it has this delay once for each other worker. Another worker claims the turn within it.
+/// Before that, it has this delay twice for each other worker, because one may get it again. Another worker claims the turn
+/// within it.
 const HAND_OVER: Duration = Duration::from_millis(100);
 /// How often such a message is deferred, which takes about an hour.
 const MAX_DEFERRALS: u32 = 65;
@@ -52,7 +53,7 @@ fn unknown(message: &Message, kind: Option<&str>) -> Outcome {
 
 fn delay(deferrals: u32, other_workers: u32) -> Duration {
     let doubled = |count| Duration::from_secs(2_u64.saturating_pow(count)).min(MAX_DELAY);
-    deferrals.checked_sub(other_workers).map_or(HAND_OVER, doubled)
+    deferrals.checked_sub(2 * other_workers).map_or(HAND_OVER, doubled)
 }
 
 impl Context {

@@ -1,6 +1,7 @@
 //! The slots of a worker pool run the waiting messages (`execute.rs`). Suspects run in isolation (`suspect.rs`).
 
 pub(crate) mod execute;
+mod permit;
 mod suspect;
 
 use std::sync::Arc;
@@ -144,7 +145,7 @@ fn wait_for_seat(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let place = shared.capsules[capsule].waiting_suspects.clone().try_acquire_owned();
     // A worker that runs once would exit before a postponed message is due.
     if place.is_err() && !shared.settings.is_once {
-        shared.apply(&delivery.attempt, Event::Postpone);
+        shared.apply(&delivery.attempt, Event::Postpone(permit::MAX_POSTPONEMENT));
         return;
     }
     let seats = shared.gate.seats.clone();

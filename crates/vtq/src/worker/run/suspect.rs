@@ -3,9 +3,9 @@
 //! The suspect of a handler process runs alone in an extra process, while the worker continues. The suspect of a worker
 //! needs the whole worker for itself, as follows.
 //!
-//! Most crashes have another cause, such as a lost machine, and strict isolation would then run long jobs one at a
-//! time. So a suspect is first isolated only briefly, and for its entire attempt when the evidence or the risk grows.
-//! No message that a crash could dead-letter runs alongside a suspect.
+//! Most workers end for another reason, such as a lost machine. So a first expired lease isolates nothing, unless the
+//! last attempt follows. A suspect that has blocked an unsupervised handler process is first isolated only briefly, so
+//! that long jobs stay concurrent. No message that a crash could dead-letter runs alongside an isolated suspect.
 //!
 //! Before a suspect starts, the worker releases its waiting messages, whose leases a crash would expire. It also
 //! records the start, because a suspect may crash before the next renewal.
@@ -23,7 +23,8 @@ use crate::worker::attempt::{Attempt, Event, Location};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::run::execute::execute;
-use crate::worker::shared::gate::Pass;
+use crate::worker::run::permit::IsolationPermit;
+use crate::worker::shared::gate::{Closed, Pass};
 use crate::worker::shared::report::{Report, Starting};
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -46,9 +47,11 @@ pub(crate) enum Isolation {
 pub(crate) fn isolation(message: &Message, location: Location) -> Isolation {
     match message.lapsed_ct {
         _ if !message.is_suspect => Isolation::None,
-        _ if location != Location::Supervised => Isolation::Worker,
+        // Without extra processes, only the whole worker can isolate a message that has ended a process.
+        _ if location != Location::Supervised && message.crash_ct > 0 => Isolation::Worker,
+        0 if location != Location::Supervised && needs_isolation(message) => Isolation::Worker,
         0 if message.crash_ct > 0 => Isolation::Process,
-        // It has lost a worker earlier, and its last delivery was released or cut off by a deployment.
+        // It has lost a worker earlier, and its last delivery was cut off by a deployment.
         0 => Isolation::None,
         // The whole worker has ended, as when a machine is lost. A crash of a shared handler process uses no attempt.
         1 if !message.is_last_attempt() => Isolation::None,
@@ -80,7 +83,10 @@ pub(crate) async fn start_beside(shared: &Shared, attempt: &AttemptRecord, isola
 /// Runs a suspect while nothing else starts in the worker.
 pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: Delivery, is_strict: bool) {
     let attempt = &delivery.attempt;
-    let Some(pass) = isolate(shared, attempt, is_strict).await else {
+    let Some(closed) = shared.gate.close(|| attempt.state().is_prefetched()).await else { return };
+    shared.apply(attempt, Event::Parked { deadline: None });
+    let Some(permit) = permit_or_postpone(shared, attempt).await else { return };
+    let Some(pass) = isolate(shared, attempt, closed, is_strict).await else {
         // The suspect's queue may be locked. It is released, so that other messages can run.
         shared.apply(attempt, Event::Release("its start could not be recorded"));
         return;
@@ -88,14 +94,27 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
     let (queue, id) = (shared.queues[attempt.queue].name.clone(), attempt.lease.id);
     shared.events.emit(WorkerEvent::RunsAlone { queue, id });
     let mut running = pin!(execute(shared, capsule, delivery, || {}));
-    if is_strict {
-        running.await;
-    } else if timeout(BRIEF_ISOLATION, &mut running).await.is_err() {
+    let limit = if is_strict { Duration::MAX } else { BRIEF_ISOLATION };
+    let has_finished = timeout(limit, &mut running).await.is_ok();
+    // The permit ends before the gate opens, or its end could follow the request of the next suspect.
+    drop(permit);
+    if !has_finished {
         let _pass = pass.share();
         shared.wake.up(WakeReason::SlotFree);
         wake_other_shards(shared);
         running.await;
     }
+}
+
+/// Returns `None` if the suspect has returned to its queue.
+async fn permit_or_postpone(shared: &Shared, attempt: &AttemptRecord) -> Option<IsolationPermit> {
+    let event = match timeout(BRIEF_ISOLATION, IsolationPermit::request(shared)).await {
+        Ok(Ok(permit)) => return Some(permit),
+        Ok(Err(delay)) => Event::Postpone(delay),
+        Err(_) => Event::Release("its start could not be recorded"),
+    };
+    shared.apply(attempt, event);
+    None
 }
 
 /// Releases a message that needs isolation from the suspects that are running, and pauses fetching until they finish.
@@ -108,9 +127,12 @@ pub(crate) async fn stand_aside(shared: &Shared, delivery: Delivery) {
 }
 
 /// Prepares the process for a suspect. Returns `None` if the suspect is not to run.
-async fn isolate<'a>(shared: &'a Shared, attempt: &AttemptRecord, is_strict: bool) -> Option<Pass<'a>> {
-    let closed = shared.gate.close(|| attempt.state().is_prefetched()).await?;
-    shared.apply(attempt, Event::Parked { deadline: None });
+async fn isolate<'a>(
+    shared: &Shared,
+    attempt: &AttemptRecord,
+    closed: Closed<'a>,
+    is_strict: bool,
+) -> Option<Pass<'a>> {
     timeout(BRIEF_ISOLATION, release_others(shared, Some(attempt))).await.ok()?;
     report_wait(shared, attempt);
     let entering = closed.enter(|| !is_strict && !is_last_attempt_running(shared));
@@ -215,6 +237,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn first_expired_lease_isolates_only_a_last_attempt() {
+        for location in [Location::Local, Location::Parent, Location::Supervised] {
+            for (lapsed_ct, max_attempts, expected) in
+                [(1, 3, Isolation::None), (1, 2, Isolation::Worker), (2, 5, Isolation::Worker)]
+            {
+                let suspect = Message {
+                    is_suspect: true,
+                    attempt: lapsed_ct + 1,
+                    lapsed_ct,
+                    max_attempts,
+                    ..Message::example(1, chrono::Utc::now(), 0)
+                };
+
+                assert_eq!(isolation(&suspect, location), expected, "{location:?}");
+            }
+        }
+    }
+
     #[tokio::test]
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {
         let (shared, mut reports) = Shared::example();
@@ -222,7 +263,10 @@ mod tests {
         let claiming = shared.claiming.lock().await;
         let way = tokio::spawn({
             let shared = shared.clone();
-            async move { isolate(&shared, &suspect, false).await.is_some() }
+            async move {
+                let closed = shared.gate.close(|| true).await.unwrap();
+                isolate(&shared, &suspect, closed, false).await.is_some()
+            }
         });
         tokio::task::yield_now().await;
 

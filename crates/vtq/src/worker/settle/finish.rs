@@ -65,7 +65,10 @@ fn count(shared: &Shared, &Recorded { ended, ending, .. }: &Recorded<'_>, delive
     } else if ending != Ending::Done || lock(&served.setting).max_in_flight.is_some() {
         shared.wake_for(queue, News::Notifying);
     }
-    if matches!(ending, Ending::Retried | Ending::Dead) || delivery.record.output().lacks_handler {
+    let is_unavailable = ending != Ending::Done && shared.availability(queue).unavailable_since().is_some();
+    if is_unavailable || delivery.record.output().lacks_handler {
+        shared.wake_for(queue, News::Unhandled);
+    } else if matches!(ending, Ending::Retried | Ending::Dead) {
         shared.wake_for(queue, News::Failed);
     }
     if let Some(waited) = delivery.waited() {

@@ -74,6 +74,11 @@ pub(crate) async fn run(shared: Arc<Shared>, mut reports: mpsc::UnboundedReceive
                     backlogs[ended.queue].push(ended);
                 }
                 Report::Starting(suspect) => suspects.push(suspect),
+                Report::IsolationWanted(answer) => {
+                    // This fails if the suspect has given up waiting. It then reports the end.
+                    let _ = answer.send(upkeep.isolation.begin(&shared, &mut session).await);
+                }
+                Report::IsolationEnded => upkeep.isolation.end(&shared, &mut session).await,
             }
         }
         for backlog in &mut backlogs {

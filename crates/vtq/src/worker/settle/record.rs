@@ -1,6 +1,7 @@
 //! Writes outcomes to the database, with one statement per kind, and converts the results to endings.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::client::CachingClient;
 use crate::error::{Error, Result, chain};
@@ -81,9 +82,9 @@ impl<'a> Recorder<'a> {
             self.shared.wake_for(self.queue, News::BeforePosition);
             self.conclude(self.endings(&batch, &held, Ending::GivenBack)).await?;
         }
-        if !postponed.is_empty() {
-            let held = settle::postpone_suspects(client, name, &leases(&postponed), holder).await?;
-            self.conclude(self.endings(&postponed, &held, Ending::GivenBack)).await?;
+        for (delay, batch) in postponed {
+            let held = settle::postpone_suspects(client, name, &leases(&batch), delay, holder).await?;
+            self.conclude(self.endings(&batch, &held, Ending::GivenBack)).await?;
         }
         if !late.is_empty() {
             settle::late(client, name, &late).await?;
@@ -184,7 +185,8 @@ struct Sorted<'a> {
     with_result: Vec<(&'a Ended, &'a HandlerResult)>,
     /// By their reason.
     released: BTreeMap<(Option<&'a str>, Option<Blame>), Vec<&'a Ended>>,
-    postponed: Vec<&'a Ended>,
+    /// By their delay.
+    postponed: BTreeMap<Duration, Vec<&'a Ended>>,
     /// Each with whether it was a success.
     late: Vec<(Lease, bool)>,
     failed: Vec<(&'a Ended, Settlement<'a>)>,
@@ -204,10 +206,12 @@ impl<'a> Sorted<'a> {
                     Some(result) => sorted.with_result.push((ended, result)),
                     None => sorted.done.push(ended),
                 },
-                Outcome::Released { .. } if ended.is_postponed => sorted.postponed.push(ended),
                 Outcome::Released { reason } => {
                     let reason = reason.as_deref().filter(|reason| !reason.is_empty());
-                    sorted.released.entry((reason, ended.blame)).or_default().push(ended);
+                    match ended.postponed_for {
+                        Some(delay) => sorted.postponed.entry(delay).or_default().push(ended),
+                        None => sorted.released.entry((reason, ended.blame)).or_default().push(ended),
+                    }
                 }
                 Outcome::Failed(failure) if ended.blame == Some(Blame::Culprit) => {
                     sorted.culprits.push((ended, Settlement::of_failure(failure)))

@@ -27,13 +27,16 @@ impl Shared {
         let actions = attempt.step(event, now, |state, actions| {
             let outcome = match actions.record {
                 Some(Record::Released(why)) => Outcome::released(why),
-                Some(Record::Postponed) => Outcome::Released { reason: None },
+                Some(Record::Postponed(_)) => Outcome::Released { reason: None },
                 Some(Record::TimedOut) => Outcome::Failed(self.timed_out(attempt, state.rules.timeout)),
                 Some(Record::CutOff) => self.cut_off(),
                 Some(Record::Returned | Record::Late) | None => return,
             };
-            let is_postponed = actions.record == Some(Record::Postponed);
-            self.send(Ended { is_postponed, ..Ended::of(attempt, state, outcome, now) });
+            let postponed_for = match actions.record {
+                Some(Record::Postponed(delay)) => Some(delay),
+                _ => None,
+            };
+            self.send(Ended { postponed_for, ..Ended::of(attempt, state, outcome, now) });
         });
         let (queue, lease) = (attempt.queue, attempt.lease);
         let name = || self.queues[queue].name.clone();

@@ -17,6 +17,17 @@ use crate::worker::handler::record::{AttemptRecord, Blame};
 pub(crate) enum Report {
     Ended(Ended),
     Starting(Starting),
+    /// The worker wants to stop reading for a suspect.
+    IsolationWanted(oneshot::Sender<IsolationAnswer>),
+    IsolationEnded,
+}
+
+/// The result of `vtq._begin_isolation`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum IsolationAnswer {
+    Granted,
+    /// Too many other workers isolate suspects. The latest has done so for this long.
+    Refused(Duration),
 }
 
 /// A suspect that waits until its start is recorded in the database.
@@ -41,8 +52,8 @@ pub(crate) struct Ended {
     pub(crate) is_late: bool,
     /// Its part in the end of its handler process, if that has ended.
     pub(crate) blame: Option<Blame>,
-    /// Whether it is a released suspect that must not be read again immediately.
-    pub(crate) is_postponed: bool,
+    /// The delay of a released suspect that must not be read again immediately.
+    pub(crate) postponed_for: Option<Duration>,
     pub(crate) has_steps: bool,
     /// Replaces the delay of a deferral.
     pub(crate) suspension: Option<Box<Suspension>>,
@@ -66,7 +77,7 @@ impl Ended {
             result,
             is_late,
             blame,
-            is_postponed: false,
+            postponed_for: None,
             has_steps,
             suspension,
             reopen,

@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use crate::message::Message;
 use crate::queue::read::Key;
 use crate::worker::attempt::Location;
+use crate::worker::availability::Availability;
 use crate::worker::handler::AnyHandler;
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::mutex::lock;
@@ -33,6 +34,7 @@ pub(crate) struct Slots {
     pub(crate) location: Location,
     /// Whether some prefetched messages may be passed to the handler, which starts them as its slots become free.
     pub(crate) holds_spares: bool,
+    pub(crate) availability: Availability,
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// The permits that the pool shares with the engines of other shards, if there are any.
     pub(crate) permits: Option<Arc<Permits>>,
@@ -98,6 +100,7 @@ impl Slots {
             concurrency,
             location: Location::Local,
             holds_spares: false,
+            availability: Availability::default(),
             handler,
             permits: None,
             waiting_suspects: Arc::new(Semaphore::new(concurrency)),

@@ -12,6 +12,7 @@ use crate::client::Vtq;
 use crate::error::Result;
 use crate::name::QueueName;
 use crate::worker::attempt::Attempt;
+use crate::worker::availability::Availability;
 use crate::worker::builder::{Settings, WakeUp, WorkerBuilder};
 use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::step_requests::StepRequests;
@@ -122,6 +123,7 @@ impl Shared {
             let mut pool = Slots::new(capsule.concurrency, capsule.handler);
             (pool.allowed, pool.location) = (capsule.allowed, capsule.location);
             pool.holds_spares = capsule.holds_spares;
+            pool.availability = capsule.availability;
             for (rank, entry) in capsule.queues.iter().enumerate() {
                 let pattern: QueuePattern = entry.parse()?;
                 match pattern.name() {
@@ -212,6 +214,11 @@ impl Shared {
         engines.filter_map(Weak::upgrade).filter(|shared| !std::ptr::eq(&**shared, self)).collect()
     }
 
+    /// Returns whether the engine has started, and knows of no outage.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.holder() != 0 && !self.connectivity.is_down()
+    }
+
     pub(crate) fn readiness(&self) -> Readiness {
         self.settings.readiness.as_ref().map_or(Readiness::Ready, |readiness| *readiness.borrow())
     }
@@ -300,6 +307,10 @@ impl Shared {
 
     pub(crate) fn tally(&self) -> MutexGuard<'_, Stopped> {
         lock(&self.tally)
+    }
+
+    pub(crate) fn availability(&self, queue: usize) -> &Availability {
+        &self.capsules[self.queues[queue].source.capsule].availability
     }
 
     pub(crate) fn queue_names(&self) -> Vec<&str> {

@@ -28,13 +28,21 @@ pub(crate) enum News {
     BeforePosition = 4,
     /// An outcome was recorded.
     Recorded = 8,
-    /// An attempt has failed, or had no handler.
+    /// An attempt has failed.
     Failed = 16,
+    /// A message has returned to its queue, because its handler is unknown or unavailable in this worker.
+    Unhandled = 32,
 }
 
 impl News {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Notifying, Self::Unblocked, Self::BeforePosition, Self::Recorded, Self::Failed];
+    pub(super) const ALL: [Self; 6] = [
+        Self::Notifying,
+        Self::Unblocked,
+        Self::BeforePosition,
+        Self::Recorded,
+        Self::Failed,
+        Self::Unhandled,
+    ];
 }
 
 use WakeReason::{HasNews, Missed, Recorded, SlotFree};

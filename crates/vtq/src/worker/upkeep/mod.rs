@@ -1,15 +1,17 @@
 //! The worker's periodic writes, on the settler's connection: `renew.rs` extends its leases, `heartbeat.rs`
 //! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck,
 //! `outcome_errors.rs` reports that outcomes cannot be recorded, `stop.rs` records its shutdown, and `stats.rs`
-//! sends its statistics.
+//! sends its statistics. `isolation.rs` shows that it isolates a suspect, and `unavailable.rs` that a handler is unavailable.
 
 pub(super) mod heartbeat;
+mod isolation;
 mod outcome_errors;
 mod progress;
 pub(super) mod renew;
 mod stats;
 mod stop;
 mod stuck;
+mod unavailable;
 
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -17,9 +19,11 @@ use crate::worker::connection::Session;
 use crate::worker::shared::idle::KEEP_CONNECTIONS;
 use crate::worker::shared::state::Shared;
 use crate::worker::upkeep::heartbeat::Heartbeat;
+use crate::worker::upkeep::isolation::RecordedIsolation;
 use crate::worker::upkeep::outcome_errors::OutcomeErrors;
 use crate::worker::upkeep::renew::Renewal;
 use crate::worker::upkeep::stuck::StuckHandlers;
+use crate::worker::upkeep::unavailable::UnavailableHandlers;
 
 /// The state of the periodic writes.
 #[derive(Debug)]
@@ -30,6 +34,8 @@ pub(super) struct Upkeep {
     heartbeat: Heartbeat,
     stuck: StuckHandlers,
     outcome_errors: OutcomeErrors,
+    unavailable: UnavailableHandlers,
+    pub(super) isolation: RecordedIsolation,
 }
 
 impl Upkeep {
@@ -40,6 +46,8 @@ impl Upkeep {
             heartbeat: Heartbeat::default(),
             stuck: StuckHandlers::default(),
             outcome_errors: OutcomeErrors::default(),
+            unavailable: UnavailableHandlers::default(),
+            isolation: RecordedIsolation::default(),
         }
     }
 
@@ -50,6 +58,8 @@ impl Upkeep {
         self.heartbeat.tick(shared, session).await;
         self.stuck.tick(shared, session).await;
         self.outcome_errors.tick(shared, session).await;
+        self.unavailable.tick(shared, session).await;
+        self.isolation.tick(shared, session).await;
         progress::flush(shared, session).await;
         stats::flush(shared, session).await;
         session.close_if_large();

@@ -79,6 +79,8 @@ pub(super) struct QueuePlan {
     /// Set while checks find messages that no sender has notified, as under two-phase commit.
     unnotified_until: Option<Instant>,
     last_notification: Option<Instant>,
+    /// When a notification, a read or a probe last showed that the table is not locked.
+    writable_at: Option<Instant>,
     last_read: Option<Instant>,
     last_check: Option<Instant>,
     /// When a read last found or expected a message.
@@ -116,6 +118,7 @@ impl QueuePlan {
             review: None,
             unnotified_until: None,
             last_notification: None,
+            writable_at: None,
             last_read: None,
             last_check: None,
             last_activity: now,
@@ -136,6 +139,19 @@ impl QueuePlan {
             Mode::Announced { awaits_writers, .. } => awaits_writers || self.unnotified_until.is_some(),
             Mode::Polled => !self.pace.is_stream(),
         }
+    }
+
+    pub(super) fn is_in_series(&self) -> bool {
+        self.has_backlog || self.pace.is_stream()
+    }
+
+    /// A lease has at least two thirds of its duration left when a lock begins, and a claim is abandoned after half of it.
+    pub(super) fn needs_probe(&self, lease: Duration, now: Instant) -> bool {
+        self.status.retry_at.is_some() || self.writable_at.is_none_or(|at| now - at >= lease / 6)
+    }
+
+    pub(super) fn note_writable(&mut self, now: Instant) {
+        self.writable_at = Some(now);
     }
 
     fn takes_turns(&self) -> bool {
@@ -179,6 +195,7 @@ impl QueuePlan {
             _ if !self.is_announced() => {}
             Heard::Notification => {
                 self.last_notification = Some(now);
+                self.note_writable(now);
                 self.turn.count_notification();
                 self.expected_ct += usize::from(self.expect_message(now));
             }
@@ -208,6 +225,13 @@ impl QueuePlan {
                 self.review = Some(Review::Offer { ready_ct: 0 });
             }
             News::Failed => {}
+            News::Unhandled => {
+                self.turn.note_unhandled(now);
+                self.expected_ct = 0;
+                if self.turn.is_held() {
+                    self.review = Some(Review::Offer { ready_ct: 0 });
+                }
+            }
             // The statement has notified, so the holder of the turn reads.
             News::Notifying if self.is_announced() => {}
             News::Notifying | News::Unblocked | News::BeforePosition => {
@@ -362,7 +386,9 @@ impl QueuePlan {
     }
 
     fn next_read(&self) -> Option<Instant> {
-        self.status.retry_at.or(self.read_at)
+        let may_yield = self.takes_turns() && !self.turn.is_held() && self.expected_ct == 0;
+        let read_at = self.read_at.map(|at| if may_yield { at + self.turn.head_start(at) } else { at });
+        self.status.retry_at.or(read_at)
     }
 
     fn is_read_due(&self, now: Instant) -> bool {
@@ -377,7 +403,7 @@ impl QueuePlan {
             queue,
             limit: limit.filter(|_| self.takes_turns() && !outranks_another),
             follows_check: self.follows_check,
-            is_in_series: self.has_backlog || self.pace.is_stream(),
+            is_in_series: self.is_in_series(),
         })
     }
 
@@ -385,6 +411,10 @@ impl QueuePlan {
         let expected_ct = std::mem::take(&mut self.expected_ct);
         if report.found > 0 || expected_ct > 0 {
             self.last_activity = now;
+        }
+        // An empty read writes nothing, and so passes some modes of locks.
+        if report.found > 0 {
+            self.note_writable(now);
         }
         let is_unnotified = self.last_notification.is_none_or(|at| now > at + LINGER);
         if report.found > 0 && (read.follows_check || self.has_backlog) && is_unnotified {

@@ -197,7 +197,7 @@ impl Fleet {
             if *lacks_kind {
                 visible_at.insert(job, self.now + 100);
                 self.in_transit.push((queue, Heard::Notification, None));
-                planner.note(queue, News::Failed, now);
+                planner.note(queue, News::Unhandled, now);
             } else if ends_at <= self.now {
                 visible_at.remove(&job);
             } else {

@@ -223,3 +223,55 @@ fn lost_notifications_strand_no_job() {
         }
     }
 }
+
+#[test]
+fn busy_worker_that_alone_knows_a_kind_gets_its_jobs() {
+    for (knowing, per_send) in [(0, 1), (6, 1), (3, 4)] {
+        let mut fleet = Fleet::new(7, 1, 5).settled();
+        fleet.workers.iter_mut().enumerate().for_each(|(number, one)| one.lacks_kind = number != knowing);
+
+        for _ in 0..10 {
+            fleet.send(0, per_send, 1500);
+            fleet.run(1200);
+        }
+
+        // Each worker without the kind reads once, and then lets the others go first.
+        let hand_overs: usize = fleet.jobs.iter().map(|job| job.starts.len() - 1).sum();
+        assert!(hand_overs <= 6 * per_send, "{knowing}: {:?}", fleet.jobs);
+        assert!(longest_wait(&fleet) < 1000, "{knowing}: {:?}", fleet.jobs);
+    }
+}
+
+/// Returns a planner that has read its only queue.
+fn after_a_read(report: ReadReport, now: Instant) -> Planner {
+    let mut planner = Planner::new(None, 0, now);
+    planner.add(0, now);
+    planner.after_announcement(0, true, now);
+    planner.note(0, News::Unblocked, now);
+    let read = planner.due_reads(&[0], now)[0];
+    planner.after_read(read, report, now);
+    planner
+}
+
+#[test]
+fn worker_prefetches_only_during_a_backlog() {
+    for is_full in [false, true] {
+        let planner = after_a_read(ReadReport { found: 1, is_full, must_look_back: false }, Instant::now());
+
+        assert_eq!(planner.may_prefetch(&[0]), is_full);
+    }
+}
+
+#[test]
+fn read_needs_a_probe_unless_the_table_was_recently_written() {
+    let (now, lease) = (Instant::now(), Duration::from_secs(30));
+    let report = |found| ReadReport { found, is_full: false, must_look_back: false };
+    assert!(after_a_read(report(0), now).needs_probe(0, lease, now));
+
+    let mut planner = after_a_read(report(1), now);
+
+    let later = now + lease / 6;
+    assert_eq!([now, later].map(|at| planner.needs_probe(0, lease, at)), [false, true]);
+    planner.hear(0, Heard::Notification, later);
+    assert!(!planner.needs_probe(0, lease, later));
+}

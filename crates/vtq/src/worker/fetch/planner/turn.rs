@@ -21,6 +21,10 @@ const STAGGER: Duration = Duration::from_millis(4);
 const MIN_QUOTA: usize = 2;
 /// Failures cause no more offers per second than this.
 const MAX_OFFERS: usize = 10;
+/// A worker that had no handler for a message waits at least this much longer than the others. That exceeds their staggers.
+const HEAD_START: Duration = Duration::from_millis(50);
+/// It does so for longer than the message can be deferred.
+const YIELD_FOR: Duration = Duration::from_secs(70);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Holder {
@@ -47,6 +51,7 @@ pub(super) struct Turn {
     running_since: Option<Instant>,
     has_finished_job: bool,
     failed_at: Option<Instant>,
+    unhandled_at: Option<Instant>,
     /// The times of all workers' offers in the last second.
     offers: VecDeque<Instant>,
 }
@@ -96,6 +101,16 @@ impl Turn {
     pub(super) fn note_failure(&mut self, now: Instant) -> bool {
         self.failed_at = Some(now);
         self.is_held() && self.offers.len() < MAX_OFFERS
+    }
+
+    pub(super) fn note_unhandled(&mut self, now: Instant) {
+        self.unhandled_at = Some(now);
+    }
+
+    /// How long this worker lets others go first, because it recently had no handler. The latest such worker goes last.
+    pub(super) fn head_start(&self, now: Instant) -> Duration {
+        let age = self.unhandled_at.map(|at| now - at).filter(|age| *age < YIELD_FOR);
+        age.map_or(Duration::ZERO, |age| HEAD_START.mul_f64(1.0 + 2.0 / (1.0 + age.as_secs_f64())))
     }
 
     pub(super) fn count_notification(&mut self) {
@@ -164,6 +179,6 @@ impl Turn {
         let for_rank = (f64::from(status.rank) + 1.0).log2();
         let for_load = 4.0 * (status.load as f64 / high_load.max(1) as f64).min(1.5);
         let for_failure = self.failed_at.map_or(0.0, |at| 12.0 / (1.0 + (now - at).as_secs_f64()));
-        STAGGER.mul_f64(for_rank + for_load + for_failure)
+        STAGGER.mul_f64(for_rank + for_load + for_failure) + self.head_start(now)
     }
 }

@@ -1,0 +1,62 @@
+//! A handler that cannot be started or reached makes its queue fail, until it works.
+
+use std::fs;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
+
+use super::Site;
+
+/// Runs a worker until doctor shows `error`, and checks that its message completes after `repair`.
+async fn fails_until_repaired(site: &Site, handler: &[&str], error: &str, repair: impl Future<Output = ()>) {
+    site.world.send("1").await;
+    let _worker = site.world.start(handler);
+    site.until("SELECT unavailable_handlers ? 'q' FROM vtq._worker").await;
+
+    let finding = site.finding("queue.handler_unavailable").await;
+
+    assert!(finding.text.contains(error) && finding.severity == "error", "{finding:?}");
+    site.until(&format!("SELECT state = 'failing' AND last_error LIKE '%{error}%' FROM vtq.health('q')"))
+        .await;
+    assert!(site.findings(&site.url).await.iter().all(|finding| finding["code"] != "message.interrupted"));
+    repair.await;
+    site.until("SELECT count(*) = 1 FROM vtq.q_archive").await;
+    site.until("SELECT state = 'healthy' FROM vtq.health('q')").await;
+    site.gone(&finding).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn pipe_program_that_cannot_start_is_reported() {
+    let site = Site::new(r#"{"max_attempts": 1}"#).await;
+    let program = r#"while read -r line; do echo '{"outcome":"done"}'; done"#;
+    let repair = async { fs::write(site.world.path("app.sh"), program).unwrap() };
+
+    fails_until_repaired(&site, &["--pipe", "sh app.sh"], "app.sh", repair).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn missing_exec_program_is_reported() {
+    let site = Site::new(r#"{"max_attempts": 99, "backoff": {"kind": "fixed", "base": 2}}"#).await;
+    let repair = async { fs::write(site.world.path("fixed"), "").unwrap() };
+
+    fails_until_repaired(&site, &["--exec", "[ -e fixed ] || ./missing"], "exit 127", repair).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt() {
+    let site = Site::new(r#"{"max_attempts": 1}"#).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}/", socket.local_addr().unwrap());
+    let receive = async {
+        let (mut stream, _) = socket.listen(1).unwrap().accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    };
+
+    fails_until_repaired(&site, &["--url", &url], "refuses connections", receive).await;
+}
