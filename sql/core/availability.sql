@@ -23,7 +23,7 @@ $$;
 
 -- vtq._unavailable_handlers: whether running workers report that the handler of a queue is unavailable.
 --   at       the current time
---   returns  at most one row. worker_ct: how many do · since: the first error · worker_id, error: those of the worker with
+--   returns  at most one row. worker_ct: how many do · since: the first error · worker_id, error: from the worker with
 --            the latest heartbeat · says: a sentence without the error
 CREATE OR REPLACE FUNCTION vtq._unavailable_handlers(queue text, at timestamptz)
 RETURNS TABLE (worker_ct bigint, since timestamptz, worker_id text, error text, says text)

@@ -112,7 +112,18 @@ BEGIN
         interrupted := ARRAY(
             SELECT vtq.extend(queue, missing.ids, missing.read_cts, visibility_timeout, missing.started, -holder)
         );
-        settled := ARRAY(SELECT e.msg_id FROM vtq._endings(queue, missing.ids, missing.read_cts) AS e ORDER BY 1);
+        BEGIN
+            settled := ARRAY(SELECT e.msg_id FROM vtq._endings(queue, missing.ids, missing.read_cts) AS e ORDER BY 1);
+        EXCEPTION WHEN lock_not_available THEN
+            -- A locked archive must not undo the other renewals. Running handlers continue until a later renewal knows more.
+            held := ARRAY(
+                SELECT unnest(held)
+                UNION
+                SELECT m.id FROM unnest(missing.ids, missing.started) AS m (id, has_started)
+                WHERE m.has_started AND m.id <> ALL (interrupted)
+                ORDER BY 1
+            );
+        END;
     END IF;
     RETURN QUERY
     SELECT l.n, CASE l.id

@@ -487,14 +487,14 @@ pub(crate) mod per_queue {
         format!("SELECT {columns} FROM vtq.\"_{queue}.read\"($2, $3, NULL, NULL, NULL)")
     }
 
-    /// A worker's call of `function`, which is `quick_claim` or `read`. The condition is always true. It names the table, so
+    /// A worker's call of `function`, which is `quick_claim` or `read`. The first condition is always true. It names the table, so
     /// that the server locks it before the short lock timeout applies. A compaction then delays the claim instead of
-    /// failing it.
+    /// failing it. The second condition skips the call after its deadline.
     pub(crate) fn claim(queue: &QueueName, function: &str) -> String {
         let columns = columns!();
         format!(
             "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
-             WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false)"
+             WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false) AND (statement_timestamp() > $8) IS NOT TRUE"
         )
     }
 
@@ -613,14 +613,15 @@ SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, ne
 pub(crate) const FIRE: &str = "SELECT tick_at, msg_id FROM vtq._fire($1, $2, $3, $4, $5, $6)";
 pub(crate) const SCHEDULE_FAILED: &str = "SELECT vtq._schedule_failed($1, $2, $3, $4)";
 pub(crate) const ANNOUNCE_SLEEP: &str = "SELECT vtq._announce_sleep($1, $2, $3)";
-pub(crate) const CHECK_QUEUES: &str =
-    "SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_queues($1, $2, $3)";
+pub(crate) const CHECK_QUEUES: &str = "\
+SELECT ready_ct, due_in, is_blocked, is_announced, is_written, statement_timestamp() AS server_time \
+FROM vtq._check_queues($1, $2, $3)";
 pub(crate) const WITHDRAW_ANNOUNCEMENTS: &str = "SELECT vtq._withdraw_announcements($1, $2)";
 pub(crate) const NOTIFY_EACH: &str = "SELECT pg_notify($1, payload) FROM unnest($2) AS payload";
 pub(crate) const RECORD_UNAVAILABLE_HANDLERS: &str = "SELECT vtq._record_unavailable_handlers($1, $2)";
 pub(crate) const BEGIN_ISOLATION: &str = "SELECT vtq._begin_isolation($1, $2)";
 pub(crate) const EXTEND_ISOLATION: &str = "SELECT vtq._extend_isolation($1, $2)";
-pub(crate) const PROBE_LOCKS: &str = "SELECT vtq._probe_locks($1)";
+pub(crate) const PROBE_LOCKS: &str = "SELECT statement_timestamp() FROM vtq._probe_locks($1)";
 pub(crate) const RENEW_LAPSED: &str = "SELECT vtq._renew_lapsed($1, $2, $3)";
 pub(crate) const HEARTBEAT: &str = "\
 SELECT b.queue, b.visibility_timeout, b.priorities, b.worker_no, b.worker_ct, q.max_in_flight, \

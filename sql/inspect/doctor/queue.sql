@@ -54,7 +54,7 @@ BEGIN
     RETURN QUERY
     SELECT 'queue.handler_unavailable', CASE WHEN health.state IN ('failing', 'breaker_open') THEN 'error' ELSE 'warning' END,
         format('queue %s', queue), u.says || ' since ' || vtq._minute(u.since),
-        format('Fix the command or the endpoint. The log of worker %s has the details', u.worker_id), u.error
+        format('Fix the handler. The log of worker %s has the details', u.worker_id), u.error
     FROM vtq._unavailable_handlers(queue, at) AS u;
     IF FOUND AND health.last_error_class = vtq._unavailable_class() THEN
         RETURN;
@@ -82,7 +82,8 @@ BEGIN
     END IF;
     IF health.state = 'failing' AND EXISTS (SELECT FROM vtq._postponed_suspects(queue, at)) THEN
         RETURN QUERY SELECT 'queue.suspects_waiting', 'warning', object, health.detail,
-            'Fix the cause of the crashes, which the log of the worker shows. If the jobs only run out of memory together, '
+            'After a lost machine, this ends by itself. Otherwise fix the cause of the crashes, which the log of the worker shows. '
+            || 'If the jobs only run out of memory together, '
             || 'lower the concurrency. More workers can run more of these jobs at a time', NULL;
         RETURN;
     END IF;

@@ -28,6 +28,15 @@ fn started_ct(worker: &Running) -> usize {
     worker.events.count(|event| matches!(event, WorkerEvent::RunStarted { .. }))
 }
 
+fn is_asleep(worker: &Running) -> bool {
+    let states = worker.events.picked(|event| match event {
+        WorkerEvent::RunStarted { .. } => Some(false),
+        WorkerEvent::Asleep => Some(true),
+        _ => None,
+    });
+    states.last() == Some(&true)
+}
+
 async fn run_one(fixture: &Fixture) {
     fixture.queue.send(&1).await.unwrap();
     until("it to run", async || fixture.live().await == 0).await;
@@ -64,6 +73,8 @@ async fn long_jobs_use_several_workers_and_then_every_slot() {
     // This lets each worker finish its first checks, which would take whatever they find.
     gate.add_permits(1);
     run_one(&fixture).await;
+    // A worker whose check has found that job keeps polling until it sleeps.
+    until("the workers to sleep", async || workers.iter().all(is_asleep)).await;
     let before = workers.each_ref().map(started_ct);
     let total = || workers.iter().map(started_ct).sum::<usize>() - 1;
 

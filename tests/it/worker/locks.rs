@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use vtq::{QueueOptions, WorkerEvent, handler_fn};
 
-use super::{Fixture, SHORT_LEASE, until};
+use super::{Fixture, until};
 
 /// Lets another worker's lease expire under a lock, which ends soon after this worker has met it.
 async fn expire_under(lock: &str) {
@@ -73,17 +73,18 @@ async fn probe_fails_under_exactly_the_locks_that_block_a_renewal() {
     assert_eq!(blocking_ct, 5);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
-async fn queue_whose_claims_always_exceed_their_timeout_is_still_read() {
-    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(SHORT_LEASE * 3 / 2)).await;
-    let slow = "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(5.2); RETURN NEW; END';
-        CREATE TRIGGER slow BEFORE UPDATE OF read_ct ON vtq.q FOR EACH ROW EXECUTE FUNCTION slow();
-        SELECT vtq.send('q', '1')";
-    fixture.client.batch_execute(slow).await.unwrap();
+#[tokio::test]
+async fn locked_archive_fails_no_renewal_beside_a_message_that_has_left_the_queue() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.send_all(0..2).await;
+    let leases = "SELECT vtq.read('q', qty => 2, holder => 7); SELECT vtq.ack('q', '{1}', '{1}'); SET lock_timeout = '10ms'";
+    fixture.client.batch_execute(leases).await.unwrap();
+    let renew = "SELECT string_agg(state, ' ' ORDER BY place) FROM vtq._renew('q', '{1,2}', '{1,1}', '1 h', '{t,t}', 7)";
+    let locker = fixture.db.client().await;
+    locker.batch_execute("BEGIN; LOCK vtq.q_archive, vtq.q_attempts, vtq.q_dlq").await.unwrap();
 
-    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+    assert_eq!(fixture.text(renew).await, "held held");
 
-    until("it to complete", async || fixture.archived().await == 1).await;
-    worker.stop().await;
+    locker.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(fixture.text(renew).await, "settled held");
 }

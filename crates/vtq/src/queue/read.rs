@@ -122,15 +122,22 @@ pub(crate) struct Key {
     pub(crate) limit: usize,
 }
 
+/// What a worker's claim has beyond the options of a read.
+pub(crate) struct ClaimTerms<'a> {
+    pub(crate) positions: Option<&'a Positions>,
+    pub(crate) holder: i32,
+    pub(crate) is_quick: bool,
+    /// A claim that reaches the server after this time returns no messages.
+    pub(crate) deadline: Option<DateTime<Utc>>,
+}
+
 /// Reads for a worker: after its read positions, and with its number as the holder. With `is_quick` it uses
 /// the per-queue function `quick_claim`, and fails if the queue lacks that function or a row stays locked.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
     options: &ReadOptions,
-    positions: Option<&Positions>,
-    holder: i32,
-    is_quick: bool,
+    ClaimTerms { positions, holder, is_quick, deadline }: ClaimTerms<'_>,
 ) -> Result<Vec<Claimed>> {
     let (function, lock_timeout) =
         if is_quick { ("quick_claim", Some(QUICK_CLAIM_LOCK_TIMEOUT)) } else { ("read", None) };
@@ -139,7 +146,7 @@ pub(crate) async fn claim<C: Caller>(
     let ready_at = positions.map(|positions| &positions.ready_at);
     let msg_id = positions.map(|positions| &positions.msg_id);
     let params: Params<'_> =
-        &[&queue.as_str(), &visibility_timeout, &qty, &ready_at, &msg_id, &holder, &lock_timeout];
+        &[&queue.as_str(), &visibility_timeout, &qty, &ready_at, &msg_id, &holder, &lock_timeout, &deadline];
     let what = format!("read from queue `{queue}`");
     let rows = match call::rows(client, &what, &sql::per_queue::claim(queue, function), params).await {
         Err(error) if !is_quick && (error.is_missing_function() || error.is_missing_column()) => {

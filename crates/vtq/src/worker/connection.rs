@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
 use tokio::sync::futures::Notified;
 use tokio_postgres::error::DbError;
 
@@ -17,7 +18,7 @@ use crate::worker::notice;
 use crate::worker::plans::CachedPlans;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
-use crate::worker::stall::{Statement, Timings};
+use crate::worker::stall::Statement;
 
 /// The minimum timeout of the settler's statements. Recording a batch can take several round trips. On a slow network a
 /// shorter timeout would drop a working connection, and reconnecting loses more leases than waiting does.
@@ -108,7 +109,10 @@ pub(super) struct Session {
     open: Option<Open>,
     /// When the last statement was sent.
     asked_at: Mutex<Moment>,
-    timings: Mutex<Timings>,
+    /// How long the last statement took, unless a lock has delayed it.
+    last_took: Mutex<Duration>,
+    /// A time of the server, and when the statement that returned it was sent.
+    server_clock: Option<(DateTime<Utc>, Moment)>,
     /// When a statement that met a stall was sent. Cleared by `take_outage`.
     stalled_at: Mutex<Option<Moment>>,
     /// When the database stopped responding on this connection.
@@ -214,7 +218,8 @@ impl Session {
             part,
             open: None,
             asked_at: Mutex::new(Moment::now()),
-            timings: Mutex::default(),
+            last_took: Mutex::default(),
+            server_clock: None,
             stalled_at: Mutex::default(),
             lost_at: None,
             unavailable_since: None,
@@ -374,7 +379,7 @@ impl Session {
         self.bounded_as(Statement::Other, what, operation).await
     }
 
-    /// Like [`bounded`](Self::bounded), for a statement with its own limits.
+    /// Like [`bounded`](Self::bounded), for a statement with its own threshold for a stall.
     pub(super) async fn bounded_as<T>(
         &self,
         statement: Statement,
@@ -382,9 +387,6 @@ impl Session {
         operation: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let mut limit = self.shared.vtq.statement_limit();
-        if let Some(timeout) = lock(&self.timings).timeout(statement, || self.shared.half_lease()) {
-            limit = limit.min(timeout);
-        }
         if self.part == Part::Settle {
             limit = limit.min(self.shared.renew_interval().max(MIN_TIMEOUT));
         }
@@ -396,10 +398,21 @@ impl Session {
         };
         // A lock timeout concerns only one queue, whose reader handles it.
         let is_locked = answer.as_ref().is_err_and(Error::is_lock_timeout);
-        if !is_locked && lock(&self.timings).record(statement, began.elapsed()) {
+        let took = began.elapsed();
+        if !is_locked && statement.has_stalled(took, std::mem::replace(&mut lock(&self.last_took), took)) {
             lock(&self.stalled_at).get_or_insert(began);
         }
         answer
+    }
+
+    /// Records the server's time, as the last statement has returned it.
+    pub(super) fn set_server_time(&mut self, time: DateTime<Utc>) {
+        self.server_clock = Some((time, *lock(&self.asked_at)));
+    }
+
+    /// Estimates the server's time. The estimate is too late by the delay of that statement.
+    pub(super) fn server_time(&self) -> Option<DateTime<Utc>> {
+        self.server_clock.map(|(time, asked_at)| time + asked_at.elapsed())
     }
 
     /// Handles an error. If the database or the network is at fault, returns how long to wait before the next try. If

@@ -35,10 +35,14 @@ impl Fetcher<'_> {
         let checking = async {
             let rows =
                 call::rows(&*client, WHAT, sql::CHECK_QUEUES, &[&names, &listener, &unsettled]).await?;
-            rows.iter().map(finding).collect::<Result<Vec<_>>>()
+            let time = rows.first().map(|row| call::column(row, "server_time", WHAT)).transpose()?;
+            Ok((rows.iter().map(finding).collect::<Result<Vec<_>>>()?, time))
         };
         let findings = match shared.stop.run_until_cancelled(self.session.bounded(WHAT, checking)).await? {
-            Ok(findings) => {
+            Ok((findings, time)) => {
+                if let Some(time) = time {
+                    self.session.set_server_time(time);
+                }
                 self.session.worked();
                 findings
             }

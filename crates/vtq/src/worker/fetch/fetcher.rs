@@ -227,7 +227,7 @@ impl<'a> Fetcher<'a> {
 
     /// Returns `None` if the queue cannot be read now.
     async fn probe_locks(&mut self, queue: usize, client: &CachingClient) -> Option<()> {
-        if let Err(error) = self.readers[queue].probe_locks(&self.session, client).await {
+        if let Err(error) = self.readers[queue].probe_locks(&mut self.session, client).await {
             self.back_off(queue, error).await;
             self.readers[queue].probe_again_soon();
             return None;
@@ -375,6 +375,31 @@ mod tests {
     use crate::worker::shared::moment::Moment;
     use crate::worker::{Capsule, Condition, Worker, WorkerHealth, handler_fn};
     use crate::{QueueOptions, Vtq};
+
+    #[tokio::test]
+    async fn claim_that_arrives_after_its_deadline_leases_nothing() {
+        let cluster = Cluster::builder().fetch_if_missing().start().unwrap();
+        let vtq = Vtq::connect(&cluster.url()).await.unwrap();
+        vtq.migrate().await.unwrap();
+        vtq.queue("q").unwrap().create(&QueueOptions::new()).await.unwrap();
+        vtq.queue("q").unwrap().send(&1).await.unwrap();
+        let builder = Worker::builder(&vtq).capsule(Capsule::new(["q"], handler_fn(|_, _| async {})));
+        let builder = builder.visibility_timeout(Duration::from_secs(3600));
+        let (reports, _receiver) = mpsc::unbounded_channel();
+        let shared =
+            Arc::new(Shared::new(builder, Handle::current(), reports, CancellationToken::new()).unwrap());
+        let lender = Lender::default();
+        let mut fetcher = Fetcher::new(&shared, &lender);
+        let read = Read { queue: 0, limit: None, follows_check: true, is_in_series: false };
+        fetcher.planner.after_probe(0, Instant::now());
+        fetcher.session.set_server_time(chrono::Utc::now() - Duration::from_secs(3600));
+
+        assert_eq!(fetcher.read(read, 1).await, Some(0));
+
+        // The next check corrects the estimate, as after a jump of the server's clock.
+        fetcher.distrust();
+        assert_eq!(fetcher.round().await, Some(1));
+    }
 
     #[tokio::test]
     async fn worker_that_waits_for_a_locked_catalogue_is_not_stalled() {

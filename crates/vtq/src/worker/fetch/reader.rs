@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::client::CachingClient;
 use crate::error::{Error, Result};
-use crate::queue::read::{self, Claimed, Positions, ReadOptions};
+use crate::queue::read::{self, ClaimTerms, Claimed, Positions, ReadOptions};
 use crate::queue::settle;
+use crate::sql::param::Params;
 use crate::sql::{self, call};
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
@@ -19,7 +20,7 @@ use crate::worker::shared::breaker::Permit;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::state::Shared;
-use crate::worker::stall::Statement;
+use crate::worker::stall::{Statement, longest_claim_delay};
 
 /// How long to use plain reads for a queue that lacks its quick claim, before trying the quick claim again.
 const WITHOUT_QUICK_CLAIM: Duration = Duration::from_secs(60);
@@ -151,16 +152,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Looks for a lock or a paused pooler, which a claim must not be the first to meet. The claim reports other errors.
-    pub(super) async fn probe_locks(&self, session: &Session, client: &CachingClient) -> Result<()> {
+    pub(super) async fn probe_locks(&self, session: &mut Session, client: &CachingClient) -> Result<()> {
         let name = self.served.name.as_str();
         let what = format!("read queue `{name}`");
-        match session
-            .bounded_as(Statement::Probe, &what, call::rows(client, &what, sql::PROBE_LOCKS, &[&name]))
-            .await
-        {
-            Err(error) if error.is_retryable() => Err(error),
-            _ => Ok(()),
+        let params: Params<'_> = &[&name];
+        let probe = call::value(client, &what, sql::PROBE_LOCKS, params);
+        match session.bounded_as(Statement::Probe, &what, probe).await {
+            Ok(time) => session.set_server_time(time),
+            Err(error) if error.is_retryable() => return Err(error),
+            Err(_) => {}
         }
+        Ok(())
     }
 
     /// Shortens the backoff after a probe has failed. A probe hardly delays other queues.
@@ -242,9 +244,11 @@ impl<'a> Reader<'a> {
         let lease = self.shared.visibility_timeout(self.queue);
         let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
         let positions = request.positions.as_ref();
-        let claim =
-            read::claim(client, &self.served.name, &options, positions, self.shared.holder(), is_quick);
-        match session.bounded_as(Statement::Claim { queue: self.queue }, "read", claim).await {
+        let delay = longest_claim_delay(lease, self.shared.vtq.statement_limit());
+        let deadline = session.server_time().map(|now| now + delay);
+        let terms = ClaimTerms { positions, holder: self.shared.holder(), is_quick, deadline };
+        let claim = read::claim(client, &self.served.name, &options, terms);
+        match session.bounded("read", claim).await {
             Err(error) if is_quick && error.is_lock_timeout() => {
                 // The claim was rolled back, and other workers may have moved the front past its messages. A read
                 // from the start finds them, and waits for locks.

@@ -81,6 +81,8 @@ pub(super) struct QueuePlan {
     last_notification: Option<Instant>,
     /// When a notification, a read or a probe last showed that the table is not locked.
     writable_at: Option<Instant>,
+    /// Whether the next read is only for a blocked queue, in which a check has found no expired lease.
+    is_only_blocked: bool,
     last_read: Option<Instant>,
     last_check: Option<Instant>,
     /// When a read last found or expected a message.
@@ -119,6 +121,7 @@ impl QueuePlan {
             unnotified_until: None,
             last_notification: None,
             writable_at: None,
+            is_only_blocked: false,
             last_read: None,
             last_check: None,
             last_activity: now,
@@ -145,9 +148,10 @@ impl QueuePlan {
         self.has_backlog || self.pace.is_stream()
     }
 
-    /// A lease has at least two thirds of its duration left when a lock begins, and a claim is abandoned after half of it.
+    /// A lease has at least two thirds of its duration left when a lock begins, and a claim may be late by half of it.
     pub(super) fn needs_probe(&self, lease: Duration, now: Instant) -> bool {
-        self.status.retry_at.is_some() || self.writable_at.is_none_or(|at| now - at >= lease / 6)
+        let may_be_locked = self.writable_at.is_none_or(|at| now - at >= lease / 6);
+        self.status.retry_at.is_some() || may_be_locked && !self.is_only_blocked
     }
 
     pub(super) fn note_writable(&mut self, now: Instant) {
@@ -179,6 +183,7 @@ impl QueuePlan {
 
     /// Makes sure that some worker reads the queue. Returns whether this one does.
     fn expect_message(&mut self, now: Instant) -> bool {
+        self.is_only_blocked = false;
         if self.takes_turns() {
             self.turn.expect_read(self.status, now);
         }
@@ -301,6 +306,7 @@ impl QueuePlan {
         self.last_check = Some(now);
         self.due_at = finding.due_in.and_then(|due_in| now.checked_add(due_in));
         self.has_ready = finding.ready_ct > 0;
+        self.is_only_blocked = finding.is_blocked && !self.has_ready;
         match &mut self.mode {
             Mode::Announced { awaits_writers, .. } if finding.is_announced => {
                 *awaits_writers &= finding.is_written;
@@ -423,6 +429,7 @@ impl QueuePlan {
         self.last_read = Some(now);
         self.share = None;
         self.follows_check = false;
+        self.is_only_blocked = false;
         self.has_backlog = report.is_full && !self.turn.is_held() && read.limit != Some(report.found);
         self.read_at = (self.has_backlog || report.must_look_back).then_some(now);
 

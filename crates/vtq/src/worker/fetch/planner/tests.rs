@@ -275,3 +275,15 @@ fn read_needs_a_probe_unless_the_table_was_recently_written() {
     planner.hear(0, Heard::Notification, later);
     assert!(!planner.needs_probe(0, lease, later));
 }
+
+#[test]
+fn idle_queue_with_waiting_lanes_needs_no_probe_until_a_lease_expires() {
+    let (now, lease) = (Instant::now(), Duration::from_secs(30));
+    let mut planner = after_a_read(ReadReport { found: 0, is_full: false, must_look_back: false }, now);
+
+    planner.after_check(0, Finding { is_blocked: true, due_in: Some(lease), ..Finding::default() }, now);
+
+    assert!(!planner.needs_probe(0, lease, now));
+    planner.update(true, |_| Status::default(), Vec::new(), now + lease);
+    assert!(planner.needs_probe(0, lease, now + lease));
+}
