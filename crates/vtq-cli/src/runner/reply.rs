@@ -173,6 +173,10 @@ impl Reply {
         Self { outcome: "retry".to_owned(), ..Self::default() }
     }
 
+    pub(super) fn has_msg_id(&self) -> bool {
+        self.msg_id.is_some()
+    }
+
     pub(super) fn outcome(&self) -> &str {
         &self.outcome
     }

@@ -129,10 +129,12 @@ impl Post {
 
     async fn release_after_refusal(&self, context: &Context) -> RunResult {
         let reason = format!("{} refuses connections", self.origin());
+        let is_first = self.availability.unavailable_since().is_none();
         self.availability.set_error(&reason, Instant::now());
         context.excuse(REFUSAL_PAUSE);
         let _ = tokio::time::timeout(REFUSAL_PAUSE, self.shutdown.begun()).await;
-        let warning = Some((events::NOT_STARTED, format!("its last attempt waits, because {reason}")));
+        let warning = is_first
+            .then(|| (events::NOT_STARTED, format!("{reason}; last attempts wait for up to a minute")));
         RunResult {
             warning,
             ..RunResult::other("cannot connect", Outcome::Released { reason: Some(reason) })

@@ -55,8 +55,12 @@ impl LogEntries {
         self.state().has_plain_replies = true;
     }
 
+    pub(super) fn has_plain_replies(&self) -> bool {
+        self.state().has_plain_replies
+    }
+
     pub(super) fn reply_wait(&self) -> Duration {
-        if self.state().has_plain_replies { LIKELY_REPLY_WAIT } else { REPLY_WAIT }
+        if self.has_plain_replies() { LIKELY_REPLY_WAIT } else { REPLY_WAIT }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -19,6 +19,7 @@ use crate::args::start::Output;
 use crate::runner::capture::{Capture, EOF_TIMEOUT, Stream};
 use crate::runner::child::{Child, Program};
 use crate::runner::log::{Line, Log};
+use crate::runner::reply::Reply;
 use crate::runner::run_result::{self, ErrorInfo};
 use crate::runner::shutdown::Shutdown;
 
@@ -34,6 +35,8 @@ const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 const REPLY_OVERDUE: Duration = Duration::from_secs(10);
 /// A candidate counts as the reply if its process neither replies nor exits within this time.
 const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for one with the message's ID, from a command that has never sent a plain reply.
+const LIKELY_CANDIDATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a child may take to exit after its input is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After each of a child's first replies, vtq briefly waits for extra output. This detects a program that replies twice
@@ -214,16 +217,20 @@ impl Process {
                 biased;
                 written = self.stdin.write(request.line), if !is_written => written.map_err(|_| ReplyError::Gone)?,
                 () = &mut check => {
-                    reply = reply.or_else(|| self.check_candidate());
+                    reply = reply.or_else(|| self.check_candidate(request));
                     check.set(sleep(self.check(request).await?));
                 }
-                printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request)?),
+                printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request).await?),
             }
         }
     }
 
     /// Returns the reply, if that is what the process has printed.
-    fn receive(&mut self, printed: Printed, request: &Request<'_>) -> Result<Option<Vec<u8>>, ReplyError> {
+    async fn receive(
+        &mut self,
+        printed: Printed,
+        request: &Request<'_>,
+    ) -> Result<Option<Vec<u8>>, ReplyError> {
         match printed {
             Printed::Reply(reply) => {
                 self.set_read(request.context);
@@ -248,7 +255,13 @@ impl Process {
                 self.exchange.printed_at = Some(Instant::now());
                 Ok(None)
             }
-            Printed::End if self.exchange.candidate.is_some() => Ok(self.accept_candidate()),
+            Printed::End if self.exchange.candidate.is_some() => {
+                if self.has_crashed_after_log(request).await {
+                    Err(ReplyError::Gone)
+                } else {
+                    Ok(self.accept_candidate())
+                }
+            }
             Printed::End => {
                 if self.stdin.is_open() {
                     self.exchange.trailing_reply = self.trailing_reply(request);
@@ -271,12 +284,28 @@ impl Process {
     }
 
     /// Closes the input if no reply has followed the candidate. Returns the candidate if that has no effect either.
-    fn check_candidate(&mut self) -> Option<Vec<u8>> {
-        let waited = self.exchange.candidate.as_ref()?.printed_at.elapsed();
+    fn check_candidate(&mut self, request: &Request<'_>) -> Option<Vec<u8>> {
+        let candidate = self.exchange.candidate.as_ref()?;
+        let waited = candidate.printed_at.elapsed();
+        let reply = Reply::in_last_line(&candidate.line, request.context.lease().id);
+        let is_likely =
+            reply.is_some_and(|reply| reply.has_msg_id()) && !self.stdout.log_entries.has_plain_replies();
+        let limit = if is_likely { LIKELY_CANDIDATE_TIMEOUT } else { CANDIDATE_TIMEOUT };
         if waited >= self.stdout.log_entries.reply_wait() {
             self.stdin.close();
         }
-        if waited >= CANDIDATE_TIMEOUT { self.accept_candidate() } else { None }
+        if waited >= limit { self.accept_candidate() } else { None }
+    }
+
+    /// Waits for the exit, and returns whether it contradicts a candidate that reports a success.
+    async fn has_crashed_after_log(&mut self, request: &Request<'_>) -> bool {
+        let candidate = self.exchange.candidate.as_ref();
+        let reply = candidate.and_then(|one| Reply::in_last_line(&one.line, request.context.lease().id));
+        // Some handlers exit with an error at the end of their input.
+        let is_unexpected = self.stdin.is_open() || self.stdout.log_entries.has_plain_replies();
+        is_unexpected
+            && reply.is_some_and(|reply| reply.outcome() == "done")
+            && self.wait().await.is_some_and(|status| !status.success())
     }
 
     fn accept_candidate(&mut self) -> Option<Vec<u8>> {

@@ -169,12 +169,18 @@ async fn log_entry_with_an_outcome_is_not_taken_for_the_reply() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn handler_that_replies_through_its_logger_is_restarted_only_once() {
-    let world = with_messages(r#"{"max_attempts": 1, "timeout": 2}"#, 5).await;
+    let run = async |handler: String| {
+        let world = with_messages(r#"{"max_attempts": 1, "timeout": 2}"#, 5).await;
+        let ended = in_one_slot(&world, &handler, &[]).await;
+        assert_eq!(world.count("vtq.q_archive").await, 5, "{}", ended.stderr);
+        assert_eq!(world.words("pids").len(), 2);
+    };
+    let with_id = r#"echo "${line%%,*}"',"level":30,"outcome":"done"}'"#;
 
-    let ended = in_one_slot(&world, &format!("while read -r line; do {LOG_DONE}; done"), &[]).await;
-
-    assert_eq!(world.count("vtq.q_archive").await, 5, "{}", ended.stderr);
-    assert_eq!(world.words("pids").len(), 2);
+    tokio::join!(
+        run(format!("while read -r line; do {LOG_DONE}; done")),
+        run(format!("while read -r line; do {with_id}; done; sleep 1000")),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -209,5 +215,17 @@ async fn errors_suggest_an_unflushed_reply_and_a_line_limit() {
 
         let attempt = world.attempt(id).await;
         assert!(attempt[column].as_str().unwrap().contains(hint), "{attempt}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_entry_does_not_complete_a_job_whose_process_then_crashes() {
+    let world = World::with_options(ONE_ATTEMPT).await;
+    for (code, fate) in [(1, "dead"), (0, "done")] {
+        let id = world.send("1").await;
+
+        in_one_slot(&world, &format!("read -r line; {LOG_DONE}; exit {code}"), &[]).await;
+
+        assert_eq!(world.fate(id).await, fate);
     }
 }
