@@ -65,6 +65,7 @@ class Server:
         settings.write_text(
             f"[databases]\n* = host={self.folder} user=postgres\n"
             f"[pgbouncer]\nunix_socket_dir = {self.folder}\nauth_type = any\npool_mode = transaction\n"
+            f"admin_users = postgres\nmax_client_conn = {self.max_connections}\n"
         )
         with beside([shutil.which("pgbouncer") or "/usr/sbin/pgbouncer", "--quiet", settings], user=USER) as process:
             while process.poll() is None and not (self.folder / ".s.PGSQL.6432").exists():

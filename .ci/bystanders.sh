@@ -1,0 +1,10 @@
+# shellcheck shell=bash disable=SC2154
+# The stage that measures what a fault costs other jobs. Sourced by .ci/run, after stages.sh.
+
+stage_bystanders() {
+    packages base python chaos
+    build_program
+    step 'build the Rust worker' 15m cargo build --locked --example bystander
+    step 'jobs of healthy workers beside faults' 30m env VTQ_CLIENTS="$cache/clients" \
+        VTQ="$(target_dir)/debug/vtq" tests/bystanders/run
+}
