@@ -1,6 +1,6 @@
 """Runs the cases of tests/steps/released.json on the packages of earlier releases.
 
-Usage: steps.py PROGRAM_OF_0.3.0 PROGRAM_OF_0.2.0. VTQ is the program of the work tree.
+Usage: steps.py PROGRAM_OF_0.4.0 PROGRAM_OF_0.3.0 PROGRAM_OF_0.2.0. VTQ is the program of the work tree.
 """
 
 import itertools
@@ -95,15 +95,17 @@ def differences(builds: list[Build], language: str, directory: Path) -> list[str
 def main() -> int:
     has_failed = False
     with tempfile.TemporaryDirectory() as folder, stage.database() as server:
-        programs = {"current": stage.VTQ, "0.3.0": sys.argv[1], "0.2.0": sys.argv[2]}
-        current, previous, oldest = (install(name, program, Path(folder)) for name, program in programs.items())
+        programs = {"current": stage.VTQ, "0.4.0": sys.argv[1], "0.3.0": sys.argv[2], "0.2.0": sys.argv[3]}
+        current, previous, older, oldest = (install(name, program, Path(folder)) for name, program in programs.items())
         fleets = [
             [previous],
             [previous, current],
             [current, previous],
-            [current, oldest, previous],
-            [previous, oldest, current],
-            [oldest, current, previous],
+            [older, current],
+            [current, older],
+            [current, oldest, previous, older],
+            [previous, oldest, current, older],
+            [oldest, current, older, previous],
         ]
         for number, (builds, language) in enumerate(itertools.product(fleets, WORKERS)):
             server.new_database(f"fleet_{number}", (current if current in builds else previous).program)

@@ -44,15 +44,13 @@ def regressions(application: Application, previous: Counts, current: Counts) -> 
     if any(failures(previous)):
         return
 
-    # A worker command forgives a job's first crash. So each crasher costs one more import, and one more start of each job.
-    crashers = 0 if application.is_pipe else len(current.starts.get("crash", []))
     for kind, starts in current.starts.items():
         earlier = previous.starts.get(kind, [])
-        # A crasher also starts once more if it follows another suspect in an extra process. That interrupts no other job.
-        allowed = crashers + 1 if crashers and kind == "crash" else crashers
+        # A crasher starts once more if it follows another suspect in an extra process. That interrupts no other job.
+        allowed = int(kind == "crash" and not application.is_pipe)
         if any(now > before + allowed for now, before in zip(starts, earlier, strict=False)):
             yield f"the {kind} jobs started {starts} times instead of {earlier}"
     # A process that has continued without its port may be replaced once.
-    limit = previous.imports + crashers + current.conflicts
+    limit = previous.imports + max(current.conflicts - previous.conflicts, 0)
     if current.imports > limit:
         yield f"{current.imports} imports, but at most {limit} are allowed"
