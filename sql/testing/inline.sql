@@ -23,12 +23,17 @@ DECLARE
     delayed record;
     queued_ids bigint[];
     previous_ids bigint[];
+    earlier jsonb[];
     frames jsonb := '[]';
 BEGIN
     IF jsonb_typeof(queues) IS DISTINCT FROM 'array' THEN
         RAISE EXCEPTION 'queues must be an array, such as [{"name": "orders", "kinds": ["charge"]}]' USING ERRCODE = '22023';
     END IF;
     PERFORM vtq._no_queue(q.queue) FROM vtq._inline_queues(queues) AS q WHERE q.queue NOT IN (SELECT known.queue FROM vtq._queue AS known);
+    -- PGlite follows a test's fake clock, so the time alone does not show which dead letters are new.
+    earlier := ARRAY(
+        SELECT jsonb_array_elements(vtq._inline_dead_letters(q.queue, q.kinds, started)) FROM vtq._inline_queues(queues) AS q
+    );
     LOOP
         read_at := clock_timestamp();
         FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
@@ -61,7 +66,10 @@ BEGIN
         PERFORM vtq.run_now(delayed.queue, delayed.msg_id);
     END LOOP;
     FOR served IN SELECT * FROM vtq._inline_queues(queues) LOOP
-        frames := frames || vtq._inline_dead_letters(served.queue, served.kinds, started);
+        frames := frames || to_jsonb(ARRAY(
+            SELECT d.frame FROM jsonb_array_elements(vtq._inline_dead_letters(served.queue, served.kinds, started)) AS d (frame)
+            WHERE d.frame <> ALL (earlier)
+        ));
     END LOOP;
     RETURN frames || coalesce(job, '[]');
 END;
