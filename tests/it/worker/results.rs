@@ -168,3 +168,21 @@ async fn waiter_times_out_while_the_queue_is_locked() {
     );
     f.client.batch_execute("ROLLBACK").await.unwrap();
 }
+
+#[tokio::test]
+async fn result_of_a_dead_letter_has_the_class_code_and_message_of_its_error() {
+    let f = fixture().await;
+    let id = f.queue.send_with(&Outgoing::new(&1).unwrap(), &awaited()).await.unwrap();
+    let handler = json(|_: i64, _: Context| async move {
+        Err::<(), _>(Failure::permanent("no tickets: sorry").class("CartError").code("sold_out"))
+    });
+    let worker = f.start_with(handler, 1, |builder| builder);
+
+    let awaited = f.queue.wait_for_result(id, LIMIT).await.unwrap();
+
+    for found in [awaited, f.queue.results(&[id]).await.unwrap().remove(0)] {
+        let error = [found.error_class, found.error_code, found.error_message].map(Option::unwrap);
+        assert_eq!(error, ["CartError", "sold_out", "no tickets: sorry"]);
+    }
+    worker.stop().await;
+}

@@ -27,6 +27,17 @@ pub struct JobResult {
     /// Why there is no result, unless the message is pending or done. For a dead letter, it includes the handler's error.
     #[debug(skip)]
     pub error: Option<String>,
+    /// The class of the last error of a [`Dead`](ResultState::Dead) message. Like the next two fields, it is `None` if
+    /// the role may not read the message's attempts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_class: Option<String>,
+    /// The [code](crate::Failure::code) of that error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_code: Option<String>,
+    /// The message of that error, as the handler has given it.
+    #[debug(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_message: Option<String>,
     /// When the message ended, by the database's clock.
     pub ended_at: Option<DateTime<Utc>>,
 }
@@ -108,12 +119,19 @@ impl JobResult {
         }
     }
 
-    pub(super) fn from_row(row: &Row, what: &str) -> Result<Self> {
+    pub(super) fn from_rows(rows: &[Row], what: &str) -> Result<Vec<Self>> {
+        rows.iter().map(|row| Self::from_row(row, what)).collect()
+    }
+
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
         Ok(Self {
             msg_id: column(row, "msg_id", what)?,
             state: ResultState::of(&column::<String>(row, "state", what)?),
             result: column::<Option<RawJson>>(row, "result", what)?.map(|json| json.0),
             error: column(row, "error", what)?,
+            error_class: None,
+            error_code: None,
+            error_message: None,
             ended_at: column(row, "ended_at", what)?,
         })
     }

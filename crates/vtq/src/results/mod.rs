@@ -15,6 +15,7 @@
 //! ```
 
 mod job_result;
+mod last_error;
 mod wait;
 
 use std::collections::BTreeMap;
@@ -73,8 +74,16 @@ impl Queue {
     /// `vtq.results`
     pub async fn results(&self, ids: &[MessageId]) -> Result<Vec<JobResult>> {
         let what = format!("look up results in queue `{}`", self.name);
-        let rows = self.rows_by_shard(&what, "SELECT * FROM vtq.results($1, $2)", ids).await?;
-        rows.iter().map(|row| JobResult::from_row(row, &what)).collect()
+        let mut results = Vec::new();
+        for (position, ids) in self.ids_by_shard(ids) {
+            let shard = self.vtq.reach(position).await?;
+            let rows =
+                shard.rows(&what, "SELECT * FROM vtq.results($1, $2)", &[&self.name.as_str(), &ids]).await?;
+            let mut found = JobResult::from_rows(&rows, &what)?;
+            last_error::add(&shard, &self.name, &mut found, &what).await?;
+            results.append(&mut found);
+        }
+        Ok(results)
     }
 
     /// Returns the progress of those messages that are running and have reported any, in order of ID.
@@ -97,15 +106,19 @@ impl Queue {
 
     /// Runs a statement on the shards of these messages, with the queue's name and each shard's IDs as its parameters.
     async fn rows_by_shard(&self, what: &str, statement: &str, ids: &[MessageId]) -> Result<Vec<Row>> {
-        let mut shards = BTreeMap::<usize, Vec<MessageId>>::new();
-        for &id in ids {
-            shards.entry(of_id(id, self.vtq.shards().len())).or_default().push(id);
-        }
         let mut rows = Vec::new();
-        for (position, ids) in shards {
+        for (position, ids) in self.ids_by_shard(ids) {
             let shard = self.vtq.reach(position).await?;
             rows.extend(shard.rows(what, statement, &[&self.name.as_str(), &ids]).await?);
         }
         Ok(rows)
+    }
+
+    fn ids_by_shard(&self, ids: &[MessageId]) -> BTreeMap<usize, Vec<MessageId>> {
+        let mut shards = BTreeMap::<usize, Vec<MessageId>>::new();
+        for &id in ids {
+            shards.entry(of_id(id, self.vtq.shards().len())).or_default().push(id);
+        }
+        shards
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_postgres::AsyncMessage;
 
 use super::job_result::{JobResult, ResultState};
+use super::last_error;
 use crate::client::{Dedicated, Vtq};
 use crate::error::{Error, Result};
 use crate::message::MessageId;
@@ -177,11 +178,11 @@ async fn look_up(
     let what = format!("wait for results in queue `{queue}`");
     let statement = "SELECT * FROM vtq.watch_results($1, $2, $3)";
     let rows = shard.rows(&what, statement, &[&queue.as_str(), &ids, &Interval(WATCH_FOR)]).await?;
-    let decode = |row| {
-        let result = JobResult::from_row(row, &what)?;
-        Ok((result.msg_id, (result, column(row, "will_notify", &what)?)))
-    };
-    rows.iter().map(decode).collect()
+    let mut results = JobResult::from_rows(&rows, &what)?;
+    last_error::add(shard, queue, &mut results, &what).await?;
+    let decode =
+        |(row, result): (_, JobResult)| Ok((result.msg_id, (result, column(row, "will_notify", &what)?)));
+    rows.iter().zip(results).map(decode).collect()
 }
 
 /// Forwards notifications, and reconnects after any error. It never returns, and does nothing behind a transaction pooler.
