@@ -164,6 +164,8 @@ catalog! {
             "the step has started other children in an earlier delivery, and returns their results. Compute the list in a step";
         STEP_ABANDONED: "step_abandoned", Warn, [step],
             "the step was dropped while it ran, and the handler has continued. A later delivery runs it again: put the timeout inside its function";
+        STEP_NUL_REPLACED: "step_nul_replaced", Warn, [step],
+            "the step has returned text with NUL, which is saved as U+FFFD. To keep it, split or encode the text inside the function";
         STEP_SLEEP_BESIDE_WAIT: "step_sleep_beside_wait", Warn, [step],
             "the step is a sleep beside a wait, and only one of them begins at a time. Use the timeout of wait or wait_any instead";
     }

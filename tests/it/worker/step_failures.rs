@@ -196,3 +196,19 @@ async fn doubtful_handlers_get_warnings_and_late_children_are_cancelled() {
         assert_eq!(log.lines(&format!(r#"event="step_{event}" step="{step}""#)).len(), 1, "{event}");
     }
 }
+
+#[tokio::test]
+async fn only_a_step_with_attempts_knows_its_try_and_gets_nul_replaced() {
+    let context = vtq::testing::context();
+    let read = async || match context.step_try() {
+        Some(1) => Err(Failure::new("the service is down")),
+        number => Ok((number, "a\0b".to_owned())),
+    };
+
+    let with_tries = context.checkpoint_with("with", &tries(1), read).await;
+    let plain = context.checkpoint("without", read).await;
+
+    assert_eq!(with_tries.unwrap(), (Some(2), "a\u{fffd}b".to_owned()));
+    assert_eq!(plain.unwrap_err().error_class(), Some("InvalidStep"));
+    assert_eq!(context.step_try(), None);
+}

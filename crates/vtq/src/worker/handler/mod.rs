@@ -17,6 +17,7 @@ pub(crate) mod step_options;
 pub(crate) mod step_requests;
 mod step_rules;
 pub(crate) mod step_store;
+mod step_values;
 pub(crate) mod step_warnings;
 mod steps;
 pub(crate) mod transaction;

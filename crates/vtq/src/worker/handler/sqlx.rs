@@ -9,7 +9,7 @@ use crate::queue::step;
 use crate::sql::sqlx::private::Transaction;
 use crate::sql::sqlx::{Sqlx, SqlxPool, SqlxTransaction};
 use crate::worker::handler::context::Context;
-use crate::worker::handler::step_errors::{SaveError, encode};
+use crate::worker::handler::step_errors::SaveError;
 use crate::worker::handler::step_options::StepOptions;
 use crate::worker::handler::step_store::database_failure;
 use crate::worker::handler::transaction::acknowledge;
@@ -95,7 +95,7 @@ impl Context {
         run: impl AsyncFnOnce(&mut P::Connection) -> Result<T, Failure>,
     ) -> Result<(), SaveError> {
         let mut transaction = pool.vtq_begin().await.map_err(|error| SaveError::Own(error.into()))?;
-        let value = encode(name, run(&mut transaction).await)?;
+        let value = self.encode_step(name, run(&mut transaction).await)?;
         self.save_in_sqlx(transaction, name, value).await
     }
 

@@ -167,18 +167,6 @@ pub(super) fn invalid(message: impl AsRef<str>) -> Failure {
     Failure::permanent(message).class("InvalidStep")
 }
 
-/// Encodes what a function has returned. It also checks that the value can be decoded, which NaN cannot.
-pub(super) fn encode<T: Serialize + DeserializeOwned>(
-    name: &str,
-    returned: Result<T, Failure>,
-) -> Result<String, SaveError> {
-    let text =
-        payload::encode(&format!("the value of step \"{name}\""), &returned.map_err(SaveError::Function)?)
-            .map_err(|error| SaveError::Own(invalid(error.to_string())))?;
-    decode::<T>(name, &text).map_err(SaveError::Own)?;
-    Ok(text)
-}
-
 pub(super) fn decode<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, Failure> {
     payload::decode(value)
         .map_err(|reason| invalid(format!("the value of step \"{name}\" cannot be decoded: {reason}")))

@@ -23,8 +23,8 @@ use crate::worker::handler::step_warnings::{self as warnings, Warning};
 const MAX_STEPS: usize = 1000;
 
 tokio::task_local! {
-    /// The checkpoint whose function is running.
-    static ENCLOSING: String;
+    /// The checkpoint whose function is running, and the number of its try if it has attempts.
+    static ENCLOSING: (String, Option<u32>);
 }
 
 /// The errors that the handler has gone past, each with the value of its `fail` request.
@@ -39,6 +39,12 @@ enum Progress {
 }
 
 impl Context {
+    /// Inside the function of a step with [`attempts`](StepOptions::attempts), returns the number of its try, from 1.
+    /// Elsewhere it returns `None`, also in a task that the function has spawned.
+    pub fn step_try(&self) -> Option<u32> {
+        ENCLOSING.try_with(|(_, number)| *number).ok().flatten()
+    }
+
     /// Returns the value of a checkpoint. If there is none, the future of `save` must call its function and add it.
     /// `save` is called again only for a step with attempts.
     pub(super) async fn saved_value<T: DeserializeOwned, F: Future<Output = Result<(), SaveError>>>(
@@ -94,7 +100,7 @@ impl Context {
         if self.must_release() {
             return Ok(Progress::Suspended(self.suspension(name, "release")));
         }
-        match self.call_function(name, save).await {
+        match self.call_function(name, None, save).await {
             Ok(()) => {
                 if saved.is_some() {
                     self.warn(&warnings::FAILURE_REPLACED, name);
@@ -150,7 +156,7 @@ impl Context {
             if self.must_release() {
                 return Ok(Progress::Suspended(Suspension::new(name, "release")));
             }
-            let failure = match self.call_function(name, save()).await {
+            let failure = match self.call_function(name, Some(number), save()).await {
                 Ok(()) => return Ok(Progress::Saved),
                 Err(SaveError::Function(failure)) if failure.error_class() != Some("InvalidStep") => failure,
                 Err(SaveError::Function(own) | SaveError::Own(own) | SaveError::Fatal(own)) => {
@@ -169,11 +175,16 @@ impl Context {
         }
     }
 
-    async fn call_function<T>(&self, name: &str, function: impl Future<Output = T>) -> T {
+    async fn call_function<T>(
+        &self,
+        name: &str,
+        number: Option<u32>,
+        function: impl Future<Output = T>,
+    ) -> T {
         let began = Instant::now();
         self.steps(|steps| steps.has_called = true);
         let mut call = Call { context: self, name, has_ended: false };
-        let result = ENCLOSING.scope(name.to_owned(), function).await;
+        let result = ENCLOSING.scope((name.to_owned(), number), function).await;
         call.has_ended = true;
         self.steps(|steps| steps.longest_checkpoint = steps.longest_checkpoint.max(began.elapsed()));
         result
@@ -320,7 +331,7 @@ impl Context {
         suspended()
     }
 
-    fn warn(&self, warning: &Warning, step: &str) {
+    pub(super) fn warn(&self, warning: &Warning, step: &str) {
         warning.log(&self.queue, self.record.kind.as_deref(), step);
     }
 
@@ -335,7 +346,7 @@ impl Context {
 
     /// Claims a name for this delivery. A wait may share the name of the children that it waits for.
     fn claim<'a>(&'a self, name: &'a str, is_wait: bool) -> Result<Claim<'a>, Failure> {
-        if let Ok(outer) = ENCLOSING.try_with(String::clone) {
+        if let Ok(outer) = ENCLOSING.try_with(|(outer, _)| outer.clone()) {
             return Err(invalid(format!(
                 "step \"{name}\" is inside step \"{outer}\", but steps cannot be nested"
             )));

@@ -23,6 +23,7 @@ pub(crate) const FAILURE_REPLAYED: Warning = Warning(events::STEP_FAILURE_REPLAY
 pub(super) const FAILURE_REPLACED: Warning = Warning(events::STEP_FAILURE_REPLACED);
 pub(super) const CHILDREN_CHANGED: Warning = Warning(events::STEP_CHILDREN_CHANGED);
 pub(super) const ABANDONED: Warning = Warning(events::STEP_ABANDONED);
+pub(super) const NUL_REPLACED: Warning = Warning(events::STEP_NUL_REPLACED);
 pub(super) const SLEEP_BESIDE_WAIT: Warning = Warning(events::STEP_SLEEP_BESIDE_WAIT);
 
 impl Warning {

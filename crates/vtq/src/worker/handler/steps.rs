@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use crate::failure::Failure;
 use crate::queue::step::{ChildFailure, Stored};
 use crate::worker::handler::context::Context;
-use crate::worker::handler::step_errors::{SaveError, decode, encode, invalid};
+use crate::worker::handler::step_errors::{SaveError, decode, invalid};
 use crate::worker::handler::step_options::{OnTimeout, StepOptions};
 use crate::worker::handler::transaction::Transaction;
 
@@ -210,7 +210,7 @@ impl Context {
         E: Into<Failure>,
         F: Future<Output = Result<T, E>>,
     {
-        let value = encode(name, run().await.map_err(Into::into))?;
+        let value = self.encode_step(name, run().await.map_err(Into::into))?;
         self.save(name, value).await
     }
 
@@ -220,7 +220,7 @@ impl Context {
         run: impl AsyncFnOnce(&Transaction) -> Result<T, Failure>,
     ) -> Result<(), SaveError> {
         let transaction = self.begin().await.map_err(|error| SaveError::Own(error.into()))?;
-        let value = encode(name, run(&transaction).await)?;
+        let value = self.encode_step(name, run(&transaction).await)?;
         let saved = transaction.save_step(name, &value).await;
         self.commit_step(name, saved, transaction.commit()).await
     }
