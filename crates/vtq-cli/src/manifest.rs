@@ -57,6 +57,8 @@ pub(crate) struct WorkerEntry {
     pub(crate) finds_kinds: bool,
     /// Whether a restart may give the worker other credentials.
     pub(crate) renews_credentials: bool,
+    /// The ID of a forked process, for which the worker's own child is only a stand-in.
+    pub(crate) pid: Option<std::num::NonZeroU32>,
 }
 
 #[derive(Debug, Deserialize)]

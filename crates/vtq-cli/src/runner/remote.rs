@@ -11,6 +11,7 @@
 //! | `parent.rs`, `launcher.rs` | read from the processes, and handle their end |
 //! | `children.rs` | decides when a child is replaced |
 //! | `seat.rs` | starts the replacements |
+//! | `preload.rs` | runs the parent that forks the children, with `--preload` |
 //! | `readiness.rs` | tells the worker whether it may read |
 //! | `crashes.rs` | decides whether a crash makes suspects |
 //! | `isolation.rs` | runs suspects in extra children |
@@ -33,6 +34,7 @@ mod overlap;
 pub(crate) mod parent;
 mod pool;
 mod ports;
+mod preload;
 mod probation;
 mod process;
 mod readiness;
@@ -378,7 +380,7 @@ impl Remote {
                 (kind, Some(id)) if steps::is_request(kind) => {
                     let request =
                         frame.request.context("protocol error: a request for steps has no number")?;
-                    steps::answer(line, request, process.job(id).cloned(), process.writer.clone());
+                    steps::answer(line, request, steps::Caller::new(process, id, &self.0.shutdown));
                 }
                 ("stack", Some(id)) => {
                     if let (Ok(Stack { detail }), Some(context)) = (parse_as(line), process.job(id)) {
@@ -414,7 +416,7 @@ impl Remote {
                     check(&self, process, Instant::now());
                     process.recall_spares(Instant::now(), is_stopping);
                     if is_stopping {
-                        process.announce_stop();
+                        process.announce_stop(self.0.grace);
                     }
                 }
                 self.publish_readiness(&mut state);

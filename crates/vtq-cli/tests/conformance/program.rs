@@ -28,6 +28,11 @@ pub(crate) enum Language {
 impl Language {
     pub(crate) const ALL: [Self; 3] = [Self::Rust, Self::Python, Self::TypeScript];
 
+    /// Returns whether the workers are worker commands with `--preload`.
+    pub(crate) fn preloads(self) -> bool {
+        self == Self::Python && env::var_os("VTQ_CONFORMANCE_PRELOAD").is_some()
+    }
+
     /// Returns the command of this language's program.
     pub(crate) fn command(self, url: &str) -> Command {
         let mut command = self.interpreter(url);
@@ -44,7 +49,10 @@ impl Language {
         let (mut command, flags) = (self.interpreter(url), ["--concurrency", "4", "--grace", "1s"]);
         match self {
             Self::Rust => command.args([crate::rust::FLAG, "start"]),
-            Self::Python => command.args(["-m", "vtq", "start", "conformance"]).args(flags),
+            Self::Python => {
+                let preload = self.preloads().then_some("--preload");
+                command.args(["-m", "vtq", "start", "conformance"]).args(flags).args(preload)
+            }
             Self::TypeScript => command.args(["dist/command.js", "start", "test/conformance.js"]).args(flags),
         };
         command

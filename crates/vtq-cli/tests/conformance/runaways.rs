@@ -65,7 +65,7 @@ pub(crate) async fn worker_whose_event_loop_stays_blocked_exits(language: Langua
     let send = r#"SELECT vtq.send('conformance', $1, '{"vtq_kind": "block"}', max_attempts => 1, policy => '{"timeout": 0.1}')"#;
     stage.client.execute(send, &[&json!({"until": stage.path("never")})]).await.unwrap();
 
-    let mut worker = stage.work();
+    let mut worker = stage.work_in_process();
 
     assert!(!worker.exit().await.success());
     assert!(worker.stderr().contains("the event loop has been blocked"));

@@ -46,6 +46,14 @@ impl Stage {
     }
 
     pub(crate) fn work(&self) -> Process {
+        if self.language.preloads() {
+            return Process::start(self.language.worker_command(&self.url).arg("--drain-timeout=60s"));
+        }
+        self.work_in_process()
+    }
+
+    /// Starts a worker whose handlers run in the program's own process.
+    pub(crate) fn work_in_process(&self) -> Process {
         Process::start(self.language.command(&self.url).arg("work"))
     }
 

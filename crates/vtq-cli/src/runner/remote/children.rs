@@ -14,6 +14,7 @@ use nix::unistd::Pid;
 use tokio::signal::unix;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 use vtq::events;
 use vtq::worker::Location;
@@ -21,10 +22,11 @@ use vtq::worker::Location;
 use super::blocking::Verdict;
 use super::command::HandlerCommand;
 use super::launcher::{Launcher, Started};
+use super::preload::Preloaded;
 use super::process::{End, Process, Role};
 use super::seat::Seat;
 use super::sharing::Sharing;
-use super::{Remote, State, isolation};
+use super::{Remote, State, TICK, isolation};
 use crate::args::start::StartArgs;
 use crate::manifest::Manifest;
 use crate::runner::child::Groups;
@@ -51,17 +53,20 @@ pub(crate) struct Starting {
 pub(crate) struct Children {
     pub(crate) remote: Remote,
     launcher: Launcher,
-    /// One task per process that should be running, one per forwarded signal, one for the suspects, and one for ports.
+    /// One task per process that should be running, one per forwarded signal, and one each for suspects, ports and the parent.
     seats: JoinSet<()>,
 }
 
 impl Starting {
     /// Waits for all processes, so that the first one does not get every job. Also returns their manifest.
     pub(crate) async fn new(command: &[OsString], args: &StartArgs) -> anyhow::Result<(Self, Manifest)> {
+        let command = HandlerCommand::new(command)?;
+        let groups = Groups::default();
         let launcher = Launcher {
-            command: HandlerCommand::new(command)?,
+            preloaded: Preloaded::start(&command, &groups, args.grace)?.map(Arc::new),
+            command,
             grace: args.grace,
-            groups: Groups::default(),
+            groups,
             max_memory_mb: args.max_memory_mb,
             is_once: args.once,
             seat_ct: args.processes.unwrap_or(1).into(),
@@ -70,7 +75,12 @@ impl Starting {
         let starts = (0..launcher.seat_ct).map(|_| launcher.clone());
         let mut starts: JoinSet<_> =
             starts.map(|launcher| async move { launcher.start(Role::Normal).await }).collect();
-        let (first, manifest) = starts.join_next().await.context("--processes must be at least 1")???;
+        let first = tokio::select! {
+            biased;
+            exit = launcher.parent_exit() => anyhow::bail!("{exit} at startup"),
+            first = starts.join_next() => first,
+        };
+        let (first, manifest) = first.context("--processes must be at least 1")???;
         let mut processes = vec![first];
         while let Some(started) = starts.join_next().await {
             processes.push(started??.0);
@@ -106,6 +116,7 @@ impl Starting {
         }
         seats.spawn(isolation::serve(remote.clone(), launcher.clone(), seat.turn));
         seats.spawn(restore_ports(remote.clone(), launcher.seat_ct));
+        seats.spawn(stop_without_parent(remote.clone(), launcher.clone()));
         tokio::spawn(remote.clone().watch(move |remote, process, now| check(remote, process, &places, now)));
         Children { remote, launcher, seats }
     }
@@ -115,9 +126,14 @@ impl Children {
     /// Passes a signal that the application handles on to every process.
     pub(crate) fn forward(&mut self, signal: Signal, mut received: unix::Signal) {
         let remote = self.remote.clone();
+        let preloaded = self.launcher.preloaded.clone();
         self.seats.spawn(async move {
             while received.recv().await.is_some() {
-                for pid in remote.state().processes.iter().filter_map(|process| process.pid.try_into().ok()) {
+                // Later processes inherit the parent's state, such as a log file that the signal reopens.
+                let parent = preloaded.as_deref().and_then(Preloaded::pid);
+                let state = remote.state();
+                let pids = parent.into_iter().chain(state.processes.iter().map(|process| process.pid));
+                for pid in pids.filter_map(|pid| pid.try_into().ok()) {
                     let _ = kill(Pid::from_raw(pid), signal);
                 }
             }
@@ -128,15 +144,32 @@ impl Children {
     pub(crate) async fn stop(&mut self) {
         self.seats.shutdown().await;
         self.remote.close();
-        self.remote.state().processes.iter_mut().for_each(|process| process.dismiss(End::Replaced));
+        for process in &mut self.remote.state().processes {
+            // With `--once`, no shutdown has preceded this.
+            process.announce_stop(self.launcher.grace);
+            process.dismiss(End::Replaced);
+        }
         self.launcher.tasks.close();
         self.launcher.tasks.wait().await;
+        self.launcher.dismiss_parent(&self.remote).await;
     }
 }
 
 impl Drop for Children {
     fn drop(&mut self) {
         self.launcher.groups.kill_all();
+    }
+}
+
+/// Stops the worker when the parent of `--preload` has exited. The running jobs finish.
+async fn stop_without_parent(remote: Remote, launcher: Launcher) {
+    let exit = launcher.parent_exit().await;
+    // A worker that is still connecting cannot be stopped yet.
+    while !remote.0.shutdown.has_begun() {
+        if let Some(health) = remote.0.health.get() {
+            health.give_up(format!("{exit}, so no handler process can start"));
+        }
+        sleep(TICK).await;
     }
 }
 

@@ -10,16 +10,41 @@ use serde_json::{Map, Value};
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub(super) enum Outbound<'a> {
-    Ready { protocol: u32, worker_id: &'a str },
+    Ready {
+        protocol: u32,
+        worker_id: &'a str,
+    },
     Job(Job<'a>),
-    Cancel { id: u64, cause: &'static str },
+    Cancel {
+        id: u64,
+        cause: &'static str,
+    },
     Outcome(Recorded<'a>),
-    Log { id: u64, level: &'static str, event: &'static str, text: &'a str, fields: &'a Map<String, Value> },
-    Marker { path: &'a str },
+    Log {
+        id: u64,
+        time: DateTime<Utc>,
+        level: &'static str,
+        event: &'static str,
+        text: &'a str,
+        fields: &'a Map<String, Value>,
+    },
+    Marker {
+        path: &'a str,
+    },
     Ping,
-    Stopping,
-    Stopped { done: u64, retried: u64, dead: u64, released: u64, interrupted: u64 },
-    Error { message: &'a str },
+    Stopping {
+        grace_ms: u128,
+    },
+    Stopped {
+        done: u64,
+        retried: u64,
+        dead: u64,
+        released: u64,
+        interrupted: u64,
+    },
+    Error {
+        message: &'a str,
+    },
 }
 
 /// An attempt. The message ID and the headers are strings, so that no JSON parser rounds their numbers.

@@ -1,5 +1,6 @@
 //! Starts one handler process, and reads from it until it has ended.
 
+use std::num::NonZeroU32;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
@@ -19,6 +20,7 @@ use super::command::HandlerCommand;
 use super::frame::Address;
 use super::overlap::Overlap;
 use super::ports::{Cause, EXIT_WITHIN, Holder};
+use super::preload::Preloaded;
 use super::probation::STARTUP;
 use super::process::{Crash, End, Kinds, Process, Role};
 use super::socket::{self, Descriptor, Reader, Writer};
@@ -41,6 +43,8 @@ const EXTRA_PROCESS: &str = "VTQ_EXTRA_PROCESS";
 #[derive(Debug)]
 pub(super) struct Started {
     child: Child,
+    /// The process that runs the handlers. It differs from `child` if that is a stand-in.
+    pid: u32,
     reader: Reader,
     writer: Writer,
     kinds: Kinds,
@@ -116,6 +120,7 @@ pub(super) enum Exit {
 #[derive(Debug, Clone)]
 pub(super) struct Launcher {
     pub(super) command: HandlerCommand,
+    pub(super) preloaded: Option<Arc<Preloaded>>,
     pub(super) grace: Duration,
     pub(super) groups: Groups,
     pub(super) max_memory_mb: Option<u64>,
@@ -129,15 +134,14 @@ pub(super) struct Launcher {
 impl Launcher {
     pub(super) async fn start(&self, role: Role) -> anyhow::Result<(Started, Manifest)> {
         let (ours, theirs) = UnixStream::pair().context("cannot create a socket")?;
-        let (program, mut command) = (&self.command.program, self.command.build());
+        let (program, mut command) = (&self.command.program, self.child_command()?);
         command.env("VTQ_SOCKET_FD", theirs.as_raw_fd().to_string());
         match role {
             Role::Normal => command.env_remove(EXTRA_PROCESS),
             Role::Extra => command.env(EXTRA_PROCESS, "1"),
         };
-        let mut child =
-            Child::start(command.stdin(Stdio::null()), Some(theirs.into()), &self.groups, self.grace)
-                .with_context(|| format!("cannot start the handler process {}", program.display()))?;
+        let mut child = Child::start(&mut command, Some(theirs.into()), &self.groups, self.grace)
+            .with_context(|| format!("cannot start the handler process {}", program.display()))?;
         let (mut reader, writer, _) =
             socket::open(Descriptor::Owned(ours)).context("cannot use the socket")?;
         let manifest = tokio::select! {
@@ -152,7 +156,34 @@ impl Launcher {
             Ok(manifest)
         });
         let manifest = manifest.inspect_err(|_| writer.close())?;
-        Ok((Started { child, reader, writer, kinds: manifest.kinds()?.into(), role }, manifest))
+        let pid = manifest.worker.pid.map_or(child.pid(), NonZeroU32::get);
+        Ok((Started { child, pid, reader, writer, kinds: manifest.kinds()?.into(), role }, manifest))
+    }
+
+    fn child_command(&self) -> anyhow::Result<tokio::process::Command> {
+        if let Some(preloaded) = &self.preloaded {
+            return preloaded.stand_in().context("cannot use the socket to the parent process");
+        }
+        let mut command = self.command.build();
+        command.stdin(Stdio::null());
+        Ok(command)
+    }
+
+    /// Waits until the parent of `--preload` has exited, and returns a sentence about that. Without one, it never returns.
+    pub(super) async fn parent_exit(&self) -> String {
+        let Some(preloaded) = &self.preloaded else { return std::future::pending().await };
+        let how = preloaded.exited().await.map_or_else(|| "was lost".to_owned(), describe);
+        format!("the parent process of --preload {how}")
+    }
+
+    /// Lets the parent of `--preload` run the application's exit functions. Dropping the groups kills it.
+    pub(super) async fn dismiss_parent(&self, remote: &Remote) {
+        let Some(preloaded) = &self.preloaded else { return };
+        preloaded.dismiss(self.grace.max(EXIT_LIMIT)).await;
+        if let Some(pid) = preloaded.pid() {
+            let text = format!("killing parent process {pid}: it has not exited within --grace");
+            remote.0.log.emit(Line::new(events::PROCESS_KILLED, text).with("process_id", pid));
+        }
     }
 
     /// Starts a process while the worker runs. The error is a reason for the log.
@@ -170,17 +201,17 @@ impl Launcher {
     pub(super) fn serve(
         &self,
         remote: &Remote,
-        Started { mut child, mut reader, writer, kinds, role }: Started,
+        Started { mut child, pid, mut reader, writer, kinds, role }: Started,
         place: Option<OwnedSemaphorePermit>,
     ) -> Serving {
-        let pid = child.pid();
         let (id, dismissed, outgoing) = remote.add(writer, pid, kinds, |process| {
             process.role = role;
             (process.id, process.dismissed.clone(), process.outgoing.clone())
         });
         let (remote, max_memory_mb, is_once) = (remote.clone(), self.max_memory_mb, self.is_once);
         let task = self.tasks.spawn(async move {
-            let mut connection = Connection { remote, id, meter: Meter::new(pid), max_memory_mb, is_once };
+            let mut connection =
+                Connection { remote, id, pid, meter: Meter::new(pid), max_memory_mb, is_once };
             let crash = connection.run(&mut child, &mut reader, &dismissed).await;
             drop(place);
             connection.remove(crash)
@@ -193,6 +224,7 @@ impl Launcher {
 struct Connection {
     remote: Remote,
     id: u64,
+    pid: u32,
     meter: Meter,
     max_memory_mb: Option<u64>,
     is_once: bool,
@@ -222,8 +254,8 @@ impl Connection {
         }
         let is_dismissed_idle = remote.with(id, |process| process.end.is_some() && !process.has_calls());
         if child.is_running() && is_dismissed_idle == Some(true) {
-            let text = format!("killing handler process {}: it has not exited within --grace", child.pid());
-            remote.0.log.emit(Line::new(events::PROCESS_KILLED, text).with("process_id", child.pid()));
+            let text = format!("killing handler process {}: it has not exited within --grace", self.pid);
+            remote.0.log.emit(Line::new(events::PROCESS_KILLED, text).with("process_id", self.pid));
         }
         let status = child.kill().await;
         if let Some(error) = violation {

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use chrono::{DateTime, Utc};
 use tokio::sync::Notify;
 
 use super::frame::Outbound;
@@ -20,7 +21,8 @@ pub(super) struct Outbox {
 
 #[derive(Debug, Default)]
 struct Lines {
-    unconfirmed: VecDeque<Line>,
+    /// Each line has the time of its event, because it may have to wait for the next process.
+    unconfirmed: VecDeque<(Line, DateTime<Utc>)>,
     /// The ID of the first unconfirmed line.
     first_id: u64,
     /// The process that has been sent lines, and how many of them are unconfirmed.
@@ -36,7 +38,7 @@ impl Outbox {
         let mut state = self.lock();
         let has_room = state.unconfirmed.len() < MAX_PENDING_LINES;
         if has_room {
-            state.unconfirmed.push_back(line.clone());
+            state.unconfirmed.push_back((line.clone(), Utc::now()));
             self.changed.notify_one();
         }
         has_room
@@ -51,9 +53,10 @@ impl Outbox {
         }
         let others = processes.iter().filter(|process| process.accepts_calls());
         let Some(process) = current.or(others.min_by_key(|process| !process.is_responsive())) else { return };
-        for (id, line) in (state.first_id..).zip(&state.unconfirmed).skip(state.sent_ct) {
+        for (id, (line, time)) in (state.first_id..).zip(&state.unconfirmed).skip(state.sent_ct) {
             process.writer.send(&Outbound::Log {
                 id,
+                time: *time,
                 level: line.level.as_str(),
                 event: line.event.name,
                 text: &line.text(),
@@ -85,7 +88,7 @@ impl Outbox {
         let mut state = self.lock();
         let printed_ct = state.printed_until.saturating_sub(state.first_id) as usize;
         state.printed_until = state.first_id + state.unconfirmed.len() as u64;
-        state.unconfirmed.iter().skip(printed_ct).cloned().collect()
+        state.unconfirmed.iter().skip(printed_ct).map(|(line, _)| line.clone()).collect()
     }
 
     /// Removes all lines, and returns those that are not printed yet.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde::Deserialize;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 use vtq::worker::{Blame, CancelCause, Location, Outcome, QueuePattern, select_kind};
 use vtq::{Context, Failure, Message};
 
@@ -21,8 +20,9 @@ use crate::manifest::Manifest;
 use crate::runner::reply;
 use crate::runner::run_result::{ErrorInfo, RunResult};
 
-/// A signal for a process group can end a handler's subprocess this much earlier than the worker learns of it.
-const SIGNAL_DELAY: Duration = Duration::from_millis(100);
+/// Explains SIGABRT, after which a process cannot report its error.
+const ABORT_ADVICE: &str = ". Node.js aborts like this when its heap is out of memory: use less, or raise \
+    --max-old-space-size. Native code can also abort. The worker's standard error has the cause";
 /// How many messages are remembered whose process has crashed before it started them.
 const MAX_UNSTARTED: usize = 10_000;
 
@@ -271,7 +271,9 @@ impl Pool {
             *failure = steps::with_step(failure.clone(), line);
             if let Some(cause) = context.cancelled() {
                 ended = RunResult::cancelled(cause, &reply::error_text(line));
-            } else if !failure.is_permanent() && self.was_signalled(&link, run.sent.id, context).await {
+            } else if !failure.is_permanent()
+                && link.was_stopped(run.sent.id, &self.remote.0.shutdown, context).await
+            {
                 ended = self.remote.0.shutdown.release();
             }
         } else if matches!(ended.outcome, Outcome::Deferred { .. }) {
@@ -288,16 +290,6 @@ impl Pool {
             self.remote.report_outcome(attempt.clone(), context, Some(origin)).await;
         }
         ended
-    }
-
-    /// Returns whether a failure may be due to a stop signal that also reached the handler's subprocesses.
-    async fn was_signalled(&self, link: &Link, id: u64, context: &Context) -> bool {
-        let shutdown = &self.remote.0.shutdown;
-        if shutdown.has_begun() && !link.was_signalled(id) {
-            sleep(SIGNAL_DELAY).await;
-        }
-        // A job can also signal its own process group.
-        link.was_signalled(id) && shutdown.begins_soon(context).await
     }
 }
 
@@ -357,6 +349,9 @@ fn failure_of(crash: &Crash) -> Failure {
     for part in crash.error.iter().flat_map(|error| [&error.class, &error.message]).flatten() {
         message.push_str(": ");
         message.push_str(part);
+    }
+    if crash.error.is_none() && crash.code == "SIGABRT" {
+        message.push_str(ABORT_ADVICE);
     }
     let error = ErrorInfo {
         class: Some("crashed".to_owned()),

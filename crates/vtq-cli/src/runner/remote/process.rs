@@ -1,11 +1,12 @@
 //! The calls in flight in one process. It reports their starts, and the time in which they could not run, to their attempts.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use vtq::Context;
 use vtq::worker::{Blame, CancelCause, QueuePattern};
@@ -14,10 +15,13 @@ use super::blocking::{CallFacts, Progress, Pulse, Sample, Verdict};
 use super::frame::{Fatal, FatalError, Limit, Outbound, RunsOn};
 use super::marker::Marker;
 use super::socket::Writer;
+use crate::runner::shutdown::Shutdown;
 
 /// How long a process is kept for the outcome of a stuck job, whose hooks need the job's context. This applies only if
 /// the worker records that outcome while the job runs.
 const OUTCOME_WAIT: Duration = Duration::from_secs(2);
+/// A signal for a process group can end a handler's subprocess this much earlier than the worker learns of it.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 /// How long a spare may wait for a slot before it returns to its queue.
 const SPARE_LIMIT: Duration = Duration::from_secs(1);
 
@@ -120,12 +124,28 @@ pub(super) struct Crash {
 pub(super) struct Link {
     /// The last call that was sent before the process received a stop signal.
     last_signalled: AtomicU64,
+    /// The calls and steps of which that signal has interrupted a try.
+    interrupted_steps: Mutex<HashSet<(u64, String)>>,
 }
 
 impl Link {
     /// Returns whether a stop signal has reached the process while it had this call.
     pub(super) fn was_signalled(&self, id: u64) -> bool {
         id <= self.last_signalled.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a failure may be due to a stop signal that also reached the handler's subprocesses.
+    pub(super) async fn was_stopped(&self, id: u64, shutdown: &Shutdown, context: &Context) -> bool {
+        if shutdown.has_begun() && !self.was_signalled(id) {
+            sleep(SIGNAL_DELAY).await;
+        }
+        // A job can also signal its own process group.
+        self.was_signalled(id) && shutdown.begins_soon(context).await
+    }
+
+    /// Returns true once for each step of a call. A further try has begun after the signal.
+    pub(super) fn interrupt_step(&self, id: u64, step: &str) -> bool {
+        self.interrupted_steps.lock().unwrap_or_else(PoisonError::into_inner).insert((id, step.to_owned()))
     }
 }
 
@@ -246,10 +266,15 @@ impl Process {
         (self.id, self.link.clone())
     }
 
+    /// The process is kept while the link exists.
+    pub(super) fn link(&self) -> Arc<Link> {
+        self.link.clone()
+    }
+
     /// Tells the process once that the worker has begun to drain.
-    pub(super) fn announce_stop(&mut self) {
+    pub(super) fn announce_stop(&mut self, grace: Duration) {
         if !self.is_legacy && !std::mem::replace(&mut self.knows_of_stop, true) {
-            self.writer.send(&Outbound::Stopping);
+            self.writer.send(&Outbound::Stopping { grace_ms: grace.as_millis() });
         }
     }
 

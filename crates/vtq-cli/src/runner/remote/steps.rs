@@ -1,13 +1,17 @@
 //! The frames for steps: a handler's requests, and the results that name a step.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use vtq::steps::{StepRefusal, StepRequest, Suspension};
 use vtq::worker::Outcome;
 use vtq::{Context, Failure};
 
+use super::process::{Link, Process};
 use super::socket::Writer;
 use crate::runner::run_result::RunResult;
+use crate::runner::shutdown::Shutdown;
 
 #[derive(Serialize)]
 struct Reply {
@@ -41,13 +45,46 @@ pub(super) fn is_request(kind: &str) -> bool {
     )
 }
 
-/// Answers a request in the background. `job` is `None` if its attempt has ended.
-pub(super) fn answer(line: &[u8], request: u64, job: Option<Context>, writer: Writer) {
+/// The call that has sent a request.
+pub(super) struct Caller {
+    id: u64,
+    /// `None` if its attempt has ended.
+    job: Option<Context>,
+    link: Arc<Link>,
+    writer: Writer,
+    shutdown: Shutdown,
+}
+
+impl Caller {
+    pub(super) fn new(process: &Process, id: u64, shutdown: &Shutdown) -> Self {
+        let job = process.job(id).cloned();
+        Self { id, job, link: process.link(), writer: process.writer.clone(), shutdown: shutdown.clone() }
+    }
+
+    /// Returns whether a request reports a try that the worker's stop signal may have ended.
+    async fn is_interrupted_try(&self, request: Option<&StepRequest>) -> bool {
+        let (Some(job), Some(StepRequest::Tried { name, value })) = (&self.job, request) else {
+            return false;
+        };
+        serde_json::from_str::<serde_json::Value>(value).is_ok_and(|report| report["outcome"] == "retry")
+            && self.link.was_stopped(self.id, &self.shutdown, job).await
+            && self.link.interrupt_step(self.id, name)
+    }
+}
+
+/// Answers a request in the background.
+pub(super) fn answer(line: &[u8], request: u64, caller: Caller) {
     // The parser's error may quote the line.
     let parsed = serde_json::from_slice::<StepRequest>(line).ok();
     tokio::spawn(async move {
+        let is_interrupted = caller.is_interrupted_try(parsed.as_ref()).await;
+        let Caller { job, writer, link, .. } = caller;
+        // A request that waits for the database must not keep the process.
+        drop(link);
         let refuse = |class, message: &str| Err(StepRefusal { class, message: message.to_owned() });
         let steps = match (&job, parsed) {
+            // The try stays due, and the package releases the job instead of beginning it.
+            _ if is_interrupted => Ok("{}".to_owned()),
             (Some(job), Some(parsed)) => job.request_steps(parsed).await,
             (None, _) => refuse("lease_lost", "this attempt has ended"),
             (_, None) => refuse("rejected", "the name and the value of a step must be valid Unicode strings"),
@@ -56,7 +93,7 @@ pub(super) fn answer(line: &[u8], request: u64, job: Option<Context>, writer: Wr
             Ok(steps) => (RawValue::from_string(steps).ok(), None),
             Err(error) => (None, Some(error)),
         };
-        let stopping = job.is_some_and(|job| job.is_stopping());
+        let stopping = is_interrupted || job.is_some_and(|job| job.is_stopping());
         writer.send(&Reply { r#type: "reply", request, steps, error, stopping, has_tries: true });
     });
 }
