@@ -81,7 +81,7 @@ def test_one_worker_runs_tasks_and_jobs_after_a_checked_migration(empty_url, pyt
         run("django", "migrate")
         run("django", "migrate", "--check")
         send(db, "write", {"text": "first job"})
-        run("django", "vtq_worker", "--once")
+        run("django", "vtq_worker", "--drain-timeout", "5s", "--once", "--preload", "--", "--grace=5s")
         send(db, "write", {"text": "second job"})
         send(db, "store.tasks.note", {"args": ["task"], "kwargs": {}})
         run("vtq", "start", "store.jobs", "--once")

@@ -100,6 +100,7 @@ def test_a_failing_hook_does_not_affect_the_others(app, db, caplog):
 
     assert [type(failure.error) for failure in heard] == [IndexError]
     assert [record.exc_info[0] for record in caplog.records if record.event == "hook_failed"] == [ZeroDivisionError]
+    assert [record.queue for record in caplog.records if record.event == "hook_failed"] == ["default"]
 
 
 def test_the_engine_logs_through_the_logger_with_fields(app, db, caplog, capfd):

@@ -133,3 +133,34 @@ def test_an_invalid_argument_is_rejected(other, db, call, message):
 
 def test_a_code_survives_pickling():
     assert pickle.loads(pickle.dumps(vtq.RetryAfter(1, code="busy"))).code == "busy"
+
+
+def test_cancel_all_selects_jobs_of_its_kind_by_their_payload(charge, db):
+    total = Decimal("0.12345678901234567890123")
+    vtq.enqueue_batch(db, [charge.prepare(total)] * 1001)
+    kept = [charge.enqueue(db, Decimal(2)), send(db, "other", {"total": 2})]
+
+    assert charge.cancel_all(db, {"total": total}) == 1001
+    assert charge.cancel_all(db, {"total": total}) == 0
+    assert charge.cancel_all(db, {"total": 2}, keep=True) == 1
+    db.execute("SELECT vtq.restore('default', %s)", [int(kept[0])])
+    for empty in (None, {}, [], {"total": {}}, {"total": 2, "tags": []}):
+        with pytest.raises(ValueError, match="would match any value"):
+            charge.cancel_all(db, empty)
+    assert rows(db, 'SELECT array_agg(msg_id ORDER BY msg_id) FROM vtq."default"') == [(kept,)]
+
+
+def test_cancel_all_waits_for_a_locked_job(charge, db, url):
+    vtq.enqueue_batch(db, [charge.prepare(Decimal(1))] * 3)
+    is_blocking = "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+
+    async def cancel():
+        async with asyncpg.create_pool(url, min_size=1) as pool:
+            with db.transaction():
+                db.execute('SELECT FROM vtq."default" LIMIT 1 FOR UPDATE')
+                cancelling = asyncio.create_task(charge.acancel_all(pool, {"total": 1}))
+                while not cancelling.done() and not db.execute(is_blocking).rowcount:
+                    await asyncio.sleep(0.01)
+            return await cancelling
+
+    assert asyncio.run(cancel()) == 3

@@ -98,3 +98,54 @@ def work():
     print("worked")
 """
     assert run_once(source).startswith("worked\n")
+
+
+def test_a_process_that_a_job_forks_does_not_inherit_the_sigterm_handler(run_once):
+    source = """
+signal.signal(signal.SIGTERM, lambda *_: None)
+
+@app.job
+def work():
+    if (pid := os.fork()) == 0:
+        time.sleep(30)
+        return
+    os.kill(pid, signal.SIGTERM)
+    print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+    assert run_once(source).startswith("-15\n")
+
+
+def test_a_signal_to_every_process_uses_no_try_of_a_step(run_once, db):
+    source = """
+import subprocess
+
+@app.job
+def work(ctx: vtq.Context):
+    # The pause lets a busy machine deliver the first two signals.
+    script = f"kill {os.getppid()} {os.getpid()}; sleep 1; kill $$"
+    ctx.step("encode", lambda: subprocess.check_call(["sh", "-c", script]), attempts=1)
+"""
+    run_once(source)
+
+    assert rows(db, "SELECT read_ct, attempts FROM vtq.find('default')") == [(1, 0)]
+    assert rows(db, "SELECT s.name FROM vtq.find('default') AS f, vtq.steps('default', f.msg_id) AS s") == []
+
+
+def test_the_log_record_of_a_crash_has_the_time_of_the_crash(run_once):
+    source = """
+import logging
+imported_at = time.time()
+
+class Handler(logging.Handler):
+    def emit(self, record):
+        if record.event == "process_crashed":
+            print("is earlier:", record.created < imported_at)
+
+logging.getLogger("vtq").addHandler(Handler())
+
+@app.job
+def work(ctx: vtq.Context):
+    if ctx.read_ct == 1:
+        os._exit(1)
+"""
+    assert "is earlier: True" in run_once(source)

@@ -234,3 +234,52 @@ def test_a_test_context_records_and_validates_progress():
     for arguments in [(), ("half",), (float("nan"),), (1, 2)]:
         with pytest.raises(TypeError, match="percent|note"):
             ctx.report_progress(*arguments)
+
+
+@pytest.fixture
+def reserve(app):
+    class CartError(vtq.PermanentError):
+        pass
+
+    @app.job(keep_result=True)
+    def reserve(ctx: vtq.Context):
+        raise KeyError("bug") if ctx.attempt == 1 else CartError("none: left", code="sold_out")
+
+    return reserve
+
+
+def last_error(job, conn, msg_id):
+    error = pytest.raises(vtq.ResultError, job.result, conn, msg_id, timeout=LIMIT).value
+    return error.state, error.error_class, error.code, error.message
+
+
+def test_a_role_that_may_read_attempts_learns_which_error_has_ended_a_job(app, reserve, db):
+    msg_id, cancelled = reserve.enqueue(db), reserve.enqueue(db)
+    reserve.cancel(db, cancelled)
+    testing.run_jobs(db, app, skip_delays=True)
+    sold_out = ("dead", "CartError", "sold_out", "none: left")
+    role = f"{db.info.dbname}_sender"
+
+    assert last_error(reserve, db, cancelled) == ("cancelled", None, None, None)
+    with db.transaction(force_rollback=True):
+        db.execute(f"CREATE ROLE {role}; SELECT vtq.grant('default', '{role}', 'send_unique'); SET ROLE {role}")
+        assert last_error(reserve, db, msg_id) == sold_out
+        db.execute(f"RESET ROLE; REVOKE SELECT ON vtq.default_attempts FROM {role}; SET ROLE {role}")
+        assert last_error(reserve, db, msg_id) == ("dead", None, None, None)
+    with db.transaction(force_rollback=True):
+        reserve.purge_dead_letters(db)
+        db.execute("SELECT vtq.rename_queue('default', 'renamed')")
+        assert last_error(reserve, db, msg_id) == sold_out
+
+
+def test_a_job_that_dies_during_a_check_has_its_error(app, reserve, db, url):
+    msg_id = reserve.enqueue(db)
+
+    with psycopg.connect(url, autocommit=True) as conn, ThreadPoolExecutor() as pool:
+        with db.transaction():
+            db.execute('LOCK vtq."default"')
+            testing.run_jobs(db, app, skip_delays=True)
+            waiter = pool.submit(last_error, reserve, conn, msg_id)
+            wait_until(lambda: rows(db, "SELECT unnest(pg_blocking_pids(%s))", conn.info.backend_pid))
+
+        assert waiter.result()[2] == "sold_out"

@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -266,3 +267,44 @@ def test_a_backoff_suspends_a_handler_that_waits_for_the_task_of_the_step(app, d
     pool.enqueue(db)
 
     assert testing.run_jobs(db, app).done == 1 and calls == ["item", "item"]
+
+
+def test_a_step_with_attempts_knows_its_try(app, db):
+    seen = []
+
+    @app.job
+    def fetch(ctx: vtq.Context):
+        def call():
+            seen.append(ctx.step_try)
+            if len(seen) < 3:
+                raise vtq.Defer(0) if len(seen) == 1 else Declined()
+
+        ctx.step("with", call, attempts=3)
+        ctx.step("without", call)
+        seen.append(ctx.step_try)
+
+    fetch.enqueue(db)
+    testing.run_jobs(db, app)
+
+    assert seen == [1, 1, 2, None, None]
+
+
+@pytest.mark.parametrize("compensates", [False, True])
+def test_a_thread_warns_if_it_saves_a_failure_that_it_is_not_handling(app, db, caplog, compensates):
+    @app.job(kind=f"pooled_{compensates}")
+    def pooled(ctx: vtq.Context):
+        def first():
+            try:
+                ctx.step("first", lambda: 1 / 0)
+            except ZeroDivisionError:
+                if compensates:
+                    ctx.step("undo", lambda: None)
+
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(first)
+            pool.submit(ctx.step, "second", lambda: None)
+
+    pooled.enqueue(db)
+    testing.drain(app)
+
+    assert ("step_failure_saved_in_thread" in [record.event for record in caplog.records]) != compensates

@@ -66,7 +66,7 @@ def reporter(hooks: Hooks, job: AnyJob | None, ctx: Context, outcome: Frame, wai
     if (error := _hooks.error_of(ctx, outcome["error"])) is not None:
         return partial(hooks.report, Failure(error, outcome["outcome"], ctx, job), wait)
     if ctx._on_done and outcome["outcome"] == "done":
-        return partial(_hooks.call_all, [ctx._on_done], (), wait)
+        return partial(_hooks.call_all, [ctx._on_done], (), wait, ctx)
     return None
 
 

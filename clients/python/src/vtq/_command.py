@@ -1,7 +1,8 @@
 """The worker commands, whose handlers run in processes that the engine replaces.
 
 The command first loads the app, to learn its queues and its database, and then becomes the engine. The engine runs the
-same command line again for each handler process, with the variable `VTQ_SOCKET_FD`.
+same command line again for each handler process, with the variable `VTQ_SOCKET_FD`. With `--preload`, it runs
+that line only once, as the parent of the handler processes.
 """
 
 import argparse
@@ -14,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Any
 
-from . import _engine, _executor, _greenlets, _signals, _termination, _worker
+from . import _engine, _executor, _greenlets, _preload, _signals, _termination, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
@@ -31,6 +32,7 @@ _PROCESS_FLAGS = {
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     for flag, text in _PROCESS_FLAGS.items():
         parser.add_argument(flag, type=int, metavar="N", help=text)
+    parser.add_argument(_preload.FLAG, action="store_true", help="fork the handler processes from one import, on Linux")
     parser.add_argument("--reload", action="store_true", help="restart when a source file changes, for development")
 
 
@@ -38,7 +40,7 @@ def process_flags(parsed: Mapping[str, Any]) -> list[str]:
     """Returns the flags of `add_arguments` that were given."""
     values = {flag: parsed.get(flag.removeprefix("--").replace("-", "_")) for flag in _PROCESS_FLAGS}
     flags = [f"{flag}={value}" for flag, value in values.items() if value is not None]
-    return [*flags, "--reload"] if parsed.get("reload") else flags
+    return flags + [f"--{name}" for name in ("preload", "reload") if parsed.get(name)]
 
 
 def start(app: App, options: WorkerOptions) -> None:
@@ -48,15 +50,24 @@ def start(app: App, options: WorkerOptions) -> None:
     manifest, arguments = app._manifest(), _worker.arguments(app, options)
     descriptor = os.environ.pop("VTQ_SOCKET_FD", None)
     if descriptor is None:
-        _engine.become_engine(app._connection_string(), arguments)
+        flags = [argument for argument in arguments if argument != _preload.FLAG]
+        _engine.become_engine(app._connection_string(), flags, _preload.engine_variables(arguments))
     connection = socket.socket(fileno=int(descriptor))
     connection.set_inheritable(False)
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Buffered output would be lost when the process is killed.
         sys.stdout.reconfigure(line_buffering=True)
+    if _preload.is_parent():
+        _preload.Parent(connection, lambda forked: _handle_jobs(app, manifest, forked, os.getpid())).serve()
+        _termination.call_handler()
+    else:
+        _handle_jobs(app, manifest, connection, None)
+
+
+def _handle_jobs(app: App, manifest: dict[str, Any], connection: socket.socket, forked_pid: int | None) -> None:
     # The report comes first, because closing the runner also closes the channel.
     with asyncio.Runner() as runner, reports.fatal_errors():
-        runner.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest)))
+        runner.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest, pid=forked_pid)))
     _termination.call_handler()
 
 

@@ -120,6 +120,11 @@ class Context:
         return BatchSummary(*(summary[field.name] for field in fields(BatchSummary))) if summary else None
 
     @property
+    def step_try(self) -> int | None:
+        """Inside the function of a step with `attempts`, the number of its try, from 1. Elsewhere it is `None`."""
+        return self._steps.current_try()
+
+    @property
     def cancelled(self) -> bool:
         """True after a timeout, a lost lease, or the drain timeout of a shutdown."""
         return self._cancel_cause is not None
@@ -172,7 +177,7 @@ class Context:
         writes of `fn` commit exactly once. Let `LeaseLost` roll it back, and commit before the job sleeps or waits.
 
         With `attempts`, `fn` is called up to that many times without using the job's attempts, and the job is suspended
-        for the `backoff` in between. The handler sees only the final failure, as `StepFailed`.
+        for the `backoff` in between. Each backoff raises `Suspended`, and the final failure raises `StepFailed`.
 
         Without `attempts`, the error of `fn` is saved once the handler continues, and later deliveries raise it again.
         With `save_failure=False`, they call `fn` again instead.

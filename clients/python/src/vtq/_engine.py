@@ -17,13 +17,12 @@ from ._channel import Channel
 from ._errors import EngineError
 from ._log import has_output, logger
 from ._program import find_binary, starting
-from ._signals import available
+from ._signals import APPLICATION_SIGNALS
 
 PROTOCOL = 2
 
 # A line that the engine prints this shortly before it fails is a part of its error.
 _EXIT_SECONDS = 0.2
-_APPLICATION_SIGNALS = available("SIGHUP", "SIGUSR1", "SIGUSR2")
 _URL_FLAGS = ("--database-url", "--shard-urls")
 _LIBPQ_VARIABLES = ("PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGSERVICE")
 
@@ -121,7 +120,7 @@ class Engine:
             return self._process.wait()
 
 
-def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoReturn:
+def become_engine(database_url: str | None, arguments: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
     """Replaces this process with an engine, which runs the same command line again for each handler process."""
     environment = _environment(database_url)
     _warn_without_database(environment, arguments)
@@ -129,8 +128,9 @@ def become_engine(database_url: str | None, arguments: Sequence[str]) -> NoRetur
     wanted = dict(os.environ) | _initial_environment()
     changes = {name: value for name, value in wanted.items() if value != environment.get(name)}
     environment["VTQ_HANDLER_ENV"] = json.dumps({"DATABASE_URL": wanted.get("DATABASE_URL"), **changes})
+    environment.update(variables)
     binary = find_binary()
-    handled = [number for number in _APPLICATION_SIGNALS if callable(signal.getsignal(number))]
+    handled = [number for number in APPLICATION_SIGNALS if callable(signal.getsignal(number))]
     arguments = [*arguments, *(f"--forward={number.name}" for number in handled)]
     for number in handled:
         signal.signal(number, signal.SIG_IGN)

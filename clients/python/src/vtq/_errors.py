@@ -210,7 +210,14 @@ class ResultError(Exception):
     """A job has no result. `state` is the state from `vtq.results`, such as `dead`, `cancelled` or `unknown`.
 
     It is `other_kind` if the ID belongs to a job of another kind.
+
+    `error_class`, `message` and `code` describe the last error of a `dead` job. They are `None` if it has none, or if
+    the role may not read its attempts.
     """
+
+    error_class: str | None = None
+    message: str | None = None
+    code: str | None = None
 
     def __init__(self, message: str, state: str = "unknown") -> None:
         super().__init__(message)

@@ -3,8 +3,10 @@
 import os
 import sys
 import traceback
+from collections.abc import Sequence
 from contextlib import suppress
 from types import TracebackType
+from typing import Any
 
 
 class EndChild:
@@ -29,6 +31,12 @@ class EndChild:
                     stream.flush()
         finally:
             os._exit(code)
+
+
+def instances(objects: Sequence[object], *classes: type) -> list[Any]:
+    """Selects objects that need care in a fork. Unlike `isinstance`, it evaluates no lazy object."""
+    # The check of an abstract class would be slow, and could run the application's code.
+    return [one for wanted in classes for one in objects if type.__subclasscheck__(wanted, type(one))]
 
 
 def _report(error: BaseException | None) -> int:

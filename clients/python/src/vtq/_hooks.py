@@ -85,11 +85,11 @@ class Hooks:
         ctx, is_dead = failure.context, failure.outcome == "dead"
         with _sentry.failure_scope(ctx, failure.error, failure.outcome) if _sentry.is_enabled() else nullcontext():
             log(failure)
-            call_all(self.on_error, (failure,), wait)
+            call_all(self.on_error, (failure,), wait, ctx)
             if is_dead and failure._job and failure._job._on_dead_letter and _is_decodable(failure):
-                call_all(failure._job._on_dead_letter, (failure,), wait)
+                call_all(failure._job._on_dead_letter, (failure,), wait, ctx)
             if is_dead:
-                call_all(self.on_dead_letter, (failure,), wait)
+                call_all(self.on_dead_letter, (failure,), wait, ctx)
 
 
 def error_of(ctx: Context, recorded: dict[str, str] | None) -> BaseException | None:
@@ -119,15 +119,17 @@ def log(failure: Failure) -> None:
     )
 
 
-def call_all(hooks: Iterable[Callable[..., object]], arguments: tuple[object, ...], wait: Wait) -> None:
-    """Calls each hook, even if an earlier one raises."""
+def call_all(
+    hooks: Iterable[Callable[..., object]], arguments: tuple[object, ...], wait: Wait, ctx: Context | None = None
+) -> None:
+    """Calls each hook, even if an earlier one raises. `ctx` is the attempt that they are about."""
     for hook in hooks:
         try:
             with _forks.EndChild():
                 result = hook(*arguments)
             _has_run(wait(result) if inspect.isawaitable(result) else result)
         except BaseException:  # noqa: BLE001
-            _log_hook_failure(hook)
+            _log_hook_failure(hook, ctx)
 
 
 def wait_on(loop: asyncio.AbstractEventLoop) -> Wait:
@@ -167,8 +169,10 @@ def _name(hook: object) -> object:
     return getattr(hook, "__name__", hook)
 
 
-def _log_hook_failure(hook: object) -> None:
-    logger.exception("the hook %s failed", _name(hook), extra={"event": "hook_failed"})
+def _log_hook_failure(hook: object, ctx: Context | None = None) -> None:
+    job = f" for job {ctx.kind} ({ctx.queue}/{ctx.msg_id})" if ctx else ""
+    fields = {"queue": ctx.queue, "kind": ctx.kind, "msg_id": ctx.msg_id} if ctx else {}
+    logger.exception("the hook %s failed%s", _name(hook), job, extra={"event": "hook_failed", **fields})
 
 
 def _is_decodable(failure: Failure) -> bool:

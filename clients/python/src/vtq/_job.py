@@ -190,6 +190,17 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         statement = _operate.cancel_statement(keep)
         return await _drivers.awrite(conn, statement, self._requests().cancel(msg_id, unique_key)) == "true"
 
+    def cancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
+        """Removes the queued and running jobs of this kind whose payload contains `payload`. Returns the count.
+
+        For example, `{"customer": 7}` selects the jobs with that argument. `keep` is as in `cancel`.
+        """
+        return int(_drivers.write(conn, _operate.CANCEL_ALL, self._requests().cancel_all(payload, keep)))
+
+    async def acancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
+        """Like `cancel_all`, for an asynchronous connection."""
+        return int(await _drivers.awrite(conn, _operate.CANCEL_ALL, self._requests().cancel_all(payload, keep)))
+
     def signal(self, conn: Connection, msg_id: int, name: str, value: object = None) -> SignalOutcome:
         """Sends a named value to a job in the current transaction of `conn`, before or while the job waits for it.
 

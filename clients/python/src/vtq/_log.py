@@ -1,11 +1,13 @@
 """The logger `vtq`, which also receives the engine's log."""
 
 import logging
+from datetime import datetime
 from typing import Any
 
 logger = logging.getLogger("vtq")
 
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING}
+_EVENT_TIME = "_vtq_time"
 _RESERVED = {*logging.makeLogRecord({}).__dict__, "message", "asctime"}
 
 
@@ -20,4 +22,18 @@ def log_event(frame: dict[str, Any]) -> None:
     if has_output():
         fields = {f"vtq_{name}" if name in _RESERVED else name: value for name, value in frame["fields"].items()}
         level = _LEVELS.get(frame["level"], logging.ERROR)
-        logger.log(level, "%s", frame["text"], extra={**fields, "event": frame["event"]})
+        time = {_EVENT_TIME: frame["time"]} if "time" in frame else {}
+        logger.log(level, "%s", frame["text"], extra={**fields, **time, "event": frame["event"]})
+
+
+def _set_event_time(record: logging.LogRecord) -> bool:
+    """A line about a crash arrives only when the next process has imported the application."""
+    if text := vars(record).pop(_EVENT_TIME, None):
+        time = datetime.fromisoformat(text)
+        record.relativeCreated += 1000 * (time.timestamp() - record.created)
+        record.created = time.timestamp()
+        record.msecs = float(time.microsecond // 1000)
+    return True
+
+
+logger.addFilter(_set_event_time)

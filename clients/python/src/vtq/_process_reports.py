@@ -22,6 +22,10 @@ _STDERR = 2
 
 class _Reports:
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Makes the current process the one that reports. The addresses of its parent are not its own."""
         self._pid = os.getpid()
         self._lock = threading.RLock()
         self._channel: Channel | None = None

@@ -2,10 +2,26 @@
 
 import json
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from . import _kinds
 from ._errors import ResultError
+
+# docs/internals/results.md explains these two parts.
+_LAST_ERROR = """CASE WHEN r.state = 'dead' THEN (
+    SELECT json_build_array(a.error_class, a.error_code, a.error_message) FROM vtq.attempts(q.name, r.msg_id) AS a
+    WHERE has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
+        AND coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL
+        AND strpos(r.error, left(coalesce(a.error_message, ''), 100)) > 0
+    ORDER BY a.read_ct DESC
+    LIMIT 1
+) END"""
+_HAS_ENDED = """CASE r.state
+    WHEN 'dead' THEN r.ended_at = (
+        SELECT s.ended_at FROM vtq._readable_result AS s WHERE s.queue = q.name AND s.msg_id = r.msg_id
+    )
+    ELSE r.state <> 'pending'
+END"""
 
 CHECK = f"""
 SELECT json_build_object(
@@ -15,9 +31,9 @@ SELECT json_build_object(
     'kinds', CASE WHEN e.done IS NOT NULL THEN {_kinds.lookup("o.queue", _kinds.by_id("e.done"), "msg_id")} END
 )::text
 FROM jsonb_to_record($1::text::jsonb) AS o (queue text, msg_ids bigint[]), LATERAL (
-    SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error)) AS ended,
+    SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error, {_LAST_ERROR})) AS ended,
         array_agg(r.msg_id) FILTER (WHERE r.state = 'done') AS done
-    FROM vtq.results(o.queue, o.msg_ids) AS r WHERE r.state <> 'pending'
+    FROM vtq.results(o.queue, o.msg_ids) AS r, vtq._current_name(o.queue) AS q (name) WHERE {_HAS_ENDED}
 ) AS e
 """
 
@@ -40,7 +56,7 @@ class Response:
     def __init__(self, queue: str, text: str) -> None:
         response = json.loads(text)
         self._queue = queue
-        self._ended: dict[str, list[str]] = response["ended"] or {}
+        self._ended: dict[str, list[Any]] = response["ended"] or {}
         self._kinds: dict[str, str | None] = response["kinds"] or {}
         self.has_writes: bool = response["has_writes"]
         self.snapshot_at: str | None = response["snapshot_at"]
@@ -55,8 +71,11 @@ class Response:
 
     def result(self, msg_id: int) -> Stored:
         """Returns an ended message's result, or raises `ResultError`."""
-        state, result, error = self._ended[str(msg_id)]
+        state, result, error, last_error = self._ended[str(msg_id)]
         if state == "done":
             return Stored(result, self._kinds.get(str(msg_id)))
         advice = ". Enqueue it with keep_result, and commit before you wait" if state == "unknown" else ""
-        raise ResultError(f"job {self._queue}/{msg_id} has no result: {error}{advice}", state)
+        failure = ResultError(f"job {self._queue}/{msg_id} has no result: {error}{advice}", state)
+        if last_error:
+            failure.error_class, failure.code, failure.message = last_error
+        raise failure

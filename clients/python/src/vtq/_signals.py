@@ -15,20 +15,43 @@ def available(*names: str) -> tuple[signal.Signals, ...]:
 
 
 SIGNALS = available("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2")
+# The engine forwards these signals if the application handles them.
+APPLICATION_SIGNALS = available("SIGHUP", "SIGUSR1", "SIGUSR2")
 # Signals within this many seconds are one request, because launchers repeat the signals of the terminal.
 _RELAY_SECONDS = 0.5
 
 _restorers: list[Callable[[], None]] = []
+_forking = threading.local()
+
+
+def stop_signals() -> list[signal.Signals]:
+    # The application may use SIGHUP and SIGUSR2 for something else.
+    return [number for number in SIGNALS if number in SIGNALS[:2] or signal.getsignal(number) == signal.SIG_DFL]
+
+
+def _block_before_fork() -> None:
+    """A signal that reaches the child before it has restored its handlers would be lost."""
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS) if _restorers else None
+
+
+def _unblock_after_fork() -> None:
+    if (mask := getattr(_forking, "mask", None)) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def _restore_after_fork() -> None:
     """A signal to a process that a handler has forked must stop that process, and not the worker."""
     while _restorers:
         _restorers.pop()()
+        # The application's handler is meant for the worker, and may not exit.
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    _unblock_after_fork()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_restore_after_fork)
+    os.register_at_fork(
+        before=_block_before_fork, after_in_parent=_unblock_after_fork, after_in_child=_restore_after_fork
+    )
 
 
 class _Counter:
@@ -51,8 +74,7 @@ def watch(on_request: Callable[[int], None]) -> Iterator[None]:
     Python runs a signal handler only in the main thread, but writes to the wakeup descriptor immediately. This function
     watches both, because `loop.add_signal_handler` replaces the descriptor.
     """
-    # The application may use SIGHUP and SIGUSR2 for something else.
-    numbers = [number for number in SIGNALS if number in SIGNALS[:2] or signal.getsignal(number) == signal.SIG_DFL]
+    numbers = stop_signals()
     handled, written = _Counter(on_request), _Counter(on_request)
     reader, writer = os.pipe()
     os.set_blocking(writer, False)

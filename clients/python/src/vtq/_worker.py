@@ -141,10 +141,13 @@ def log_failure(error: Exception) -> None:
     logger.error("the worker has stopped: %s", error, extra={"event": "failed"})
 
 
-def worker_manifest(app: Registry, manifest: dict[str, Any], *, owns_process: bool = False) -> str:
-    worker = {"has_logger": has_output(), "owns_process": owns_process}
-    optional = {"finds_kinds": app._discover is not None, "renews_credentials": app._renews_credentials}
-    return to_json({**manifest, "worker": worker | {name: True for name, is_set in optional.items() if is_set}})
+def worker_manifest(
+    app: Registry, manifest: dict[str, Any], *, owns_process: bool = False, pid: int | None = None
+) -> str:
+    worker: dict[str, object] = {"has_logger": has_output(), "owns_process": owns_process}
+    # Older engines reject the keys that they do not know.
+    optional = {"finds_kinds": app._discover is not None, "renews_credentials": app._renews_credentials, "pid": pid}
+    return to_json({**manifest, "worker": worker | {name: value for name, value in optional.items() if value}})
 
 
 def arguments(app: Registry, options: WorkerOptions) -> list[str]:

@@ -1,7 +1,9 @@
 """The command `manage.py vtq_worker`."""
 
 import re
-from argparse import ArgumentParser
+from argparse import ArgumentParser, Namespace
+from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
@@ -14,8 +16,15 @@ from vtq.django import Backend
 from vtq.django._tasks import framework
 
 
+def _parse_with_flags(parser: ArgumentParser, args: Sequence[str] | None = None) -> Namespace:
+    parsed, others = parser.parse_known_args(args)
+    parsed.flags = [argument for argument in others if argument != "--"]
+    return parsed
+
+
 class Command(BaseCommand):
     help = "Runs tasks until SIGTERM or SIGINT."
+    stealth_options = ("flags",)
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", default="default", help="the key in TASKS (default: default)")
@@ -23,7 +32,9 @@ class Command(BaseCommand):
         parser.add_argument("--concurrency", type=int, default=10, help="concurrent tasks in each queue (default: 10)")
         parser.add_argument("--once", action="store_true", help="exit when no task is ready or running")
         _command.add_arguments(parser)
-        parser.add_argument("flags", nargs="*", help="flags for `vtq start`, after --")
+        parser.epilog = "Other flags are passed to `vtq start`."
+        # Django has no hook for unknown flags, and chooses the class of the parser.
+        parser.parse_args = partial(_parse_with_flags, parser)  # type: ignore[method-assign, assignment]
 
     def handle(self, *args: Any, **options: Any) -> None:
         backend = framework.task_backends[options["backend"]]

@@ -1,0 +1,105 @@
+"""Keeps the processes of `--preload` from sharing a connection, on which they would read each other's replies."""
+
+import os
+import socket
+import stat
+import sys
+from collections.abc import Container, Sequence
+from contextlib import suppress
+from typing import Any
+
+from ._forks import instances
+from ._log import logger
+
+Files = Container[tuple[int, int]]
+"""Devices and inodes."""
+
+_POOLING_BACKENDS = ("django.db.backends.postgresql.base", "django.db.backends.oracle.base")
+
+
+class Pools:
+    """The pools of Django and SQLAlchemy, which do not notice a fork."""
+
+    def __init__(self, objects: Sequence[object]) -> None:
+        sqlalchemy = sys.modules.get("sqlalchemy.engine")
+        engines = instances(objects, sqlalchemy.Engine) if sqlalchemy else []
+        self._engines = [engine for engine in engines if not _is_in_memory(engine.url)]
+        self._abandoned: list[object] = []
+        """The destructors of these pools would wait for their threads, or warn about their connections."""
+
+    def close(self) -> None:
+        """Call it in the parent, which would otherwise keep idle connections."""
+        if (django := sys.modules.get("django.db")) and sys.modules["django.conf"].settings.configured:
+            django.connections.close_all()
+        for pools in _django_pools():
+            while pools:
+                pools.popitem()[1].close()
+        for engine in self._engines:
+            # The event loop of an asynchronous connection has ended.
+            engine.dispose(close=not engine.dialect.is_async)
+
+    def forget(self) -> None:
+        """Call it in a forked process, because a thread of the parent may have connected again."""
+        for pools in _django_pools():
+            self._abandoned += pools.values()
+            pools.clear()
+        for engine in self._engines:
+            self._abandoned.append(engine.pool)
+            engine.dispose(close=False)
+
+
+def warn(kept: Files) -> None:
+    if peers := sorted(set(_connections(kept).values())):
+        logger.warning(
+            "with --preload, handler processes cannot use the connections that the import has opened to %s. "
+            "Unless their client reconnects by itself, open them in a startup hook",
+            ", ".join(peers),
+            extra={"event": "preload_connections"},
+        )
+
+
+def cut(kept: Files) -> None:
+    """Makes each connection look closed by its server. Closing it would let another file take its descriptor."""
+    closed, peer = socket.socketpair()
+    peer.close()
+    with closed:
+        closed.setblocking(False)
+        for descriptor in _connections(kept):
+            os.dup2(closed.fileno(), descriptor, inheritable=False)
+
+
+def _connections(kept: Files) -> dict[int, str]:
+    """Returns the descriptor and the peer of each connection."""
+    found = {}
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        # The descriptor may be closed by now, or its socket may have no peer.
+        with suppress(OSError):
+            status = os.fstat(descriptor)
+            is_own_socket = stat.S_ISSOCK(status.st_mode) and (status.st_dev, status.st_ino) not in kept
+            if is_own_socket and (peer := _peer(descriptor)):
+                found[descriptor] = peer
+    return found
+
+
+def _peer(descriptor: int) -> str | None:
+    """Returns `None` for what processes can share: a datagram socket, or a pair such as a `multiprocessing.Pipe`."""
+    # With this flag, Python does not apply its default timeout, which would change the socket for all processes.
+    probe = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
+    try:
+        if probe.getsockopt(socket.SOL_SOCKET, socket.SO_TYPE) == socket.SOCK_DGRAM:
+            return None
+        peer = probe.getpeername()
+    finally:
+        probe.detach()
+    return f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else os.fsdecode(peer).replace("\0", "@") or None
+
+
+def _django_pools() -> list[dict[str, Any]]:
+    backends = filter(None, map(sys.modules.get, _POOLING_BACKENDS))
+    return [getattr(backend.DatabaseWrapper, "_connection_pools", {}) for backend in backends]
+
+
+def _is_in_memory(url: Any) -> bool:
+    """Such a database would be lost with its connection."""
+    has_no_file = not url.database or ":memory:" in url.database or url.query.get("mode") == "memory"
+    return bool(url.get_backend_name() == "sqlite" and has_no_file)

@@ -1,0 +1,188 @@
+"""How the processes of `--preload` start and end, and what they inherit."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+import test_preload
+from conftest import finish, rows, send, wait_until
+from test_preload import command, is_running, read_pids, said
+
+start = test_preload.start
+
+WAITING_JOB = """
+if IS_PARENT:
+    atexit.register(say, "parent exits")
+
+@app.job
+def work():
+    say(os.getpid(), os.getppid(), os.getpgrp())
+    while not os.path.exists("finish"):
+        time.sleep(0.02)
+"""
+
+
+def test_a_job_finishes_after_a_signal_to_every_process(start, db, tmp_path):
+    send(db, "work")
+    worker = start(WAITING_JOB)
+
+    for pid in (*read_pids(worker), worker.pid):
+        os.kill(pid, signal.SIGTERM)
+    (tmp_path / "finish").touch()
+
+    assert finish(worker).count("parent exits") == 1
+    assert rows(db, "SELECT read_ct FROM vtq.default_archive") == [(1,)]
+
+
+def test_the_worker_drains_and_fails_when_the_parent_dies(start, db, tmp_path):
+    send(db, "work")
+    worker = start(WAITING_JOB)
+
+    os.kill(read_pids(worker)[1], signal.SIGKILL)
+    assert any("stopping" in line for line in worker.stderr)
+    (tmp_path / "finish").touch()
+
+    assert "the parent process of --preload was killed" in finish(worker, 2)
+    assert rows(db, "SELECT read_ct FROM vtq.default_archive") == [(1,)]
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+def test_a_parent_that_is_importing_ends_with_the_engine(start, number):
+    worker = start(WAITING_JOB + "if IS_PARENT:\n    say(os.getpid())\n    time.sleep(600)")
+    (parent,) = read_pids(worker)
+
+    worker.send_signal(number)
+
+    wait_until(lambda: not is_running(parent))
+
+
+@pytest.mark.parametrize("line", ["IS_PARENT and 1 / 0", "app.on_startup(lambda: 1 / 0)"])
+def test_an_error_at_startup_stops_the_worker(start, line):
+    assert "ZeroDivisionError" in finish(start(WAITING_JOB + line), 2)
+
+
+def test_process_1_lets_the_parent_exit(container, db, tmp_path):
+    send(db, "work")
+    (tmp_path / "finish").touch()
+    worker, init = container(*command(tmp_path, WAITING_JOB))
+    read_pids(worker)
+
+    os.kill(init, signal.SIGTERM)
+
+    assert "parent exits" in finish(worker)
+
+
+def test_reload_overrides_preload(start, db):
+    send(db, "work")
+
+    handler, _, group = read_pids(start(WAITING_JOB, "--reload"))
+
+    assert handler == group
+
+
+@pytest.mark.parametrize("hang", ["time.sleep(600)", "re.match('(a+)+b', 'a' * 99)", "os.setsid(); sum(range(10**15))"])
+def test_a_hung_process_is_killed_and_replaced_without_an_import(start, db, hang):
+    source = f"""
+import re
+say("imported")
+
+@app.job
+def hang():
+    say("hanging", os.getpid())
+    {hang}
+
+@app.job
+def work():
+    say("worked")
+"""
+    send(db, "hang", timeout=0.3, max_attempts=1)
+    send(db, "work")
+
+    output = finish(start(source, "--once", "--concurrency=1", "--grace=1s"))
+
+    assert (len(said(output, "imported")), len(said(output, "worked"))) == (2, 1)
+    assert not any(is_running(int(pid)) for pid in said(output, "hanging"))
+
+
+def test_a_forwarded_signal_reaches_the_handler_process_and_the_parent(start, db):
+    send(db, "work")
+    worker = start(WAITING_JOB + "signal.signal(signal.SIGUSR1, lambda *_: say(os.getpid()))")
+    handler, parent, _ = read_pids(worker)
+
+    worker.send_signal(signal.SIGUSR1)
+
+    assert {*read_pids(worker), *read_pids(worker)} == {handler, parent}
+
+
+def test_each_process_renews_and_flushes_what_it_has_inherited(start, db, tmp_path):
+    source = """
+import logging.handlers, queue, random, tempfile
+import numpy.random, sentry_sdk
+from opentelemetry.sdk.trace import TracerProvider, export
+
+class Transport(sentry_sdk.Transport):
+    events = []
+    def capture_envelope(self, envelope):
+        self.events += filter(None, [envelope.get_event()])
+    def flush(self, timeout, callback=None):
+        while self.events:
+            say("sentry", self.events.pop()["message"])
+
+sentry_sdk.init("http://key@127.0.0.1/1", transport=Transport, default_integrations=False)
+provider = TracerProvider()
+exporter = export.ConsoleSpanExporter(formatter=lambda span: f"span {span.name}\\n")
+provider.add_span_processor(export.BatchSpanProcessor(exporter, schedule_delay_millis=600_000))
+records = queue.Queue()
+logging.getLogger("shop").addHandler(logging.handlers.QueueHandler(records))
+logging.handlers.QueueListener(records, logging.StreamHandler()).start()
+threading.Thread(target=time.sleep, args=[600], name="refresher", daemon=True).start()
+directory = tempfile.TemporaryDirectory()
+journal = open("journal", "w")
+journal.write("header ")
+
+@app.job
+def work(n):
+    os.listdir(directory.name)
+    say("random", random.random())
+    say("numpy", numpy.random.random())
+    journal.write(f"{n} ")
+    logging.getLogger("shop").warning("logged %s", n)
+    provider.get_tracer("shop").start_span(str(n)).end()
+    sentry_sdk.capture_message(str(n))
+    atexit.register(say, "exit", n)
+"""
+    for n in range(3):
+        send(db, "work", {"n": n})
+
+    output = finish(start(source, "--once", "--concurrency=1", "--max-jobs=1"))
+
+    for word in ("logged", "span", "sentry", "exit"):
+        assert sorted(said(output, word)) == ["0", "1", "2"], output
+    assert len({*said(output, "random"), *said(output, "numpy")}) == 6
+    assert sorted((tmp_path / "journal").read_text().split()) == ["0", "1", "2", "header"]
+    assert output.count("do not run in handler processes: refresher.") == 1
+
+
+def test_the_socket_of_a_supervisor_stays_usable_and_blocking(url, db, tmp_path):
+    source = """
+import multiprocessing
+socket.setdefaulttimeout(5)
+copy = os.dup(1)
+reader, writer = multiprocessing.Pipe()
+
+@app.job
+def work():
+    writer.send(os.get_blocking(copy) and os.get_blocking(reader.fileno()))
+    os.write(copy, str(reader.recv()).encode())
+"""
+    send(db, "work")
+    arguments = [sys.executable, *command(tmp_path, source, "--once")]
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        with socket.create_connection(server.getsockname()) as log:
+            subprocess.run(arguments, stdout=log, cwd=tmp_path, env=os.environ | {"DATABASE_URL": url}, check=True)
+        with server.accept()[0] as received:
+            assert received.recv(100) == b"True"
