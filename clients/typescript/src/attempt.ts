@@ -132,6 +132,10 @@ export class Attempt implements Context {
     return this.suspension !== undefined;
   }
 
+  get stepTry(): number | undefined {
+    return this.#steps?.currentTry;
+  }
+
   // Arrow functions, so that handlers can destructure them.
   readonly reportProgress = (percent: number | undefined, note?: string): void => {
     this.#send(progressFrame(this.#frame.id, percent, note));

@@ -17,8 +17,10 @@ export interface BatchSummary {
 
 /** The members that release 0.1.0 lacked. New members belong here too. */
 interface LaterMembers extends StepMethods {
-  /** Whether a sleep or a wait has suspended the job. It will then run again, whatever the handler returns or throws. */
+  /** Whether a sleep, a wait or a step's backoff has suspended the job. It will then run again, whatever the handler returns or throws. */
   readonly isSuspended: boolean;
+  /** Inside the function of a step with `attempts`, the number of its try, from 1. */
+  readonly stepTry: number | undefined;
 }
 
 /**

@@ -9,7 +9,7 @@ import type { Definition } from './job.js';
 import { outcomeOf, reportOf } from './outcome.js';
 import { now, Pacer, SLOW_MS } from './pacer.js';
 import { matches } from './patterns.js';
-import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame } from './protocol.js';
+import type { AttemptFields, Frame, JobFrame, Outcome, OutcomeFrame, StateFrame, StoppingFrame } from './protocol.js';
 import { Requests } from './requests.js';
 import { inJobScope, loadSentry, type Sentry } from './sentry.js';
 import { Slots } from './slots.js';
@@ -41,6 +41,8 @@ export async function loadIntegrations(): Promise<Integrations> {
 export class Dispatcher {
   /** The last frame that reports the engine's state. */
   state: StateFrame | undefined;
+  /** Set once the whole worker is stopping. */
+  stopping: StoppingFrame | undefined;
   readonly reporter: Reporter;
   readonly #runs = new Map<number, Run>();
   readonly #jobs: Jobs;
@@ -120,6 +122,9 @@ export class Dispatcher {
       case 'ready':
         this.state = frame;
         void new AsyncResource('vtq.hook').runInAsyncScope(() => this.reporter.ready());
+        break;
+      case 'stopping':
+        this.stopping = frame;
         break;
       case 'stopped':
       case 'error':

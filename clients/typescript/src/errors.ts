@@ -153,10 +153,17 @@ export class ResultError extends Error {
   override name = 'ResultError';
   /** The state from `vtq.results`, such as `dead`, `cancelled` or `unknown`. It is `other_kind` if the ID is that of another kind of job. */
   readonly state: string;
+  /** The class of the last error of a `dead` job. The three are missing if it has none, or if the role may not read its attempts. */
+  readonly errorClass: string | undefined;
+  readonly errorMessage: string | undefined;
+  readonly code: string | undefined;
 
-  constructor(message: string, state: string) {
+  constructor(message: string, state: string, lastError: { class?: string; message?: string; code?: string } = {}) {
     super(message);
     this.state = state;
+    this.errorClass = lastError.class;
+    this.errorMessage = lastError.message;
+    this.code = lastError.code;
   }
 }
 

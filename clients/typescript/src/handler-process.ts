@@ -2,17 +2,17 @@
 
 import { writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Channel, nextTurn } from './channel.js';
 import { Dispatcher, loadIntegrations } from './dispatcher.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { reportFatalError } from './fatal.js';
-import { type Reporter, startUp } from './hooks.js';
+import { startUp } from './hooks.js';
 import { flushOutput } from './output.js';
 import { binary } from './program.js';
 import type { Certificates } from './settings.js';
-import { onStopRequest } from './signals.js';
 import { TerminationListeners } from './termination.js';
 import { type Application, argumentsOf, workerManifest, type WorkerOptions } from './worker.js';
 
@@ -41,6 +41,9 @@ export interface Description {
 
 /** How long open handles, such as an error tracker's last request, may delay the exit. */
 const EXIT_MS = 750;
+const DEFAULT_GRACE_MS = 10_000;
+const KILL_MARGIN_MS = 250;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export async function takePart(app: Application, { role, fd, options, addresses }: Part): Promise<void> {
   if (role === 'describe') {
@@ -56,13 +59,12 @@ export async function takePart(app: Application, { role, fd, options, addresses 
   const channel = new Channel(socket);
   const dispatcher = new Dispatcher(app.jobs, hooks, integrations, channel);
   // The engine decides when to stop. It only needs to know that a signal has reached the handlers' subprocesses.
-  onStopRequest(() => {
+  const listeners = new TerminationListeners(() => {
     channel.sendNow('{"type":"stop"}');
   });
-  const listeners = new TerminationListeners();
   socket.on('close', () => {
     void dispatcher.close(new EngineError('this handler process is stopping'));
-    void shutDown(dispatcher.reporter, listeners);
+    void shutDown(dispatcher, listeners);
   });
   const sendNow = channel.sendNow.bind(channel);
   // With one write, the engine knows the addresses before it sends a job.
@@ -70,13 +72,23 @@ export async function takePart(app: Application, { role, fd, options, addresses 
   reportFatalError(sendNow, (error) => addresses?.ofError(error));
 }
 
-async function shutDown(reporter: Reporter, listeners: TerminationListeners): Promise<void> {
+async function shutDown({ reporter, stopping }: Dispatcher, listeners: TerminationListeners): Promise<void> {
+  // The engine kills the process after the grace period, which would skip its `exit` listeners.
+  const deadline = performance.now() + (stopping?.grace_ms ?? DEFAULT_GRACE_MS) - KILL_MARGIN_MS;
   await reporter.shutDown();
   await reporter.flush();
   // The listeners come last, because they often exit the process.
   await flushOutput();
-  await listeners.call(reporter);
-  setTimeout(() => void flushOutput().then(() => process.exit(0)), EXIT_MS).unref();
+  const mayBeAtWork = await listeners.call(reporter);
+  // A replaced process gets no such time, because the next one may be waiting for its port.
+  if (mayBeAtWork && stopping) {
+    const timeLeft = Math.min(Math.max(deadline - performance.now() - EXIT_MS, 0), MAX_TIMER_MS);
+    await Promise.race([listeners.raisedAgain, sleep(timeLeft, undefined, { ref: false })]);
+  }
+  await sleep(EXIT_MS, undefined, { ref: false });
+  if (mayBeAtWork && stopping && performance.now() + KILL_MARGIN_MS > deadline) reporter.unfinishedListener();
+  await flushOutput();
+  process.exit(0);
 }
 
 function describe(app: Application, options: WorkerOptions): Description {

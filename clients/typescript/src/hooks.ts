@@ -98,9 +98,11 @@ export class Reporter {
     this.#sentry = sentry;
   }
 
-  log({ level, event, text, fields }: Omit<LogFrame, 'type' | 'id'>): void {
+  log({ level, event, text, fields, time }: Omit<LogFrame, 'type' | 'id'>): void {
+    // A line about a crash arrives only when the next process has started. Loggers set the key `time` themselves.
+    const occurred = time === undefined ? {} : { occurred_at: time };
     try {
-      this.#hooks.logger?.[level]({ event, ...fields }, text);
+      this.#hooks.logger?.[level]({ event, ...occurred, ...fields }, text);
     } catch (thrown) {
       console.error(`vtq: the logger failed: ${describe(thrown)}`);
     }
@@ -116,6 +118,13 @@ export class Reporter {
   invalidResult({ queue, kind }: Context, reason: string): void {
     const text = `job ${kind} (${queue}) is done, but its result is not stored: ${reason} (repeats are not logged)`;
     warnOnce(this.#hooks.logger, { event: 'result_invalid', queue, kind, reason }, text);
+  }
+
+  unfinishedListener(): void {
+    const text =
+      'a SIGTERM listener has not ended the process within --grace. ' +
+      'To stop sooner, let it close all connections and timers, or move its work to onShutdown';
+    warnOnce(this.#hooks.logger, { event: 'listener_unfinished' }, text);
   }
 
   async ready(): Promise<void> {
@@ -135,13 +144,13 @@ export class Reporter {
     const fields = { err: error, outcome, queue, kind, msg_id: msgId, attempt, max_attempts: maxAttempts };
     void this.call('Sentry', () => {
       captureFailure(this.#sentry, error, ctx, outcome);
-    });
+    }, ctx);
     this.log({ level: isDead ? 'error' : 'warn', event: isDead ? 'dead_lettered' : 'attempt_failed', text, fields });
     if (!logger && !onError) console.error(`vtq: ${text}\n${describe(error)}`);
-    await this.call('onError', () => onError?.(error, ctx, outcome));
+    await this.call('onError', () => onError?.(error, ctx, outcome), ctx);
     if (isDead) {
-      await this.call(`onDeadLetter of job ${kind}`, () => callJobHook?.());
-      await this.call('onDeadLetter', () => onDeadLetter?.(error, ctx));
+      await this.call(`onDeadLetter of job ${kind}`, () => callJobHook?.(), ctx);
+      await this.call('onDeadLetter', () => onDeadLetter?.(error, ctx), ctx);
     }
     // The engine may end this process next.
     if (ctx.signal.aborted) await this.flush();
@@ -152,13 +161,15 @@ export class Reporter {
     await this.call('Sentry', () => this.#sentry?.flush(FLUSH_MS));
   }
 
-  /** Awaits a function of the application, and logs its error. */
-  async call(name: string, hook: () => unknown): Promise<void> {
+  /** Awaits a function of the application, and logs its error. `ctx` is the attempt that it is about. */
+  async call(name: string, hook: () => unknown, ctx?: Context): Promise<void> {
     try {
       await finish(await hook());
     } catch (err) {
-      if (this.#hooks.logger) this.log({ level: 'error', event: 'hook_failed', text: `${name} failed`, fields: { err } });
-      else console.error(`vtq: ${name} failed: ${describe(err)}`);
+      const text = ctx ? `job ${ctx.kind} (${ctx.queue}/${ctx.msgId}): ${name} failed` : `${name} failed`;
+      const job = ctx && { queue: ctx.queue, kind: ctx.kind, msg_id: ctx.msgId };
+      if (this.#hooks.logger) this.log({ level: 'error', event: 'hook_failed', text, fields: { err, ...job } });
+      else console.error(`vtq: ${text}: ${describe(err)}`);
     }
   }
 }

@@ -26,7 +26,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
+import { cancel, cancelAll, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type PayloadFilter, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -107,6 +107,8 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
   /** Removes a queued or running job of this kind. Returns whether there was one. */
   cancel(connection: Connection, target: string | { uniqueKey: string }, options?: CancelOptions): Promise<boolean>;
+  /** Removes the queued and running jobs of this kind whose payload contains `payload`, such as `{ customer: 7 }`. Returns the count. */
+  cancelAll(connection: Connection, payload: PayloadFilter<Payload>, options?: CancelOptions): Promise<number>;
   /** Sends a named value to a job, before or while it waits for that name. It commits with the open transaction of `connection`. */
   signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome>;
   /** Returns the stored JSON of each step that a queued, running or dead job has finished, by the step's name. */
@@ -237,6 +239,10 @@ export class Definition implements Job {
 
   async cancel(connection: Connection, target: string | { uniqueKey: string }, options: CancelOptions = {}): Promise<boolean> {
     return cancel(connection, this.#scope(), target, options);
+  }
+
+  async cancelAll(connection: Connection, payload: unknown, options: CancelOptions = {}): Promise<number> {
+    return cancelAll(connection, this.#scope(), payload, options);
   }
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {

@@ -2,18 +2,25 @@
 
 import { inspect } from 'node:util';
 
-import { type Connection, query } from './connection.js';
+import { type Connection, hasMethod, query } from './connection.js';
 import { checkId } from './id.js';
 import { parse, stringify } from './json.js';
 import { ANY_STATE } from './kinds.js';
 import { checkOptions } from './options.js';
 import { KIND_HEADER } from './protocol.js';
 
-/** The options of `job.cancel`. */
+/** The options of `job.cancel` and `job.cancelAll`. */
 export interface CancelOptions {
   /** Keeps a copy, which `vtq retry --restore` can restore for 24 hours. It needs the grant `operate`. */
   keep?: boolean;
 }
+
+/** Any part of a payload. */
+export type PayloadFilter<Payload> = Payload extends { toJSON(): unknown }
+  ? Payload
+  : Payload extends object
+    ? { [Key in keyof Payload]?: PayloadFilter<Payload[Key]> }
+    : Payload;
 
 /** A queued, running, completed or dead job. */
 export interface JobInfo {
@@ -72,6 +79,24 @@ const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
 const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f`;
 
+// A batch in which vtq.cancel_all has skipped locked messages is then cancelled one by one.
+const CANCEL_ALL = `WITH RECURSIVE started AS MATERIALIZED (
+  SELECT a.queue, a.filter || jsonb_build_object('sent_before', t.at + interval '1 microsecond') AS filter,
+    CASE WHEN a.keep THEN (extract(epoch FROM t.at) * 1000000)::bigint END AS act
+  FROM (SELECT $1::text, $2::text::jsonb, $3::text::boolean) AS a (queue, filter, keep), clock_timestamp() AS t (at)
+),
+handled AS (
+  SELECT c.* FROM started AS s, vtq.cancel_all(s.queue, s.filter, 1000, NULL, s.act) AS c
+  UNION ALL
+  SELECT c.* FROM handled AS h, started AS s, vtq.cancel_all(s.queue, s.filter, 1000, h.last_msg_id, s.act) AS c
+  WHERE h.last_msg_id IS NOT NULL
+)
+SELECT sum(h.cancelled + CASE WHEN h.locked = 0 THEN 0 ELSE (
+  SELECT count(*) FROM vtq.find(s.queue, s.filter, 10000, h.last_msg_id + 1) AS f
+  WHERE CASE WHEN s.act IS NULL THEN vtq.cancel(s.queue, f.msg_id) ELSE vtq.cancel_with_undo(s.queue, f.msg_id, s.act) END
+) END) AS total
+FROM handled AS h, started AS s`;
+
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
 const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';
 const SAVED_STEPS = "SELECT name, coalesce(value::text, 'null') AS value FROM vtq.steps($1::text, $2::text::bigint) WHERE state = 'done'";
@@ -91,11 +116,15 @@ export async function lookup(connection: Connection, scope: Scope, msgId: string
 }
 
 export async function cancel(connection: Connection, scope: Scope, target: unknown, options: CancelOptions): Promise<boolean> {
-  const { keep = false } = checkOptions('cancel', options, ['keep']);
-  if (typeof keep !== 'boolean') throw new TypeError(`keep is ${inspect(keep)}: it must be true or false`);
-  const statement = cancelSql(keep ? 'vtq.cancel_with_undo' : 'vtq.cancel');
+  const statement = cancelSql(keepOf('cancel', options) ? 'vtq.cancel_with_undo' : 'vtq.cancel');
   const rows = await query<{ cancelled: boolean }>(connection, statement, valuesOf(scope, conditionOf(target)));
   return rows.some(({ cancelled }) => cancelled);
+}
+
+export async function cancelAll(connection: Connection, scope: Scope, payload: unknown, options: CancelOptions): Promise<number> {
+  const values = [...valuesOf(scope, `"message":${filterOf(payload)}`), String(keepOf('cancelAll', options))];
+  const [row] = await query<{ total: number }>(connection, CANCEL_ALL, values);
+  return row?.total ?? 0;
 }
 
 export async function signal(connection: Connection, queue: string, target: unknown, name: unknown, value: unknown): Promise<SignalOutcome> {
@@ -130,6 +159,27 @@ export async function changeDeadLetters(connection: Connection, scope: Scope, ch
   const condition = msgIds && `"msg_id":[${Array.from(msgIds, (id) => checkId('an element of msgIds', id)).join()}]`;
   const [row] = await query<{ total: number }>(connection, CHANGES[change], valuesOf(scope, condition));
   return row?.total ?? 0;
+}
+
+function keepOf(method: string, options: CancelOptions): boolean {
+  const { keep = false } = checkOptions(method, options, ['keep']);
+  if (typeof keep !== 'boolean') throw new TypeError(`keep is ${inspect(keep)}: it must be true or false`);
+  return keep;
+}
+
+function filterOf(payload: unknown): string {
+  const text = stringify(payload ?? null, 'the filter of cancelAll', true);
+  if (text !== 'null' && !hasEmptyPart(payload)) return text;
+  throw new TypeError(
+    `the filter of cancelAll is ${inspect(payload)}: it must not be null, and no part may be undefined or empty, which would match any value`,
+  );
+}
+
+function hasEmptyPart(given: unknown): boolean {
+  const value = hasMethod(Object(given) as object, 'toJSON') ? (given as { toJSON(): unknown }).toJSON() : given;
+  if (typeof value !== 'object' || value === null) return value === undefined;
+  const parts = Object.values(value);
+  return parts.length === 0 || parts.some(hasEmptyPart);
 }
 
 function conditionOf(target: unknown): string {

@@ -42,6 +42,8 @@ export interface OutcomeFrame extends AttemptFields {
 export interface LogFrame {
   type: 'log';
   id: number;
+  /** When the event has occurred. Older engines omit it. */
+  time?: string;
   level: 'debug' | 'info' | 'warn' | 'error';
   event: string;
   text: string;
@@ -55,6 +57,12 @@ export interface CancelFrame {
   id: number;
   /** `recall` applies only to a job that has not started. */
   cause: CancelCause | 'recall';
+}
+
+export interface StoppingFrame {
+  type: 'stopping';
+  /** Older engines omit it. */
+  grace_ms?: number;
 }
 
 export interface StoppedFrame {
@@ -123,7 +131,7 @@ export interface Suspension {
 /** The frames that report the engine's state. */
 export type StateFrame = StoppedFrame | { type: 'ready' } | { type: 'error'; message: string };
 
-export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | ReplyFrame | StateFrame | { type: 'ping' } | { type: 'marker'; path: string };
+export type Frame = JobFrame | CancelFrame | OutcomeFrame | LogFrame | ReplyFrame | StateFrame | StoppingFrame | { type: 'ping' } | { type: 'marker'; path: string };
 
 export interface ErrorReport {
   class: string;

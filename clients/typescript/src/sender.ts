@@ -8,7 +8,7 @@ export { PayloadError, ResultError } from './errors.js';
 export { type HeadersHook, onEnqueue } from './headers.js';
 export type { Job, WaitOptions } from './job.js';
 export { enqueueBatch, type Message } from './message.js';
-export type { CancelOptions, DeadLetterOptions, JobInfo, SignalOutcome } from './operations.js';
+export type { CancelOptions, DeadLetterOptions, JobInfo, PayloadFilter, SignalOutcome } from './operations.js';
 export type { Backoff, Schedule, SendOptions } from './options.js';
 export type { Json } from './payload.js';
 export type { Progress } from './progress.js';

@@ -20,7 +20,7 @@ export interface StepOptions {
   connection?: Connection | undefined;
   /**
    * Calls the function up to this many times, without using the job's attempts. The job is suspended between the tries.
-   * The handler sees only the final failure, as `StepFailed`.
+   * Each backoff throws `Suspended`, so test `ctx.isSuspended` in a catch block. The final failure throws `StepFailed`.
    */
   attempts?: number | undefined;
   /** The delay between those tries. Omitted settings come from the job. */

@@ -72,6 +72,7 @@ export async function run<Payload>(
     ...overrides,
   };
   Object.defineProperty(ctx, 'isSuspended', { get: () => overrides.isSuspended ?? steps.suspension !== undefined });
+  Object.defineProperty(ctx, 'stepTry', { get: () => overrides.stepTry ?? steps.currentTry });
   steps.saveFailure = job.saveFailure;
   steps.log = new StepLog(job.logger, ctx);
   const decoded: unknown = await codec.decode(await codec.encode(payload));

@@ -5,6 +5,7 @@
 import { type Connection, query } from './connection.js';
 import { ResultError } from './errors.js';
 import { kindsSql } from './kinds.js';
+import type { ErrorReport } from './protocol.js';
 
 // Fake timers in an application's tests replace the global functions.
 const { setTimeout, clearTimeout } = globalThis;
@@ -18,19 +19,35 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%I', $1::text || suffix)), 'SELECT') IS TRUE)
   FROM unnest(ARRAY['', '_archive', '_attempts']) AS suffix)`;
 
+/** docs/internals/results.md explains the last error, and when a dead job counts as ended. */
+const ENDED = `SELECT r.*, CASE WHEN r.state = 'dead' THEN (
+  SELECT json_strip_nulls(json_build_object('class', a.error_class, 'code', a.error_code, 'message', a.error_message))
+  FROM vtq.attempts(q.name, r.msg_id) AS a
+  WHERE has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
+    AND coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL
+    AND strpos(r.error, left(coalesce(a.error_message, ''), 100)) > 0
+  ORDER BY a.read_ct DESC
+  LIMIT 1
+) END AS last_error
+FROM vtq.results($1::text, $2::text::bigint[]) AS r, vtq._current_name($1::text) AS q (name)
+WHERE CASE r.state
+  WHEN 'dead' THEN r.ended_at = (SELECT s.ended_at FROM vtq._readable_result AS s WHERE s.queue = q.name AND s.msg_id = r.msg_id)
+  ELSE r.state <> 'pending'
+END`;
+
 /** A job's kind is read when its wait begins, because its queue may keep no archive. A replacement can change it until the end. */
-const CHECK = `WITH ended AS MATERIALIZED (SELECT * FROM vtq.results($1::text, $2::text::bigint[]) AS r WHERE r.state <> 'pending'),
+const CHECK = `WITH ended AS MATERIALIZED (${ENDED}),
 asked AS (SELECT $3::text::bigint[] || ARRAY(SELECT msg_id FROM ended) AS ids)
 SELECT json_build_object(
   'hasWrites', pg_current_xact_id_if_assigned() IS NOT NULL,
   'snapshotAt', CASE WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN now() END,
-  'ended', (SELECT json_object_agg(e.msg_id, json_build_array(e.state, e.result::text, e.error)) FROM ended AS e),
+  'ended', (SELECT json_object_agg(e.msg_id, json_build_array(e.state, e.result::text, e.error, e.last_error)) FROM ended AS e),
   'kinds', CASE WHEN cardinality(a.ids) > 0 AND ${CAN_FIND} THEN (
     SELECT json_object_agg(k.msg_id, k.kind) FROM (${kindsSql('$1::text', 'a.ids')}) AS k
   ) END
 )::text AS response FROM asked AS a`;
 
-type Ended = [state: string, result: string | null, error: string | null];
+type Ended = [state: string, result: string | null, error: string | null, lastError?: Partial<ErrorReport> | null];
 
 interface Response {
   hasWrites: boolean;
@@ -66,10 +83,10 @@ export async function waitForResult(connection: Connection, target: Target, seco
     signal?.throwIfAborted();
     throw new DOMException(`job ${queue}/${msgId} has not ended within ${seconds} s`, 'TimeoutError');
   }
-  const [state, result, error] = ended;
+  const [state, result, error, lastError] = ended;
   if (state === 'done') return result;
   const advice = state === 'unknown' ? '. Enqueue it with keepResult, and commit before you wait' : '';
-  throw new ResultError(`job ${queue}/${msgId} has no result: ${error ?? state}${advice}`, state);
+  throw new ResultError(`job ${queue}/${msgId} has no result: ${error ?? state}${advice}`, state, lastError ?? {});
 }
 
 /** Returns `undefined` after the timeout, or when the signal aborts. */

@@ -92,12 +92,13 @@ test('the tests of the page about testing pass', async () => {
   const options = inProject('testing', shared);
   // The variable would make the file report to this test run.
   delete options.env.NODE_TEST_CONTEXT;
+  await command('sh', ['-ec', '"$VTQ_BINARY" migrate --sql > vtq.sql'], options);
   // Node.js 24 would also find the TypeScript sources.
   const files = readdirSync(options.cwd).filter((name) => name.endsWith('.test.js'));
 
   const output = await command(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=tap', ...files], options);
 
-  assert.match(output, /^# pass 3$/m);
+  assert.match(output, /^# pass 4$/m);
 });
 
 test('the first job runs twice in an empty project', async () => {

@@ -84,3 +84,27 @@ test('retry and purge handle more dead letters than one SQL call does', async ()
     assert.equal(await job[change](pool), 10_001);
   }
 });
+
+test('cancelAll selects jobs of its kind by their payload, and rejects a filter that would match too many', async () => {
+  const { job, other } = await setUp('cancel_all');
+  await job.enqueueBatch(pool, [...Array(1001).fill({ customer: 7, n: 1 }), { customer: 8, at: new Date(0) }, 5]);
+  await other.enqueue(pool, { customer: 7 });
+
+  for (const filter of [undefined, null, {}, { customer: undefined }, { n: 1, customer: undefined }, { customer: {} }, { tags: [] }]) {
+    await assert.rejects(job.cancelAll(pool, filter), /would match any value/);
+  }
+  assert.equal(await job.cancelAll(pool, { customer: 7 }), 1001);
+  assert.equal(await job.cancelAll(pool, 5), 1);
+  assert.equal(await job.cancelAll(pool, { at: new Date(0) }, { keep: true }), 1);
+  await rows("SELECT vtq.restore('cancel_all', 1002)");
+  assert.deepEqual(await rows('SELECT msg_id FROM vtq.cancel_all ORDER BY 1'), [{ msg_id: '1002' }, { msg_id: '1004' }]);
+});
+
+test('the ResultError of a dead job has the class, code and message of its error', async () => {
+  const { app, job } = await setUp('dead_result');
+  const { msgId } = await job.enqueue(pool, -1, { keepResult: true });
+  await drain(app);
+
+  const expected = { state: 'dead', errorClass: 'PermanentError', code: 'E_SIGN', errorMessage: 'negative' };
+  await assert.rejects(job.result(pool, msgId, { timeout: 0 }), expected);
+});

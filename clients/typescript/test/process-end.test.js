@@ -54,3 +54,35 @@ test('the dead letter of a crash has the unhandled rejection and its stack', asy
   const [{ headers }] = await rows('SELECT headers::text FROM vtq.default_dlq');
   for (const expected of [/"crashed"/, /card declined/, /forgetToAwait/]) assert.match(headers, expected);
 });
+
+test('a SIGTERM listener without a promise can use the grace period', { timeout: 120_000 }, async () => {
+  const source = `
+    app.job('work', () => void setInterval(() => {}, 1000));
+    process.on('SIGTERM', () => {
+      setTimeout(() => {
+        console.log('flushed');
+        process.kill(process.pid, 'SIGTERM');
+      }, 1000);
+    });`;
+
+  assert.equal(await runOnce(source, { flags: ['--grace=3m'] }), 'flushed\n');
+});
+
+test('the listener of signal-exit does not delay the exit', { timeout: 120_000 }, async () => {
+  const source = `
+    import { onExit } from 'signal-exit';
+    app.job('work', () => {
+      setInterval(() => {}, 1000);
+      onExit(() => console.log('exited'));
+    });`;
+
+  assert.equal(await runOnce(source, { flags: ['--grace=3m'] }), 'exited\n');
+});
+
+test('the dead letter of an abort names the heap', async () => {
+  await rows("SELECT vtq.dlq_purge_all('default', '{}')");
+  await runOnce(`app.job('work', () => process.kill(process.pid, 'SIGABRT'));`);
+
+  const [{ error }] = await work.deadLetters(pool);
+  assert.match(error.message, /SIGABRT.*heap is out of memory/);
+});

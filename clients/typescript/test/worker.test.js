@@ -72,7 +72,7 @@ test('a failed attempt is printed, unless onError replaces that', async (t) => {
   assert.deepEqual(seen, [['secret', '3']]);
 
   const [broken] = await outputWith({ onError: () => Promise.reject(new Error('no logger')) });
-  assert.match(broken, /onError failed: Error: no logger/);
+  assert.match(broken, /\(\w+\/\d+\): onError failed: Error: no logger/);
   await assert.rejects(drain(app, { onError: false }), /onError is false: it must be a function/);
 });
 
