@@ -147,6 +147,9 @@ def test_cancel_all_selects_jobs_of_its_kind_by_their_payload(charge, db):
     for empty in (None, {}, [], {"total": {}}, {"total": 2, "tags": []}):
         with pytest.raises(ValueError, match="would match any value"):
             charge.cancel_all(db, empty)
+    for impossible in (2, {"totl": 2}):
+        with pytest.raises(ValueError, match="among its arguments: total"):
+            charge.cancel_all(db, impossible)
     assert rows(db, 'SELECT array_agg(msg_id ORDER BY msg_id) FROM vtq."default"') == [(kept,)]
 
 

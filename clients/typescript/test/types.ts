@@ -224,3 +224,9 @@ export async function annotated({ step, isSuspended }: TenantContext): Promise<[
 export const wrong: Context = { ...of010, isSuspended: 'no' };
 // Without an annotation of `ctx`, a key function that 0.2.0 accepted still compiles.
 app.job('destructured', { groupKey: ({ tags }) => tags.join() }, (user: { tags: string[] }, ctx) => ctx.attempt);
+
+// The filter of cancelAll is any part of the payload.
+const shipment = app.job('shipment', (payload: { customer: { id: number; name: string }; tags: string[] }) => payload.tags);
+void shipment.cancelAll(pool, { customer: { id: 7 }, tags: ['gift'] });
+// @ts-expect-error -- The key is misspelled.
+void shipment.cancelAll(pool, { costumer: { id: 7 } });

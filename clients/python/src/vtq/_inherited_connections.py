@@ -3,6 +3,7 @@
 import os
 import socket
 import stat
+import subprocess
 import sys
 from collections.abc import Container, Sequence
 from contextlib import suppress
@@ -48,8 +49,25 @@ class Pools:
             engine.dispose(close=False)
 
 
-def warn(kept: Files) -> None:
-    if peers := sorted(set(_connections(kept).values())):
+class Pipes:
+    """The pipes from which the application may read replies. Processes can share a pipe to which they only write."""
+
+    def __init__(self, objects: Sequence[object]) -> None:
+        self._helpers = [one for one in instances(objects, subprocess.Popen) if getattr(one, "stdout", None)]
+        module = sys.modules.get("multiprocessing.connection")
+        self._readers = [one for one in instances(objects, module.Connection) if one.readable] if module else []
+
+    def peers(self) -> list[str]:
+        """Omits the pipes of `multiprocessing`, because executors and log queues have some that do no harm."""
+        return [f"subprocess {helper.pid}" for helper in self._helpers if not helper.stdout.closed]
+
+    def descriptors(self) -> list[int]:
+        streams = [stream for helper in self._helpers for stream in (helper.stdin, helper.stdout, helper.stderr)]
+        return [end.fileno() for end in (*streams, *self._readers) if end and not end.closed]
+
+
+def warn(pipes: Pipes, kept: Files) -> None:
+    if peers := sorted({*_connections(kept).values(), *pipes.peers()}):
         logger.warning(
             "with --preload, handler processes cannot use the connections that the import has opened to %s. "
             "Unless their client reconnects by itself, open them in a startup hook",
@@ -58,13 +76,13 @@ def warn(kept: Files) -> None:
         )
 
 
-def cut(kept: Files) -> None:
+def cut(pipes: Pipes, kept: Files) -> None:
     """Makes each connection look closed by its server. Closing it would let another file take its descriptor."""
     closed, peer = socket.socketpair()
     peer.close()
     with closed:
         closed.setblocking(False)
-        for descriptor in _connections(kept):
+        for descriptor in (*_connections(kept), *pipes.descriptors()):
             os.dup2(closed.fileno(), descriptor, inheritable=False)
 
 
@@ -82,7 +100,7 @@ def _connections(kept: Files) -> dict[int, str]:
 
 
 def _peer(descriptor: int) -> str | None:
-    """Returns `None` for what processes can share: a datagram socket, or a pair such as a `multiprocessing.Pipe`."""
+    """Returns `None` for a datagram socket, and for a pair such as the one that wakes an event loop."""
     # With this flag, Python does not apply its default timeout, which would change the socket for all processes.
     probe = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
     try:

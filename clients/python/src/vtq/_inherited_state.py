@@ -5,18 +5,18 @@ import gc
 import io
 import logging
 import os
-import queue
 import stat
 import sys
 import threading
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from logging.handlers import QueueHandler, QueueListener
 from typing import Any
 
 from . import _sentry
 from ._forks import instances
+from ._inherited_executors import Executors
+from ._inherited_logging import Logging
 from ._log import logger
 
 # These libraries start their threads again in a forked process.
@@ -33,13 +33,13 @@ class InheritedState:
 
     def __init__(self, objects: Sequence[object]) -> None:
         self._files = weakref.WeakSet(_written_files(objects))
-        self._log_listeners = [listener for listener in instances(objects, QueueListener) if listener._thread]
-        self._log_handlers = instances(objects, QueueHandler)
+        self._logging = Logging(objects)
+        self._executors = Executors(objects)
         classes = [getattr(sys.modules.get(module), name, None) for module, name in _TELEMETRY_PROVIDERS.items()]
         self._telemetry = instances(objects, *filter(None, classes))
 
     def warn_about_threads(self) -> None:
-        handled = [threading.current_thread(), *(listener._thread for listener in self._log_listeners)]
+        handled = [threading.current_thread(), *self._logging.threads()]
         others = [thread.name for thread in threading.enumerate() if thread not in handled]
         if names := [name for name in others if not name.startswith(_RESTARTED_THREADS)]:
             logger.warning(
@@ -49,18 +49,22 @@ class InheritedState:
                 extra={"event": "preload_threads"},
             )
 
-    def flush_files(self) -> None:
-        """Call it before a fork, or each process would write the buffered text again."""
+    def before_fork(self) -> None:
+        self._logging.pause()
+        # Each process would write the buffered text again.
         _flush([sys.stdout, sys.stderr, *self._files])
+
+    def after_fork_in_parent(self) -> None:
+        self._logging.resume()
 
     @contextmanager
     def adopted(self) -> Iterator[None]:
         """Surrounds the life of a forked process, which ends without the interpreter's cleanup."""
         _forget_exit_functions()
         atexit.register(self._flush_output)
-        self._restart_log_listeners()
+        self._logging.renew()
         self._flush_telemetry_at_exit()
-        _renew_multiprocessing()
+        self._executors.renew()
         # Python reseeds its own generator.
         if numpy_random := sys.modules.get("numpy.random"):
             numpy_random.seed()
@@ -81,26 +85,6 @@ class InheritedState:
         if _sentry.is_enabled():
             atexit.register(sys.modules["sentry_sdk"].flush)
 
-    def _restart_log_listeners(self) -> None:
-        for listener in self._log_listeners:
-            # A queue of `multiprocessing` still reaches the parent's thread.
-            if not isinstance(inherited := listener.queue, queue.Queue | queue.SimpleQueue):
-                continue
-            # The inherited queue would wake a thread that this process lacks.
-            listener.queue = queue.Queue(getattr(inherited, "maxsize", 0))
-            for handler in self._log_handlers:
-                if handler.queue is inherited:
-                    handler.queue = listener.queue
-            listener._thread = None
-            listener.start()
-            atexit.register(_stop_listener, listener)
-
-
-def _stop_listener(listener: Any) -> None:
-    # A shutdown hook may have stopped it.
-    if listener._thread:
-        listener.stop()
-
 
 def _forget_exit_functions() -> None:
     """They belong to the parent. One could delete a temporary directory that the other processes still use."""
@@ -109,15 +93,6 @@ def _forget_exit_functions() -> None:
     for finalizer in list(finalize._registry):
         finalizer.atexit = False
     finalize._registered_with_atexit = False
-
-
-def _renew_multiprocessing() -> None:
-    """Does what `multiprocessing` does in its own children."""
-    if util := sys.modules.get("multiprocessing.util"):
-        util.process._children.clear()
-        util._finalizer_registry.clear()
-        util._run_after_forkers()
-        atexit.register(util._exit_function)
 
 
 def _written_files(objects: Sequence[object]) -> Iterator[Any]:

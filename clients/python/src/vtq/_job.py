@@ -195,11 +195,11 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         For example, `{"customer": 7}` selects the jobs with that argument. `keep` is as in `cancel`.
         """
-        return int(_drivers.write(conn, _operate.CANCEL_ALL, self._requests().cancel_all(payload, keep)))
+        return int(_drivers.write(conn, _operate.CANCEL_ALL, self._cancel_all_request(payload, keep)))
 
     async def acancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
         """Like `cancel_all`, for an asynchronous connection."""
-        return int(await _drivers.awrite(conn, _operate.CANCEL_ALL, self._requests().cancel_all(payload, keep)))
+        return int(await _drivers.awrite(conn, _operate.CANCEL_ALL, self._cancel_all_request(payload, keep)))
 
     def signal(self, conn: Connection, msg_id: int, name: str, value: object = None) -> SignalOutcome:
         """Sends a named value to a job in the current transaction of `conn`, before or while the job waits for it.
@@ -290,6 +290,11 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _schedule_name(self, name: str | None) -> str:
         return self.kind if name is None else cast(str, _options.typed("name", name, str))
+
+    def _cancel_all_request(self, payload: object, keep: bool) -> str:
+        request = self._requests().cancel_all(payload, keep)
+        self._signature().check_filter(payload)
+        return request
 
     def _requests(self) -> _operate.Requests:
         return _operate.Requests(self._queue_name(), self.kind)

@@ -19,7 +19,7 @@ from typing import Any
 
 from . import _inherited_connections, _signals
 from ._forks import EndChild
-from ._inherited_connections import Pools
+from ._inherited_connections import Pipes, Pools
 from ._inherited_state import InheritedState
 from ._log import logger
 from ._process_reports import reports
@@ -71,6 +71,7 @@ class Parent:
         gc.unfreeze()
         objects = gc.get_objects()
         self._pools = Pools(objects)
+        self._pipes = Pipes(objects)
         self._state = InheritedState(objects)
 
     def serve(self) -> None:
@@ -110,10 +111,11 @@ class Parent:
         if not self._has_forked:
             self._has_forked = True
             self._state.warn_about_threads()
-            _inherited_connections.warn(supervisor_files)
-        self._state.flush_files()
+            _inherited_connections.warn(self._pipes, supervisor_files)
+        self._state.before_fork()
         with EndChild(), channel:
             if self._fork_for(stand_in) != 0:
+                self._state.after_fork_in_parent()
                 return
             # This process keeps `stand_in` open, so that its jobs can finish if the parent dies.
             self._release()
@@ -121,7 +123,7 @@ class Parent:
             if extra is not None:
                 os.environ["VTQ_EXTRA_PROCESS"] = extra
             reports.reset()
-            _inherited_connections.cut(supervisor_files)
+            _inherited_connections.cut(self._pipes, supervisor_files)
             self._pools.forget()
             with self._state.adopted():
                 self._run(channel)

@@ -79,6 +79,14 @@ class Signature:
         args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
         return self.encode(args, kwargs)
 
+    def check_filter(self, part: object) -> None:
+        """Rejects a part of a payload that no call of the job could have."""
+        if not self._whole and not (isinstance(part, Mapping) and (self._rest or part.keys() <= self._names)):
+            raise ValueError(
+                f"the filter for job {self._kind!r} is {part!r}, but must be a dict whose keys are among its "
+                f"arguments: {', '.join(sorted(self._names))}"
+            )
+
     def named(self, payload: Any) -> dict[str, Any]:
         """Returns a decoded payload as arguments by name."""
         return {self._whole.name: payload} if self._whole else payload

@@ -49,7 +49,7 @@ def _open_files() -> set[tuple[int, int]]:
 
 
 def _die_of(number: int) -> None:
-    # A core dump would replace that of the handler process.
+    # A core dump would replace the handler process's dump.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     if number != signal.SIGKILL:
         signal.signal(number, signal.SIG_DFL)

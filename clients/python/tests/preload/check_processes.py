@@ -1,6 +1,7 @@
 """How the processes of `--preload` start and end, and what they inherit."""
 
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -168,15 +169,15 @@ def work(n):
 
 def test_the_socket_of_a_supervisor_stays_usable_and_blocking(url, db, tmp_path):
     source = """
-import multiprocessing
 socket.setdefaulttimeout(5)
 copy = os.dup(1)
-reader, writer = multiprocessing.Pipe()
+reader, writer = socket.socketpair()
+reader.setblocking(True)
 
 @app.job
 def work():
-    writer.send(os.get_blocking(copy) and os.get_blocking(reader.fileno()))
-    os.write(copy, str(reader.recv()).encode())
+    writer.send(str(os.get_blocking(copy) and os.get_blocking(reader.fileno())).encode())
+    os.write(copy, reader.recv(100))
 """
     send(db, "work")
     arguments = [sys.executable, *command(tmp_path, source, "--once")]
@@ -186,3 +187,75 @@ def work():
             subprocess.run(arguments, stdout=log, cwd=tmp_path, env=os.environ | {"DATABASE_URL": url}, check=True)
         with server.accept()[0] as received:
             assert received.recv(100) == b"True"
+
+
+@pytest.mark.parametrize("is_used", [False, True])
+@pytest.mark.parametrize("executor", ["ThreadPoolExecutor", "ProcessPoolExecutor"])
+def test_each_process_has_its_own_executor(start, db, executor, is_used):
+    source = f"""
+import concurrent.futures
+pool = concurrent.futures.{executor}(1)
+if {is_used} and IS_PARENT:
+    pool.submit(abs, 0).result()
+
+@app.job
+def work(n):
+    say("right", all(pool.submit(abs, -n).result(60) == n for _ in range(100)))
+"""
+    for n in range(4):
+        send(db, "work", {"n": n}, max_attempts=1)
+
+    output = finish(start(source, "--once", "--processes=2", "--concurrency=2"))
+
+    assert said(output, "right") == ["True"] * 4, output
+
+
+def test_a_pipe_for_replies_fails_in_jobs(start, db):
+    source = """
+import multiprocessing, pytest
+helper = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+replies = multiprocessing.SimpleQueue()
+replies.put(1)
+
+@app.job
+def work():
+    pytest.raises(BrokenPipeError, helper.stdin.write, b"x")
+    pytest.raises(EOFError, replies.get)
+    say("both failed")
+"""
+    send(db, "work", max_attempts=1)
+
+    output = finish(start(source, "--once"))
+
+    assert "both failed" in output
+    assert "has opened to subprocess" in output
+
+
+@pytest.mark.parametrize("queue", ["queue.Queue", "queue.SimpleQueue", "multiprocessing.Queue"])
+def test_each_log_record_reaches_syslog_once(start, db, queue):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        source = f"""
+import multiprocessing, queue
+from logging.handlers import MemoryHandler, QueueHandler, QueueListener, SysLogHandler
+records, log = {queue}(), logging.getLogger("shop")
+buffer = MemoryHandler(99, target=SysLogHandler({server.getsockname()}, socktype=socket.SOCK_STREAM))
+listener = QueueListener(records, buffer)
+listener.start()
+if IS_PARENT:
+    buffer.handle(log.makeRecord("shop", logging.WARNING, "", 0, "imported", (), None))
+app.on_startup(lambda: log.addHandler(QueueHandler(records)))
+app.on_shutdown(listener.stop)
+
+@app.job
+def work():
+    log.warning("worked")
+"""
+        for _ in range(3):
+            send(db, "work")
+        finish(start(source, "--once", "--concurrency=1", "--max-jobs=1"))
+
+        received = b""
+        while select.select([server], [], [], 0)[0]:
+            with server.accept()[0] as connection:
+                received += connection.recv(4096)
+    assert (received.count(b"imported"), received.count(b"worked")) == (1, 3)
