@@ -63,6 +63,14 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
         output.remark(args.filter.no_match());
         return Ok(Exit::Nothing);
     };
+    // A framework that counts its own retries, such as Active Job, reports them as deferrals.
+    let deferred = listed.iter().find(|(_, letter)| letter.redrives == 0 && letter.read_ct > letter.attempts);
+    if let Some((Cursor { queue, id, .. }, letter)) = deferred {
+        output.advise(&format!(
+            "{queue}/{id} had {} deliveries, but some used no attempt. To list them, run: vtq attempts {queue}/{id}",
+            letter.read_ct
+        ));
+    }
     if has_more {
         output.advise(&format!("there may be more: --before {last}"));
     }
