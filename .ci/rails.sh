@@ -14,12 +14,29 @@ check_ruby() {
     step 'RuboCop' 3m "${in_rails_tree[@]}" env --chdir=clients/rails rubocop --cache false
 }
 
+# rails_job PROGRAM  runs one job through the gem. It installs only the gem's dependencies, and uses this machine's server.
+rails_job() {
+    if ((EUID != 0)); then
+        note 'no job ran through the Rails gem, because installing Rails needs root'
+        return
+    fi
+    packages base
+    rails_packages ruby-{activejob,activerecord,pg,railties} tzdata
+    install -m 755 "$1" "$scratch/vtq-for-rails"
+    step 'one job through the Rails gem' 3m \
+        pg_virtualenv -t "${in_rails_tree[@]}" clients/rails/test/one-job "$scratch/vtq-for-rails"
+}
+
 # test_rails PROGRAM
 test_rails() {
-    rails_packages rails ruby-pg puma postgresql pgbouncer
+    rails_packages rails ruby-{et-orbi,pg,raabro,sidekiq} puma postgresql pgbouncer
+    # Debian 13 has dropped Fugit. It is pure Ruby, so the package of Debian 12 works there.
+    step "Fugit from this machine's Debian" 3m env --chdir="$scratch" \
+        sh -c 'apt-get -qq update && apt-get -qq download ruby-fugit && dpkg --extract ruby-fugit_*.deb fugit'
     # The tree cannot see a target directory outside the checkout.
     cp "$1" "$scratch/vtq"
-    step 'the Rails gem' 30m "${in_rails_tree[@]}" clients/rails/test/run "$scratch/vtq"
+    step 'the Rails gem' 30m "${in_rails_tree[@]}" \
+        env GEM_PATH="$scratch/fugit/usr/share/rubygems-integration/all:" clients/rails/test/run "$scratch/vtq"
 }
 
 stage_rails() {

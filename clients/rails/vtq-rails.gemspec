@@ -9,7 +9,7 @@ Gem::Specification.new do |spec|
   spec.required_ruby_version = ">= 3.1"
   spec.metadata["rubygems_mfa_required"] = "true"
 
-  spec.files = Dir.glob(["lib/**/*.rb", "README.md", "LICENSE-*"], base: __dir__)
+  spec.files = Dir.glob(["lib/**/*.{rb,tt}", "README.md", "LICENSE-*"], base: __dir__)
   spec.bindir = "exe"
   spec.executables = ["vtq-rails"]
 

@@ -1,39 +1,97 @@
 # frozen_string_literal: true
 
-require "open3"
-require "securerandom"
-require_relative "support/server"
+require_relative "support/application_test"
 
-Server.new
-require "minitest/autorun"
-
-# Each test follows the manual in an application that `rails new` has made.
-class InstallationTest < Minitest::Test
-  GEM = File.expand_path("..", __dir__)
+# Each test follows the manual.
+class InstallationTest < ApplicationTest
   MANUAL = File.read("#{GEM}/../../docs/manual/rails.md")
-  SKIPPED = %w[bundle git docker bootsnap dev-gems rubocop brakeman ci action-cable].freeze
 
   def setup
-    @name = "shop#{SecureRandom.hex(4)}"
-    @root = File.expand_path("../#{@name}")
-    @environment = {}
-    skipped = SKIPPED.map { |part| "--skip-#{part}" }.join(" ")
-    shell("rails new #{@name} --api --database=postgresql #{skipped}", chdir: "..")
+    super
     blocks("ruby").each { |code| append(code[/\A# (\S+)/, 1], code) }
   end
 
   def test_the_manual_runs_as_printed
-    @environment = { "GEM_HOME" => "#{@root}-gems" }
+    forget_installation
     clone = "#{@root}-clone"
-    FileUtils.mkdir_p("#{clone}/clients")
+    FileUtils.mkdir_p(["#{clone}/clients", "#{clone}/target/release"])
     FileUtils.cp_r(GEM, "#{clone}/clients")
+    FileUtils.ln_s(PROGRAM, "#{clone}/target/release/vtq")
     build, example = blocks("console").map { |block| block.gsub(/^\$ /, "") }
 
-    shell(build, chdir: clone)
-    assert_includes shell(example), blocks("text output").first
+    shell(build.sub(/^cargo build.*/, "").sub("~/shop", @root), chdir: clone)
+    assert_includes shell(example.sub("bundle install", "bundle install --local")), blocks("text output").first
 
     shell("bin/rails runner '2.times { SyncJob.perform_later(7) }'")
     assert_equal 1, shell("bundle exec vtq-rails --once").scan("Syncing account 7").size
+
+    append("config/recurring.yml", blocks("yaml").first)
+    assert_includes shell("! bin/rails db:migrate"), "bundle add fugit"
+    append("Gemfile", %(gem "fugit"\n))
+    shell("bundle install --local --no-cache && sed -i s/^production:/development:/ config/recurring.yml")
+    shell("bin/rails db:migrate && bin/jobs schedule run rails/#{@name}/greeting")
+    procfile = File.read("#{GEM}/../../docs/manual/deploy-worker.md")
+    assert_includes shell("#{procfile[%r{^worker: (bin/jobs.*)}, 1]} --once"), "Hello, Ann"
+  end
+
+  def test_the_generator_replaces_an_adapter_and_lists_declarations
+    append("Gemfile", %(gem "sidekiq"\ngem "fugit"\n))
+    append("config/environments/production.rb", "Rails.configuration.active_job.queue_adapter = :sidekiq\n")
+    append("config/environments/test.rb", "Rails.configuration.active_job.queue_adapter = :inline\n")
+    append("config/sidekiq.yml", ":concurrency: 5\n")
+    append("config/recurring.yml", "production: {typo: {class: GretJob, schedule: every day}}\n")
+    append("app/jobs/native_job.rb", "class NativeJob\n  include Sidekiq::Job\nend\n")
+    append("app/jobs/pay_job.rb", <<~RUBY)
+      class PayJob < ApplicationJob
+        sidekiq_options retry: false
+        class Refund < self; end
+      end
+    RUBY
+    append("app/jobs/sync_job.rb", "SyncJob.sidekiq_options retry: 7\n")
+    warning = "PayJob: sidekiq_options retry: false has no effect. Write instead: vtq_options max_attempts: 1"
+
+    output = shell("bundle install --local && bin/rails generate vtq:install")
+
+    assert_equal [warning], output.scan(/\S+ sidekiq_options.*/)
+    ["config/sidekiq.yml", "native_job.rb:2", "GretJob"].each { |text| assert_includes output, text }
+    assert_includes read("config/environments/production.rb"), "queue_adapter = :vtq"
+    assert_includes read("config/environments/test.rb"), "queue_adapter = :inline"
+    assert_empty shell("cp -r config tmp && bin/rails generate vtq:install >/dev/null && diff -r config tmp/config")
+
+    append("config/environments/development.rb", <<~RUBY)
+      Rails.configuration.active_job.queue_adapter = :vtq
+      Rails.configuration.eager_load = true
+    RUBY
+    assert_equal 1, shell("bin/rails db:prepare && bin/jobs start --once").scan(warning).size
+    runner("[PayJob, PayJob, PayJob::Refund].each(&:perform_later)")
+    assert_equal 1, read("log/development.log").scan(warning).size
+  end
+
+  def test_an_application_without_the_configuration_keeps_the_defaults
+    append("config/recurring.yml", "greeting: {class: GreetJob, args: Ann, schedule: every day}\n")
+    shell("bundle install --local && bin/rails db:prepare")
+    runner("GreetJob.queue_adapter = :vtq; GreetJob.perform_later(1)")
+
+    assert_empty query("development", "SELECT name FROM vtq.schedule_list()")
+    assert_equal [[nil]], query("development", "SELECT policy FROM vtq.default")
+    assert_includes shell("bundle exec vtq-rails --once"), "config/recurring.yml is not read"
+  end
+
+  def test_tests_with_the_test_adapter_need_no_program
+    append("test/greet_test.rb", <<~RUBY)
+      require "test_helper"
+
+      class GreetTest < ActiveJob::TestCase
+        2.times { |number| test(number.to_s) { assert_enqueued_jobs(1) { GreetJob.perform_later("Ann") } } }
+      end
+    RUBY
+    forget_installation
+    @environment["RAILS_ENV"] = "test"
+    shell("#{GEM}/scripts/pack vendor/cache && bundle install --local --no-cache")
+    shell("bin/rails generate vtq:install && bin/rails db:create db:migrate")
+
+    assert_match(/2 runs.* 0 failures, 0 errors/, shell("PARALLEL_WORKERS=2 bin/rails test"))
+    refute installed?("test")
   end
 
   def test_schema_rb_and_parallel_tests
@@ -57,7 +115,7 @@ class InstallationTest < Minitest::Test
   end
 
   def test_a_missing_program_or_schema_is_explained
-    shell("bundle install --local && bin/rails db:create")
+    shell("bundle install --local && bin/rails generate vtq:install && bin/rails db:create")
 
     assert_includes shell("! VTQ_BINARY=./missing bin/rails db:migrate"), "set VTQ_BINARY"
     assert_includes shell("! bin/rails runner 'GreetJob.perform_later(1)'"), "run bin/rails db:migrate"
@@ -89,7 +147,10 @@ class InstallationTest < Minitest::Test
     # The second round has current databases without vtq, as when an existing application adds the gem.
     2.times do
       assert_includes shell("PARALLEL_WORKERS=2 bin/rails test"), "4 runs, 4 assertions, 0 failures, 0 errors"
-      %w[test test-0 test-1].each do |database|
+      # Rails 8.1 has changed the separator before a worker's number.
+      databases = query("test", "SELECT substring(datname, 'test.*') FROM pg_database WHERE datname ~ '#{@name}_test'")
+      assert_equal 3, databases.size
+      databases.flatten.each do |database|
         assert installed?(database), database
         query(database, "SET client_min_messages = warning; DROP SCHEMA vtq CASCADE")
       end
@@ -98,23 +159,5 @@ class InstallationTest < Minitest::Test
 
   def blocks(language)
     MANUAL.scan(/^```#{language}\n(.*?)^```/m).flatten
-  end
-
-  def append(path, text)
-    File.write("#{@root}/#{path}", text, mode: "a")
-  end
-
-  def shell(script, chdir: @root)
-    output, status = Open3.capture2e(@environment, "bash", "-ec", script, chdir:)
-    assert_predicate status, :success?, "#{script}\n#{output}"
-    output
-  end
-
-  def query(database, sql)
-    PG.connect(dbname: "#{@name}_#{database}") { |connection| connection.exec(sql).values }
-  end
-
-  def installed?(database)
-    query(database, "SELECT to_regclass('vtq.default') IS NOT NULL") == [["t"]]
   end
 end

@@ -43,7 +43,20 @@ module Vtq
     end
 
     def stopping?
-      @is_stopping
+      @was_told_to_stop = @is_stopping
+    end
+
+    # Returns at once, because a subscriber of `Rails.error` may be slow.
+    # @return [Thread]
+    def report_timeout
+      error = TimeoutError.new("#{@delivery.kind} has exceeded its timeout")
+      error.set_backtrace(@thread&.backtrace || [])
+      context = @data.to_h.slice("job_class", "job_id", "queue_name", "provider_job_id").symbolize_keys
+      Thread.new do
+        Rails.application.executor.wrap do
+          Rails.error.report(error, handled: false, context:, source: "application.active_job")
+        end
+      end
     end
 
     def stack
@@ -80,7 +93,8 @@ module Vtq
       return defer(state) if @retry && !@retry.new_message?
 
       @retry&.replace(@delivery)
-      { outcome: "done" }
+      # Nothing interrupts a job at its timeout, so it has done all its work, unless it has asked whether to stop.
+      { outcome: "done", overrides_timeout: @retry.present? || !@was_told_to_stop }
     end
 
     # With other adapters, `retry_job` has already enqueued the retry, so a later error must not cancel it.
@@ -102,6 +116,7 @@ module Vtq
     def defer(state)
       @retry.save_in(state)
       result = { outcome: "defer", delay: @retry.delay, reason: "Active Job asked for a retry" }
+      result[:overrides_timeout] = true
       @error.is_a?(Exception) ? result.merge(has_failed: true, error: describe(@error)) : result
     end
 

@@ -33,7 +33,7 @@ module Vtq
 
       queue, id = @frame.values_at("queue", "msg_id")
       defaults = { "job_id" => "#{queue}/#{id}", "queue_name" => queue, "exception_executions" => {} }
-      defaults.merge(data, "job_class" => kind, "provider_job_id" => Integer(id))
+      defaults.merge(@frame.slice("enqueued_at"), data, "job_class" => kind, "provider_job_id" => Integer(id))
     end
 
     # Sends a request for steps.

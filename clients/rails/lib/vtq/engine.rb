@@ -3,6 +3,9 @@
 module Vtq
   # Runs the `vtq` program on one of the application's databases.
   class Engine
+    # Only a platform gem has this file.
+    BUNDLED = File.expand_path("../../libexec/vtq", __dir__)
+
     # @param config [ActiveRecord::DatabaseConfigurations::HashConfig]
     def initialize(config)
       @config = config
@@ -16,9 +19,17 @@ module Vtq
 
     # Replaces this process with the worker.
     # @param arguments [Array<String>]
-    def start(arguments)
+    # @param variables [Hash{String => String}] for the handler processes
+    def start(arguments, variables = {})
       originals = environment.keys.index_with { |name| ENV.fetch(name, nil) }
-      exec(environment.merge("VTQ_HANDLER_ENV" => JSON.generate(originals)), program, "start", *arguments)
+      run(["start", *arguments], "VTQ_HANDLER_ENV" => JSON.generate(originals.merge(variables)))
+    end
+
+    # Replaces this process with any command of vtq.
+    # @param arguments [Array<String>]
+    # @param variables [Hash{String => String}]
+    def run(arguments, variables = {})
+      exec(environment.merge(variables), program, *arguments)
     rescue Errno::ENOENT, Errno::EACCES
       raise missing_program
     end
@@ -26,11 +37,12 @@ module Vtq
     private
 
     def program
-      ENV["VTQ_BINARY"].presence || "vtq"
+      ENV["VTQ_BINARY"].presence || (File.exist?(BUNDLED) ? BUNDLED : "vtq")
     end
 
     def missing_program
-      Error.new("cannot run the program #{program}: put vtq on the PATH, or set VTQ_BINARY to its path")
+      MissingProgram.new("cannot run the program #{program}: install the gem vtq-rails for #{Gem::Platform.local}, " \
+                         "put vtq on the PATH, or set VTQ_BINARY to its path")
     end
 
     # The database is not an argument, because `ps` would show its password.

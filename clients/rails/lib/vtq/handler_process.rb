@@ -9,6 +9,7 @@ module Vtq
     def initialize(channel)
       @channel = channel
       @attempts = Concurrent::Map.new
+      @reports = []
     end
 
     # Returns when the engine closes the socket.
@@ -18,6 +19,7 @@ module Vtq
       @channel.write(protocol: 2, worker: { finds_kinds: true }, queues: [{ name: "*", kinds: }])
       trap_signals
       @channel.each_frame { |frame, payload| receive(frame, payload) }
+      @reports.each(&:join)
     end
 
     private
@@ -71,7 +73,10 @@ module Vtq
       attempt = @attempts[id]
       return unless attempt
 
-      @channel.write(type: "stack", id:, detail: attempt.stack) if cause == "timeout"
+      if cause == "timeout"
+        @channel.write(type: "stack", id:, detail: attempt.stack)
+        @reports = [*@reports.select(&:alive?), attempt.report_timeout]
+      end
       attempt.stop
     end
 

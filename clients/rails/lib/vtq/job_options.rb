@@ -35,8 +35,18 @@ module Vtq
         options.key?(:unique_key) ? options : options.except(*UNIQUE_OPTIONS)
       end
 
+      # A message has one key of each sort, and never both a group key and an exclusive key. `vtq_options` wins.
+      # @param description [Hash{Symbol => Object}] keys of vtq.enqueue
+      # @param keys [Hash{Symbol => String}, nil] those of a {Limit}
+      # @return [Hash{Symbol => Object}]
+      def with_limit(description, keys)
+        return description unless keys
+
+        (description.key?(:group_key) ? keys.except(:exclusive_key) : keys).merge(description)
+      end
+
       def keys?(job)
-        job.class.vtq_settings.keys.intersect?(KEYS)
+        job.class.vtq_settings.keys.intersect?(KEYS) || Limit.declared?(job.class)
       end
 
       private

@@ -4,7 +4,7 @@ module Vtq
   # Maps Active Job's queue names and priorities to vtq's.
   module Queues
     # The levels of a new queue. As in Active Job, a smaller number runs first.
-    PRIORITIES = [-10, 0, 1, 5, 10, 20, 50, 100].freeze
+    PRIORITIES = [-10, -1, 0, 1, 2, 3, 4, 5, 10, 20, 30, 50, 100].freeze
     VALID_NAME = /\A[a-z0-9][a-z0-9_-]{0,46}(?<!_dlq|_archive|_attempts)\z/
     CHECKSUM = /--\h{12}\z/
     STEM_LENGTH = 33
@@ -12,6 +12,11 @@ module Vtq
     CREATE = <<~SQL
       SELECT vtq.create_queue($1, $2::jsonb)
       WHERE to_regclass(format('vtq.%I', $1::text)) IS NULL
+    SQL
+    ADD_LEVELS = <<~SQL
+      SELECT vtq.set_queue($1, $2::jsonb)
+      FROM vtq.settings($1) AS s
+      WHERE s.option = 'priorities' AND s.source <> 'queue'
     SQL
 
     class << self
@@ -28,6 +33,10 @@ module Vtq
         "#{stem.first(STEM_LENGTH)}--#{Digest::SHA256.hexdigest(name).first(12)}"
       end
 
+      def exists?(connection, queue)
+        Database.query(connection, "SELECT to_regclass(format('vtq.%I', $1::text)) IS NOT NULL", queue).dig(0, 0)
+      end
+
       # Creates the queue, unless it exists.
       def create(connection, queue)
         Database.query(connection, CREATE, queue, JSON.generate(priorities: PRIORITIES))
@@ -39,13 +48,24 @@ module Vtq
         JSON.parse(Database.query(connection, "SELECT vtq.queue_options($1) ->> 'priorities'", queue).dig(0, 0))
       end
 
+      # Gives a queue the usual levels, unless it was created with its own or this role may not change it.
+      # @return [Array<Integer>] its levels afterwards
+      def add_levels(connection, queue)
+        connection.transaction(requires_new: true) do
+          Database.query(connection, ADD_LEVELS, queue, JSON.generate(priorities: PRIORITIES))
+        end
+        levels(connection, queue)
+      rescue ActiveRecord::StatementInvalid => e
+        e.cause.is_a?(PG::InsufficientPrivilege) ? levels(connection, queue) : raise
+      end
+
       # @return [Integer] the level that is closest to the priority
       def round(priority, queue, levels)
         return priority if levels == [priority]
         return levels.min_by { |level| (level - priority).abs } if levels.many? && levels == levels.sort
 
         raise Error, "priority #{priority} cannot be used in the queue #{queue}, whose priorities are #{levels}: " \
-                     "set its option priorities to several levels in ascending order"
+                     "give it ascending levels, as with: vtq queue set #{queue} --priorities=#{PRIORITIES.join(',')}"
       end
     end
   end

@@ -3,13 +3,30 @@
 module Vtq
   # Connects the gem to Active Job and Active Record.
   class Railtie < Rails::Railtie
+    config.vtq = ActiveSupport::OrderedOptions.new
+
     ActiveSupport.on_load(:active_job) do
+      include Vtq::ConcurrencyControls unless defined?(::SolidQueue::Engine)
       include JobOptions
       include Retry::Hook
     end
 
     ActiveSupport.on_load(:active_record) do
       ActiveRecord::Tasks::DatabaseTasks.singleton_class.prepend(Schema::Tasks)
+      Threads.enlarge_pools
+    end
+
+    rake_tasks do
+      Recurring::TASKS.each do |name|
+        Rake::Task[name].enhance { Schema.apply_schedules } if Rake::Task.task_defined?(name)
+      end
+    end
+
+    # An application's initializer can still register its own adapter.
+    initializer "vtq.job_iteration", before: :load_config_initializers do
+      if defined?(::JobIteration::InterruptionAdapters)
+        ::JobIteration::InterruptionAdapters.register(:vtq, -> { Attempt.current&.stopping? })
+      end
     end
 
     # Rails checks the test database before it loads ActiveRecord::Base.

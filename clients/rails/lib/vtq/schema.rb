@@ -17,11 +17,24 @@ module Vtq
         true
       rescue ActiveRecord::NoDatabaseError
         false
+      rescue MissingProgram
+        optional?(config) || raise
       ensure
         connection&.disconnect!
       end
 
+      # Call this after the application's migrations, because loading a job class may need its tables.
+      # @return [void]
+      def apply_schedules
+        Recurring.apply if holds_queues?(Database.config) && !optional?(Database.config)
+      end
+
       private
+
+      # Tests with another adapter need neither the schema nor the program.
+      def optional?(config)
+        config.env_name == "test" && !(Rails.env.test? && ActiveJob::Base.queue_adapter_name == "vtq")
+      end
 
       def holds_queues?(config)
         config&.database_tasks? && Database.postgresql?(config) && config.name == Database.config(config.env_name)&.name

@@ -60,8 +60,23 @@ class EnqueueTest < Scenario
     assert NoteJob::Configured.perform_later("", unique_key: nil, unique_for: 1.hour)
   end
 
+  def test_a_queue_without_priorities_gets_them_from_its_owner
+    create_queue
+    Note.transaction do
+      column("CREATE ROLE #{queue} IN ROLE pg_read_all_data")
+      column("SELECT vtq.grant('#{queue}', '#{queue}', 'send')::text")
+      column("SET LOCAL ROLE #{queue}")
+      assert_match(/vtq queue set/, assert_raises(Vtq::Error) { NoteJob.set(priority: 3).perform_later }.message)
+      NoteJob.perform_later
+    end
+
+    NoteJob.set(priority: 3).perform_later
+
+    assert_equal [0, 3], column("SELECT priority FROM vtq.#{queue} ORDER BY msg_id")
+  end
+
   def test_unsupported_jobs_raise_and_enqueue_nothing
-    column("SELECT vtq.create_queue('#{queue}')")
+    create_queue(priorities: [0])
     rejected = {
       /priority 3 cannot/ => NoteJob.new.set(priority: 3),
       /must have a name/ => Class.new(NoteJob).new,

@@ -39,6 +39,7 @@ class JobTest < Scenario
     drain
 
     assert_match(/NoteJob::Retried.*NoteJob::Busy/, vtq("dlq", "list", queue))
+    assert_includes vtq("dlq", "list", queue), "had 7 deliveries"
     assert_includes vtq("attempts", "#{queue}/1"), "execution 3"
     wait_until { column("SELECT kind FROM vtq.kind_figures('#{queue}')").any? }
     assert_includes vtq("queue", "show", queue), "NoteJob::Retried"
@@ -50,7 +51,7 @@ class JobTest < Scenario
 
     with_web_ui do |http, headers|
       page = http.get("/q/#{queue}/1", headers).body
-      ["NoteJob::Retried", "NoteJob::Busy", "execution 3"].each { |text| assert_includes page, text }
+      ["NoteJob::Retried", "NoteJob::Busy", "execution 3", "after 7 runs"].each { |text| assert_includes page, text }
       assert_equal "303", http.post(page[%r{action="([^"]*/redrive)"}, 1], "", headers).code
     end
     drain

@@ -2,11 +2,34 @@
 
 class WorkerTest < Scenario
   def test_smaller_priorities_run_first_in_a_queue_with_any_name
-    [25, nil, 7, -20].each { |priority| NoteJob.set(queue: "Shop:mail", priority:).perform_later(priority) }
+    priorities = [30, 20, nil, 7, 4, 3, 2, 1, -1, -20]
+    priorities.each { |priority| NoteJob.set(queue: "Shop:mail", priority:).perform_later(priority) }
 
     assert_equal 0, spawn_worker("--queues=Shop:mail: 1", "--once").exit_code
 
-    assert_equal ["-20", "", "7", "25"], notes
+    assert_equal ["-20", "-1", "", "1", "2", "3", "4", "7", "20", "30"], notes
+  end
+
+  def test_every_default_thread_gets_a_connection
+    names = [queue, "#{queue}_b"]
+    (names * 5).each { |name| NoteJob::Holding.set(queue: name).perform_later(10) }
+
+    worker = run_once(names.join("; "))
+
+    assert_equal 10, notes.count("together")
+    assert_includes worker.log, "grows from 5 to 10"
+  end
+
+  def test_too_many_threads_and_a_weight_give_warnings
+    create_queue
+    column("SELECT vtq.create_queue('7')")
+    NoteJob.set(queue: "7").perform_later("numbered")
+
+    log = run_once("#{queue},2: 3; #{queue}_b,7: 3").log
+
+    assert_includes log, "asks for 6 threads"
+    assert_includes log, "ignores the 2 after #{queue}"
+    assert_equal [[nil], ["numbered"]], [column(%(SELECT to_regclass('vtq."2"')::text)), notes]
   end
 
   def test_jobs_of_other_languages_wait_with_a_warning

@@ -39,6 +39,19 @@ class Scenario < Minitest::Test
     started
   end
 
+  def run_once(queues = queue)
+    spawn_worker("--queues", queues, "--once").tap { |worker| assert_equal 0, worker.exit_code }
+  end
+
+  def create_queue(**options)
+    column("SELECT vtq.create_queue('#{queue}', '#{JSON.generate(options)}')")
+  end
+
+  # Leases every job that may run now.
+  def lease_all
+    column("SELECT msg_id FROM vtq.read('#{queue}', '1 hour', 100) ORDER BY msg_id")
+  end
+
   def wait_until
     1200.times do
       return if yield

@@ -4,7 +4,8 @@
 class Worker
   def initialize(*flags)
     @log = Tempfile.new("worker")
-    pid = spawn("vtq-rails", "--grace", "1s", "--log", "json", *flags, %i[out err] => [@log.path, "a"])
+    flags += %w[--grace 1s] unless flags.include?("--grace")
+    pid = spawn("vtq-rails", "--log", "json", *flags, %i[out err] => [@log.path, "a"])
     @process = Process.detach(pid)
   end
 

@@ -10,6 +10,7 @@ class Shop < Rails::Application
   config.secret_key_base = "test"
   config.logger = Logger.new(nil)
   config.active_job.queue_adapter = :vtq
+  config.vtq.recurring = "config/recurring.yml"
 end
 
 Rails.application.initialize!

@@ -82,6 +82,17 @@ class NoteJob < ActiveJob::Base
     vtq_options timeout: 2.seconds
   end
 
+  # Keeps its connection until that many jobs have one.
+  class Holding < self
+    def perform(count)
+      Note.with_connection do
+        Note.create!(text: "holding")
+        sleep 0.05 until Note.uncached { Note.where(text: "holding").count } >= count
+        Note.create!(text: "together")
+      end
+    end
+  end
+
   class Exclusive < self
     vtq_options exclusive_key: "key"
 

@@ -1,0 +1,116 @@
+# frozen_string_literal: true
+
+module Vtq
+  # Keeps the application's schedules equal to its recurring.yml. Only migrations do that, so that a worker with old
+  # code cannot restore a removed entry.
+  module Recurring
+    USUAL_PATH = "config/recurring.yml"
+    TASKS = %w[db:migrate db:migrate:primary db:prepare db:schema:load db:schema:load:primary].freeze
+
+    LOCK = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))::text"
+    ADD = <<~SQL
+      SELECT vtq.schedule_add_v2(
+        $1, s.cron, s.queue, s.payload, s.timezone,
+        headers => jsonb_build_object('vtq_kind', s.kind), priority => s.priority, max_attempts => s.max_attempts,
+        policy => s.policy, unique_key => s.unique_key, group_key => s.group_key, exclusive_key => s.exclusive_key
+      )
+      FROM jsonb_to_record($2::jsonb) AS s (
+        cron text, queue text, payload jsonb, timezone text, kind text, priority integer, max_attempts integer,
+        policy jsonb, unique_key text, group_key text, exclusive_key text
+      )
+    SQL
+    REMOVE_OTHERS = <<~SQL
+      SELECT s.name, vtq.schedule_remove(s.name)
+      FROM vtq.schedule_list() AS s
+      WHERE starts_with(s.name, $1) AND NOT $2::jsonb ? s.name
+    SQL
+
+    class << self
+      # @return [Pathname, nil] nil unless the application has opted in
+      def path
+        setting = Rails.configuration.vtq.recurring
+        Rails.root.join(setting == true ? USUAL_PATH : setting) if setting
+      end
+
+      # @param file [Pathname]
+      # @param environment [String]
+      # @return [Array<Entry>] those of the environment's section, or else those at the top level
+      def entries(file = path, environment = Rails.env)
+        document = mapping(file, ActiveSupport::ConfigurationFile.parse(file)).deep_symbolize_keys
+        # Any section counts, so that a developer sees the error before a deployment does.
+        load_fugit(file) if document.values.any?(&:present?)
+        section = mapping(file, document[environment.to_sym] || document)
+        section.filter_map { |key, options| Entry.new(key.to_s, options) if Entry.entry?(options) }
+      end
+
+      # Adds, updates and removes the schedules in one transaction.
+      # @return [void]
+      def apply
+        return unless path
+        return warn("vtq: #{path} does not exist, so no schedule was changed") unless path.exist?
+
+        declared = entries
+        declared.each { |entry| about(entry) { entry.warnings.each { |text| warn "vtq: #{label(entry)}: #{text}" } } }
+        changes = Database.with_connection { |connection| store(connection, declared.select(&:scheduled?)) }
+        changes.each { |change| ActiveRecord::Migration.write("vtq: #{change}") }
+      end
+
+      # @return [String, nil]
+      def unread_warning
+        return unless Rails.configuration.vtq.recurring.nil? && Rails.root.join(USUAL_PATH).exist?
+
+        "#{USUAL_PATH} is not read. Set config.vtq.recurring to #{USUAL_PATH.inspect} and migrate, " \
+          "or to false if Solid Queue runs it."
+      end
+
+      private
+
+      def load_fugit(file)
+        require "fugit"
+      rescue LoadError
+        raise Error, "#{file} needs the gem fugit to parse its schedules: run bundle add fugit"
+      end
+
+      def mapping(file, value)
+        return value if value.is_a?(Hash)
+
+        raise Error, "#{file} has #{value.inspect.truncate(60)}, but must map names to entries"
+      end
+
+      def store(connection, entries)
+        connection.transaction(requires_new: true) do
+          # Each web container may migrate at its start.
+          Database.query(connection, LOCK, prefix)
+          added = entries.select { |entry| about(entry) { add(connection, entry) } }
+          removed = Database.query(connection, REMOVE_OTHERS, prefix, JSON.generate(entries.map { name_of(_1) }))
+          added.map { "added the schedule #{name_of(_1)}" } + removed.map { "removed the schedule #{_1.first}" }
+        end
+      end
+
+      def add(connection, entry)
+        schedule = entry.schedule(Sender.new(connection))
+        Queues.create(connection, schedule[:queue])
+        Database.query(connection, ADD, name_of(entry), JSON.generate(schedule)).dig(0, 0)
+      end
+
+      # A slash would put the schedules of Shop::Admin under the prefix of Shop.
+      def prefix
+        "rails/#{Rails.application.class.name.delete_suffix('::Application').underscore.tr('/', '-')}/"
+      end
+
+      def name_of(entry)
+        "#{prefix}#{entry.key}"
+      end
+
+      def label(entry)
+        "#{entry.key} in #{path.relative_path_from(Rails.root)}"
+      end
+
+      def about(entry)
+        yield
+      rescue StandardError => e
+        raise Error, "no schedule was changed, because of #{label(entry)}: #{e.message}"
+      end
+    end
+  end
+end

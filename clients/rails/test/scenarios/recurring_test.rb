@@ -1,0 +1,138 @@
+# frozen_string_literal: true
+
+class RecurringTest < Scenario
+  def teardown
+    super
+    FileUtils.rm_f(Vtq::Recurring.path)
+    column("SELECT vtq.schedule_remove(name) FROM vtq.schedule_list()")
+  end
+
+  def test_a_job_keeps_its_arguments_and_the_options_of_its_class
+    declare(<<~YAML)
+      production:
+        other: {class: MissingJob, schedule: every day}
+      development:
+        export: {class: "LimitedJob::Scheduled", args: [a, {size: <%= 3 + 4 %>}], priority: 2, schedule: "@yearly"}
+    YAML
+    2.times { run_schedule("export") }
+
+    options = "concat_ws(' ', exclusive_key, policy ->> 'timeout', max_attempts, priority)"
+    assert_equal ["LimitedJob::Scheduled/a#1 none 2 2"] * 2, column("SELECT #{options} FROM vtq.#{queue}")
+    run_once
+    assert_equal ["a", "7 Time #{queue}/1", "a", "7 Time #{queue}/2"], notes
+  end
+
+  def test_a_command_comes_from_the_file_and_never_from_a_payload
+    create_queue(max_attempts: 1)
+    declare(%(note: {command: "Note.create!(text: defined?(Delivery).inspect)", queue: #{queue}, schedule: "@yearly"}))
+    run_schedule("note")
+    Vtq::CommandJob.set(queue:).perform_later("Note.create!(text: 'payload')")
+
+    run_once
+
+    assert_equal [["nil"], ["Vtq::Error"]], [notes, dead]
+  end
+
+  def test_only_undeclared_schedules_of_this_application_are_removed
+    declare(entries("a", "b"))
+    column("SELECT vtq.schedule_add('rails/shop2/b', '@yearly', '#{queue}', '1')")
+    column("SELECT vtq.schedule_pause('rails/shop/a')")
+
+    declare(entries("a"))
+    assert_equal [%w[rails/shop/a rails/shop2/b], "paused"], [schedules, schedules("state").first]
+
+    File.delete(Vtq::Recurring.path)
+    assert_output("", /does not exist/) { Vtq::Recurring.apply }
+    assert_equal 2, schedules.size
+
+    declare("development:\n")
+    assert_equal %w[rails/shop2/b], schedules
+  end
+
+  def test_a_worker_with_an_old_file_restores_nothing
+    Vtq::Recurring.path.write(entries("a"))
+    start_workers(count: 1)
+
+    assert_empty schedules
+  end
+
+  def test_an_invalid_entry_changes_nothing
+    declare(entries("old"))
+    {
+      "class: Note, schedule: every day" => /"Note", but must name a class/,
+      "schedule: every day" => /a class or a command/,
+      "class: NoteJob, schedule: every day, priority: high" => /"high", but must be an integer/,
+      "class: NoteJob, schedule: sometimes" => /"sometimes", but must be a cron/,
+      "class: NoteJob, schedule: every day at 9:15 and 17:30" => /one cron expression/,
+      "class: NoteJob, schedule: 0 0 -2 * *" => /only the last day/,
+      "class: NoteJob, schedule: 0 0 * * 1%2" => /does not support %/,
+      "class: NoteJob, schedule: 0 0 1 * 1&" => /does not support &/,
+      "class: NoteJob, schedule: 0~9 0 * * *" => /does not support ~/,
+      "class: 'NoteJob::Configured', args: [a, {timeout: -1}], schedule: every day" => /timeout/
+    }.each do |options, message|
+      error = assert_raises(Vtq::Error, options) { declare("#{entries('new')}bad: {#{options}}") }
+
+      assert_match(%r{bad in config/recurring.yml: .*#{message}}, error.message)
+      assert_equal %w[rails/shop/old], schedules
+    end
+  end
+
+  def test_surprising_entries_give_warnings
+    assert_empty declare("a: {class: NoteJob, schedule: every 15 minutes, description: Fine}")
+    assert_match(/does not keep that interval/, declare("a: {class: NoteJob, schedule: every 90 minutes}"))
+    assert_match(/has no schedule/, declare("a: {class: NoteJob, cron: every day}"))
+    assert_match(/arg has no effect/, declare("a: {class: NoteJob, arg: 1, schedule: every day}"))
+    assert_match(/not apply unique_for/, declare("a: {class: 'NoteJob::UniqueDemoted', schedule: every day}"))
+  end
+
+  def test_the_default_zone_is_that_of_the_application
+    Rails.configuration.with(time_zone: "Berlin") { declare(entries("a")) }
+
+    assert_equal ["Europe/Berlin"], schedules("timezone")
+  end
+
+  # Minitest seeds the random numbers. The zones have no daylight saving time, for which vtq has its own rules.
+  def test_the_engine_and_fugit_agree_on_the_next_run
+    phrases = ["every day at 9am Asia/Tokyo", "every weekday at 17:30", "every hour at minute 12", "every 6 hours"]
+    texts = phrases + Array.new(100) { random_cron }
+    declare(texts.each_with_index.to_h { |text, key| [key, { "class" => "NoteJob", "schedule" => text }] }.to_yaml)
+    before = Time.now - 60
+    start_workers(count: 1)
+    wait_until { schedules("state").exclude?("new") }
+
+    assert_empty schedules("cron || ': ' || error").compact
+    schedules.zip(schedules("next_at")) do |name, time|
+      cron = Fugit.parse(texts[name[/\d+/].to_i])
+      cron = Fugit.parse("#{cron.to_cron_s} UTC") unless cron.zone
+      assert cron.match?(time), "#{cron.original} does not match #{time}"
+      assert_includes before..cron.next_time.to_t, time, cron.original
+    end
+  end
+
+  private
+
+  def random_cron
+    [
+      ["", "", "30", "*/20"], %w[0 */7 50-10 5,35], %w[* 3 22-2 */5 24], %w[* * 13 L -1 1,last */10 27-3],
+      %w[* * 2 nov-feb */3], %w[* * 0 7 mon-fri fri-mon tue#2 fri#-1 sun#last 1#1,3#3 mon,fri#L], %w[UTC Asia/Kathmandu]
+    ].map(&:sample).join(" ").strip
+  end
+
+  def entries(*keys)
+    keys.map { |key| "#{key}: {class: NoteJob, schedule: '@yearly'}\n" }.join
+  end
+
+  # @return [String] the warnings
+  def declare(text)
+    Vtq::Recurring.path.write(text)
+    capture_io { Vtq::Recurring.apply }.last
+  end
+
+  def run_schedule(key)
+    column("SELECT vtq.schedule_run('rails/shop/#{key}')")
+  end
+
+  def schedules(field = "name")
+    column(%(SELECT #{field} FROM vtq.schedule_list() WHERE name ^@ 'rails/' ORDER BY name COLLATE "C"))
+  end
+end

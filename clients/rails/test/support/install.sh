@@ -1,0 +1,14 @@
+# shellcheck shell=bash
+# source install.sh PROGRAM: installs the plain gem and the program outside the checkout, and enters a copy of the test application.
+program=$(realpath "$1")
+tests=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+unset RAILS_ENV "${!VTQ_@}"
+GEM_PATH=$(gem env path)
+export GEM_PATH GEM_HOME=$scratch/gems PATH=$scratch/gems/bin:$PATH
+gem install --local --no-document "$("$tests/../scripts/pack" "$scratch")"
+ln -s "$program" "$GEM_HOME/bin/vtq"
+cp -r "$tests/app" "$scratch/app"
+cd "$scratch/app" || exit
