@@ -26,7 +26,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, coverage, clients, laravel, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -48,6 +48,32 @@ jobs:
         with:
           key: ${{ matrix.stage }}
       - run: bash .ci/run ${{ matrix.stage }}
+
+  # The stage rails tests Debian's Rails, without Solid Queue. This job takes the gems from RubyGems.
+  rails:
+    name: Rails ${{ matrix.rails }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { rails: "7.2", ruby: "3.3" }
+          - { rails: "8.1", ruby: "3.4" }
+    steps:
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: Swatinem/rust-cache@v2
+      - uses: ruby/setup-ruby@v1
+        with:
+          ruby-version: ${{ matrix.ruby }}
+      - run: sudo apt-get update && sudo apt-get install --yes libpq-dev pgbouncer postgresql
+      - name: Install the gems
+        run: |
+          gem install --no-document --conservative rails --version '~> ${{ matrix.rails }}.0'
+          gem install --no-document --conservative fugit good_job job-iteration pg puma sidekiq solid_queue
+      - run: cargo build --locked -p vtq-cli
+      - run: clients/rails/test/run target/debug/vtq 'installation direct pooled peers'
 
   citus:
     runs-on: ubuntu-latest

@@ -12,10 +12,11 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v7
-      - name: Check that the tag matches Cargo.toml and package.json
+      - name: Check that the tag matches Cargo.toml, package.json and the gemspec
         run: |
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -qxF "  \"version\": \"${GITHUB_REF_NAME#v}\"," clients/typescript/package.json
+          grep -qxF "  spec.version = \"${GITHUB_REF_NAME#v}\"" clients/rails/vtq-rails.gemspec
 
   tests:
     needs: version
@@ -60,6 +61,9 @@ jobs:
       - uses: actions/setup-node@v7
         with:
           node-version: 24
+      - uses: ruby/setup-ruby@v1
+        with:
+          ruby-version: "3.4"
       - uses: actions/download-artifact@v8
         with:
           pattern: program-*
@@ -86,7 +90,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
           IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$IS_PRERELEASE" ./*.tar.gz ./*.whl ./*.tgz SHA256SUMS
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$IS_PRERELEASE" ./*.tar.gz ./*.whl ./*.tgz ./*.gem SHA256SUMS
 
   image:
     needs: [tests, packages]
@@ -163,6 +167,50 @@ jobs:
         with:
           node-version: 24
       - run: clients/typescript/scripts/publish dist
+
+  rubygems:
+    needs: github
+    if: vars.PUBLISH_RUBYGEMS == 'true'
+    runs-on: ubuntu-latest
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          name: release
+      - uses: ruby/setup-ruby@v1
+        with:
+          ruby-version: "3.4"
+      - uses: rubygems/configure-rubygems-credentials@v1.0.0
+      # The plain gem is last, so that no application locks it while the gem of its platform is missing.
+      - name: Push the gems
+        run: |
+          for file in ./*-linux.gem ./*-darwin.gem; do
+            gem push "$file"
+            rm "$file"
+          done
+          gem push ./*.gem
+
+  # Packagist serves the tags of a separate repository, which has composer.json at its root.
+  packagist:
+    needs: github
+    if: vars.LARAVEL_REPOSITORY != ''
+    runs-on: ubuntu-latest
+    environment: release
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/checkout@v7
+        with:
+          repository: ${{ vars.LARAVEL_REPOSITORY }}
+          path: laravel-repository
+          ssh-key: ${{ secrets.LARAVEL_DEPLOY_KEY }}
+      - uses: actions/download-artifact@v8
+        with:
+          name: release
+          path: dist
+      - run: mkdir laravel-tree && tar -xzf dist/vtq-laravel-*.tar.gz -C laravel-tree
+      - run: clients/laravel/scripts/publish laravel-tree laravel-repository "$GITHUB_REF_NAME"
 
   crates:
     needs: github
