@@ -12,7 +12,8 @@ AS $$
 $$;
 
 -- vtq._worker_silence: vtq._silence for one worker. An idle worker with a long poll interval sends a heartbeat only
--- when it polls, so that interval is added.
+-- when it polls, so that interval is added. A Laravel worker sends none during a job, and stores the job's lease in
+-- poll_interval. That applies only while its session exists. Behind a pooler, its session is unknown and its pid is 0.
 --   worker_id   its row in vtq._worker
 --   index       primary key of vtq._worker
 CREATE OR REPLACE FUNCTION vtq._worker_silence(worker_id text)
@@ -22,7 +23,14 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT vtq._silence() + coalesce(
-        (SELECT w.poll_interval FROM vtq._worker AS w WHERE w.worker_id = $1 AND w.in_flight = 0), '0'
+        (
+            SELECT w.poll_interval FROM vtq._worker AS w
+            WHERE w.worker_id = $1 AND w.poll_interval > '0' AND CASE
+                WHEN w.version = 'SQL' THEN w.pid = 0 OR EXISTS (SELECT FROM pg_stat_get_activity(w.pid))
+                ELSE w.in_flight = 0
+            END
+        ),
+        '0'
     )
 $$;
 

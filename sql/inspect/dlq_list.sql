@@ -53,6 +53,8 @@ RETURNS TABLE (
 )
 LANGUAGE plpgsql
 STABLE
+-- With the default estimate, a join with vtq.dlq_find has a million rows, and PostgreSQL compiles the query.
+ROWS 1
 SET search_path = pg_catalog
 AS $$
 BEGIN
