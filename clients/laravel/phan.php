@@ -12,7 +12,7 @@ return [
         "$vendor/symfony/console/Input",
     ],
     'exclude_analysis_directory_list' => [$vendor],
-    'minimum_target_php_version' => '8.3',
+    'minimum_target_php_version' => '8.2',
     'unused_variable_detection' => true,
     'redundant_condition_detection' => true,
     'plugins' => ['AlwaysReturnPlugin', 'DuplicateArrayKeyPlugin', 'PregRegexCheckerPlugin', 'UnreachableCodePlugin'],

@@ -4,7 +4,6 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
-use Illuminate\Support\Carbon;
 use Illuminate\Support\Facades\Log;
 
 /**
@@ -21,12 +20,18 @@ final class Consumer
 
     public readonly Statistics $statistics;
 
+    public readonly TestClock $testClock;
+
+    private readonly Presence $presence;
+
     /** @var array<string, int> */
     private array $maintainedAt = [];
 
     public function __construct(private readonly Database $database, private readonly Settings $settings)
     {
         $this->statistics = new Statistics($database);
+        $this->testClock = new TestClock($database);
+        $this->presence = new Presence($database);
     }
 
     /** @return array{0: Lease, 1: Message}|null */
@@ -34,7 +39,7 @@ final class Consumer
     {
         $this->statistics->reportIfDue();
         $this->maintain($queue);
-        $this->followTestClock($queue);
+        $this->testClock->releaseDueJobs($queue);
 
         $seconds = $this->settings->leaseFor(self::$workerTimeout);
         while ($row = $this->database->asWorker('vtq.read(w.queue, ?::interval)', $queue, "$seconds s")) {
@@ -55,9 +60,15 @@ final class Consumer
             if ($row->is_suspect) {
                 Log::warning('vtq redelivered a job whose last attempt recorded no outcome.', $lease->logContext());
             }
+            if ($lease->holdsKey) {
+                $this->presence->recordSession($queue, $lease);
+            }
+            $this->presence->announce($needed);
 
             return [$lease, $message];
         }
+
+        $this->presence->announce(0);
 
         return null;
     }
@@ -85,22 +96,10 @@ final class Consumer
 
         $this->maintainedAt[$queue] = time();
         $this->database->rows('SELECT vtq.sweep(?)', $queue);
+        $this->presence->warnOfAbandonedKeys($queue);
         $errors = $this->database->value("SELECT vtq.maintain(?) ->> 'errors'", $queue);
         if ($errors !== null) {
             Log::warning('vtq could not finish the maintenance of a queue.', ['queue' => $queue, 'errors' => $errors]);
-        }
-    }
-
-    /** A test's travel() moves PHP's clock, but not the database's. */
-    private function followTestClock(string $queue): void
-    {
-        if (Carbon::hasTestNow()) {
-            $this->database->rows(<<<'SQL'
-                SELECT vtq.run_now(?, msg_id)
-                FROM vtq.find(?, '{"state": ["delayed", "retrying"]}', 10000)
-                WHERE vt < to_timestamp(?)
-                ORDER BY vt
-                SQL, $queue, $queue, Carbon::now()->getTimestamp() + 1);
         }
     }
 }

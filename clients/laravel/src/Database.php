@@ -5,7 +5,9 @@ declare(strict_types=1);
 namespace Vtq\Laravel;
 
 use Illuminate\Database\Connection;
+use Illuminate\Database\QueryException;
 use InvalidArgumentException;
+use ReflectionProperty;
 use stdClass;
 
 /**
@@ -17,6 +19,10 @@ final class Database
 {
     /** Pdo\Pgsql::ATTR_DISABLE_PREPARES. PHP 8.3 lacks that name, and 8.5 deprecates the older one. */
     private const DISABLE_PREPARES = 1000;
+
+    private const MISSING_SCHEMA = '3F000';
+    private const NO_PRIVILEGE = '42501';
+    private const LOCK_TIMEOUT = '55P03';
 
     public function __construct(public readonly Connection $connection)
     {
@@ -44,6 +50,8 @@ final class Database
         $pdo->setAttribute(self::DISABLE_PREPARES, true);
         try {
             return $this->connection->selectFromWriteConnection($sql, $bindings);
+        } catch (QueryException $error) {
+            throw $error->getCode() === self::MISSING_SCHEMA ? $this->notInstalled($error) : $error;
         } finally {
             $pdo->setAttribute(self::DISABLE_PREPARES, $previous);
         }
@@ -51,7 +59,39 @@ final class Database
 
     public function value(string $sql, mixed ...$bindings): mixed
     {
-        return $this->connection->scalar($sql, $bindings, useReadPdo: false);
+        return array_values((array) ($this->rows($sql, ...$bindings)[0] ?? []))[0] ?? null;
+    }
+
+    /** Like value(), but an error leaves the caller's transaction usable. */
+    public function valueInSavepoint(string $sql, mixed ...$bindings): mixed
+    {
+        $query = fn (): mixed => $this->value($sql, ...$bindings);
+
+        return $this->connection->transactionLevel() > 0 ? $this->connection->transaction($query) : $query();
+    }
+
+    /** For a query that the caller can do without. A role that may only send cannot inspect a queue. */
+    public function valueOrNull(string $sql, mixed ...$bindings): mixed
+    {
+        try {
+            return $this->valueInSavepoint($sql, ...$bindings);
+        } catch (QueryException $error) {
+            return in_array($error->getCode(), [self::NO_PRIVILEGE, self::LOCK_TIMEOUT], true) ? null : throw $error;
+        }
+    }
+
+    /** Laravel has such callbacks since 12.10. */
+    public static function afterRollBack(callable $callback): void
+    {
+        $transactions = app('db.transactions');
+        if (method_exists($transactions, 'addCallbackForRollback')) {
+            $transactions->addCallbackForRollback($callback);
+        }
+    }
+
+    public static function isInstalledIn(Connection $connection): bool
+    {
+        return $connection->getDriverName() === 'pgsql' && (new self($connection))->isInstalled();
     }
 
     public function isInstalled(): bool
@@ -102,5 +142,15 @@ final class Database
     public static function workerName(): string
     {
         return gethostname() . ':' . getmypid();
+    }
+
+    /** Adds the remedy, and keeps the class and the SQLSTATE. */
+    private function notInstalled(QueryException $error): QueryException
+    {
+        $remedy = 'The schema vtq does not exist. Set QUEUE_CONNECTION=vtq, or add a connection with the driver "vtq" '
+            . 'to config/queue.php. Then run "php artisan migrate".';
+        (new ReflectionProperty($error, 'message'))->setValue($error, "$remedy {$error->getMessage()}");
+
+        return $error;
     }
 }

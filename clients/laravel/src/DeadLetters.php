@@ -6,6 +6,7 @@ namespace Vtq\Laravel;
 
 use Generator;
 use Illuminate\Support\Carbon;
+use PDOException;
 use RuntimeException;
 use stdClass;
 
@@ -19,15 +20,25 @@ final class DeadLetters
     /** `queue:retry` pushes the listed payload again. This key in it identifies the dead letter. */
     private const ORIGIN = 'vtqDeadLetter';
 
+    /** A join of two functions can be estimated at a million rows, which makes PostgreSQL compile the query. */
     private const PAGE = <<<'SQL'
-        SELECT l.msg_id, l.dead_lettered_at, s.message, coalesce(
+        SELECT l.msg_id, l.dead_lettered_at, (SELECT s.message FROM vtq.dlq_show(q.name, l.msg_id) AS s), coalesce(
             (SELECT a.error_detail FROM vtq.attempts(q.name, l.msg_id) AS a WHERE a.read_ct = l.read_ct),
             concat_ws(': ', coalesce(l.error_class, l.reason), l.error_message)
         ) AS error
         FROM (SELECT ?::text AS name) AS q
         CROSS JOIN vtq.dlq_find(q.name, ?, 500, ?, ?) AS l
-        CROSS JOIN vtq.dlq_show(q.name, l.msg_id) AS s
         ORDER BY l.dead_lettered_at DESC, l.msg_id DESC
+        SQL;
+
+    /** One row of PAGE, without the cost of a filter. */
+    private const LETTER = <<<'SQL'
+        SELECT q.msg_id, s.dead_lettered_at, s.message, coalesce(
+            (SELECT a.error_detail FROM vtq.attempts(q.name, q.msg_id) AS a WHERE a.read_ct = s.read_ct),
+            concat_ws(': ', coalesce(s.block ->> 'error_class', s.block ->> 'reason'), s.block ->> 'error_message')
+        ) AS error
+        FROM (SELECT ?::text AS name, ?::bigint AS msg_id) AS q
+        CROSS JOIN LATERAL (SELECT *, headers -> 'vtq_dead_letter' AS block FROM vtq.dlq_show(q.name, q.msg_id)) AS s
         SQL;
 
     /** Whether the job that has just failed was released before, so that its message is not a dead letter. */
@@ -46,6 +57,12 @@ final class DeadLetters
     {
     }
 
+    /** Returns whether the database has vtq. */
+    public function isAvailable(): bool
+    {
+        return $this->locations !== [] || $this->database->isInstalled();
+    }
+
     /** @return Generator<stdClass> */
     public function all(string $connection): Generator
     {
@@ -59,9 +76,11 @@ final class DeadLetters
     {
         if (isset($this->locations[$uuid])) {
             [$queue, $id] = $this->locations[$uuid];
-            $job = $this->matching($connection, $queue, ['msg_id' => $id] + self::withUuid($uuid))->current();
-            if ($job !== null) {
-                return $job;
+            foreach ($this->database->rows(self::LETTER, $queue, $id) as $row) {
+                $message = Message::decode($row->message, $queue);
+                if ($message !== null && $message->uuid === $uuid) {
+                    return self::failedJob($connection, $queue, $row, $message);
+                }
             }
         }
 
@@ -97,12 +116,23 @@ final class DeadLetters
         }
 
         ['queue' => $queue, 'id' => $id, 'uuid' => $uuid] = $fields[self::ORIGIN];
+        $listed = $fields[self::ORIGIN]['digest'] ?? null;
         unset($fields[self::ORIGIN]);
-        $stored = (string) $this->database->value("SELECT message ->> 'body' FROM vtq.dlq_show(?, ?)", $queue, $id);
         // Laravel renews retryUntil in the payload.
-        $patch = json_decode($stored, true) === $fields ? null : Database::json(['body' => Database::json($fields)]);
-        $sql = 'SELECT msg_ids[1] FROM vtq.redrive_with(?, ?, patch => ?)';
-        if ($this->database->value($sql, $queue, Database::json(['msg_id' => $id]), $patch) === null) {
+        $patch = self::digest($fields) === $listed ? null : Database::json(['body' => Database::json($fields)]);
+        try {
+            $wasFound = $this->redrive($queue, $id, $patch);
+        } catch (PDOException $error) {
+            // An exception would keep `queue:retry` from reaching the remaining jobs.
+            $console = app(Console::class);
+            if ($error->getCode() !== 'VT007' || $console->retriesOneJob()) {
+                throw $error;
+            }
+
+            $console->warn("The job $uuid remains a failed job, because a queued job has its unique key.");
+            $wasFound = true;
+        }
+        if (! $wasFound) {
             throw new RuntimeException("The job $uuid was not retried, because $queue/$id is no longer a dead letter.");
         }
 
@@ -139,6 +169,23 @@ final class DeadLetters
         return $total;
     }
 
+    private function redrive(string $queue, int $id, ?string $patch): bool
+    {
+        if ($patch === null) {
+            return (bool) $this->database->valueInSavepoint('SELECT vtq.redrive(?, ?)', $queue, $id);
+        }
+
+        $sql = 'SELECT msg_ids[1] FROM vtq.redrive_with(?, ?, patch => ?)';
+
+        return $this->database->valueInSavepoint($sql, $queue, Database::json(['msg_id' => $id]), $patch) !== null;
+    }
+
+    /** @param array<string, mixed> $fields a payload */
+    private static function digest(array $fields): string
+    {
+        return hash('xxh128', Database::json($fields));
+    }
+
     /** @return array<string, mixed> */
     private static function withUuid(string $uuid): array
     {
@@ -168,12 +215,14 @@ final class DeadLetters
     private static function failedJob(string $connection, string $queue, stdClass $row, Message $message): stdClass
     {
         $origin = ['queue' => $queue, 'id' => (int) $row->msg_id, 'uuid' => $message->uuid];
+        $fields = json_decode($message->body, true);
+        $origin['digest'] = self::digest($fields);
 
         return (object) [
             'id' => $message->uuid,
             'connection' => $connection,
             'queue' => $message->queue,
-            'payload' => Database::json([self::ORIGIN => $origin] + json_decode($message->body, true)),
+            'payload' => Database::json([self::ORIGIN => $origin] + $fields),
             'exception' => $row->error,
             'failed_at' => date('Y-m-d H:i:s', Carbon::parse($row->dead_lettered_at)->getTimestamp()),
         ];

@@ -22,6 +22,9 @@ use Illuminate\Support\Facades\Queue;
  */
 final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderInterface, PrunableFailedJobProvider
 {
+    /** @var array<int|string, int> as keys, the listed IDs that need no search among the dead letters */
+    private array $otherIds = [];
+
     public function __construct(private readonly FailedJobProviderInterface $others)
     {
     }
@@ -53,8 +56,11 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
             }
         }
 
+        $otherIds = [...$this->others->ids($queue)];
+        $this->otherIds = array_flip(array_diff($otherIds, $ids));
+
         // Retrying the oldest first keeps the order of a group.
-        return [...array_reverse($ids), ...$this->others->ids($queue)];
+        return [...array_reverse($ids), ...$otherIds];
     }
 
     /** @return list<object> */
@@ -73,6 +79,11 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
 
     public function find(mixed $id): ?object
     {
+        $other = isset($this->otherIds[(string) $id]) ? $this->others->find($id) : null;
+        if ($other !== null) {
+            return $other;
+        }
+
         foreach ($this->stores() as $connection => $letters) {
             $job = $letters->find($connection, (string) $id);
             if ($job !== null) {
@@ -150,7 +161,7 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
     {
         $stores = [];
         $seen = [];
-        foreach (Settings::all() as $name => $config) {
+        foreach (Settings::withDatabase() as $name => $config) {
             $connection = DB::connection($config['connection'] ?? null);
             if ($connection->getDriverName() !== 'pgsql' || in_array($connection, $seen, true)) {
                 continue;
@@ -158,7 +169,7 @@ final class FailedJobs implements CountableFailedJobProvider, FailedJobProviderI
 
             $seen[] = $connection;
             $driver = Queue::connection($name);
-            if ($driver instanceof VtqQueue && $driver->database->isInstalled()) {
+            if ($driver instanceof VtqQueue && $driver->deadLetters->isAvailable()) {
                 $stores[$name] = $driver->deadLetters;
             }
         }

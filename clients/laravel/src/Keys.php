@@ -5,6 +5,8 @@ declare(strict_types=1);
 namespace Vtq\Laravel;
 
 use Illuminate\Bus\UniqueLock;
+use Illuminate\Contracts\Cache\Repository;
+use Illuminate\Contracts\Cache\Store;
 use Illuminate\Contracts\Queue\ShouldBeUniqueUntilProcessing;
 use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Middleware\WithoutOverlapping;
@@ -19,7 +21,7 @@ final class Keys
 {
     private const MAX_BYTES = 1024;
 
-    /** @return array<string, string> options of vtq.enqueue */
+    /** @return array<string, mixed> options of vtq.enqueue */
     public static function of(mixed $job): array
     {
         if (! is_object($job)) {
@@ -31,15 +33,22 @@ final class Keys
             );
         }
 
-        return self::unique($job) + (self::group($job) ?: self::exclusive($job));
+        return (self::group($job) ?: self::exclusive($job)) + self::unique($job);
     }
 
-    public static function uniqueKey(object $job): string
+    /** @return array{0: string, 1: string} the unique key for a lock, and the key that release 0.4.0 gave its jobs */
+    public static function forLock(Store $store, string $name): array
     {
-        return self::storable(UniqueLock::getKey($job));
+        return [self::storable(CacheScope::of($store) . $name), self::storable($name)];
     }
 
-    /** @return array<string, string> */
+    /** @return array{0: string, 1: string} as forLock() */
+    public static function forUniqueJob(object $job): array
+    {
+        return self::forLock(UniqueLocks::cacheOf($job)->getStore(), UniqueLock::getKey($job));
+    }
+
+    /** @return array<string, mixed> */
     private static function unique(object $job): array
     {
         // A skipped or superseded job would never continue its chain or end its batch.
@@ -50,7 +59,11 @@ final class Keys
         $endsAtStart = $job instanceof ShouldBeUniqueUntilProcessing
             || ($job instanceof CallQueuedListener && $job->shouldBeUniqueUntilProcessing());
 
-        return ['unique_key' => self::uniqueKey($job), 'unique_until' => $endsAtStart ? 'started' : 'done'];
+        $key = self::forUniqueJob($job)[0];
+
+        return $endsAtStart
+            ? ['unique_key' => $key, 'unique_until' => 'started']
+            : ['unique_key' => $key, 'unique_until' => 'done', 'headers' => [Presence::LOCK_SECONDS => 0]];
     }
 
     /** @return array<string, string> */
@@ -62,7 +75,7 @@ final class Keys
         return $key === '' ? [] : ['group_key' => self::storable($key)];
     }
 
-    /** @return array<string, string> */
+    /** @return array<string, mixed> */
     private static function exclusive(object $job): array
     {
         // middleware() may depend on the running job. If it fails here, Laravel's lock still prevents an overlap.
@@ -71,14 +84,20 @@ final class Keys
         foreach ([...$declared ?? [], ...$job->middleware ?? []] as $middleware) {
             // With dontRelease(), an overlapping job must be discarded instead of waiting.
             if ($middleware instanceof WithoutOverlapping && $middleware->releaseAfter !== null) {
-                return ['exclusive_key' => self::storable($middleware->getLockKey($job))];
+                // Without a tenant, the key must match that of the jobs that earlier releases have queued.
+                $tenant = rescue(fn () => CacheScope::ofTenant(app(Repository::class)->getStore()), '', report: false);
+
+                return [
+                    'exclusive_key' => self::storable($tenant . $middleware->getLockKey($job)),
+                    'headers' => [Presence::LOCK_SECONDS => (int) $middleware->expiresAfter],
+                ];
             }
         }
 
         return [];
     }
 
-    public static function storable(string $key): string
+    private static function storable(string $key): string
     {
         $isText = mb_check_encoding($key, 'UTF-8') && ! str_contains($key, "\0");
 

@@ -23,7 +23,9 @@ final class Lease
 
     public readonly int $attempts;
 
-    private readonly int $readCount;
+    public readonly int $readCount;
+
+    public readonly bool $holdsKey;
 
     private readonly mixed $kind;
 
@@ -34,6 +36,8 @@ final class Lease
     private float $runSeconds = 0;
 
     private bool $isSettled = false;
+
+    private int $settledAtLevel = 0;
 
     /** The last outcome that vtq has accepted: done, deferred, retry, dead or superseded. */
     private ?string $outcome = null;
@@ -49,6 +53,7 @@ final class Lease
         $earlier = $this->isCopy && ! isset($headers['vtq_redrives']) ? (int) $headers[self::EARLIER_ATTEMPTS] : 0;
         $this->attempts = $earlier + (int) $row->attempt + $releases;
 
+        $this->holdsKey = isset($headers[Presence::LOCK_SECONDS]);
         $this->kind = $headers['vtq_kind'] ?? null;
         $this->waitSeconds = self::secondsBetween($row->ready_at, $row->last_read_at);
         $this->startedAt = hrtime(true) / 1e9;
@@ -72,6 +77,12 @@ final class Lease
     public function holds(string $queue, int $id): bool
     {
         return ! $this->isSettled && $this->queue === $queue && $this->id === $id;
+    }
+
+    /** Returns whether the last outcome was recorded in a transaction above this level. */
+    public function wasSettledAbove(int $level): bool
+    {
+        return $this->settledAtLevel > $level;
     }
 
     public function outcome(): ?string
@@ -139,6 +150,7 @@ final class Lease
     private function settle(string $call, string ...$bindings): void
     {
         $this->isSettled = true;
+        $this->settledAtLevel = $this->database->connection->transactionLevel();
         $this->runSeconds = hrtime(true) / 1e9 - $this->startedAt;
         $outcome = $this->call($call, ...$bindings);
         if ($outcome && $outcome !== 'stale') {

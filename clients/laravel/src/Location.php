@@ -59,7 +59,7 @@ final class Location
     }
 
     /** Returns false if that is unknown, or if the job has moved to another queue with its unique key. */
-    public function wasRemoved(string $key): bool
+    public function wasRemoved(string ...$keys): bool
     {
         $driver = isset(Settings::all()[$this->connection]) ? Queue::connection($this->connection) : null;
         // Tenants can share a cache, and use one connection name for different databases.
@@ -68,7 +68,7 @@ final class Location
         }
 
         try {
-            return $this->hasLeftItsQueue($driver->database) && ! self::isKeyInUse($driver->database, $key);
+            return $this->hasLeftItsQueue($driver->database) && ! self::isKeyInUse($driver->database, ...$keys);
         } catch (PDOException $error) {
             // The error has aborted the caller's transaction.
             if ($driver->database->connection->transactionLevel() > 0) {
@@ -81,15 +81,18 @@ final class Location
         }
     }
 
-    private static function isKeyInUse(Database $database, string $key): bool
+    private static function isKeyInUse(Database $database, string ...$keys): bool
     {
         return (bool) $database->value(<<<'SQL'
             WITH readable AS MATERIALIZED (
                 SELECT queue FROM jsonb_array_elements_text(?::jsonb) AS queue
                 WHERE has_table_privilege(to_regclass(format('vtq.%I', queue)), 'SELECT')
             )
-            SELECT EXISTS (SELECT FROM readable CROSS JOIN vtq.keys(readable.queue, ?))
-            SQL, Database::json($database->queues()), $key);
+            SELECT EXISTS (
+                SELECT FROM readable CROSS JOIN jsonb_array_elements_text(?::jsonb) AS wanted
+                WHERE EXISTS (SELECT FROM vtq.keys(readable.queue, wanted))
+            )
+            SQL, Database::json($database->queues()), Database::json($keys));
     }
 
     private function hasLeftItsQueue(Database $database): bool

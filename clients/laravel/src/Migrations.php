@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
-use Illuminate\Console\Events\CommandStarting;
+use Illuminate\Database\Connection;
 use Illuminate\Database\Events\DatabaseRefreshed;
 use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
@@ -13,7 +13,6 @@ use Illuminate\Database\Migrations\Migrator;
 use Illuminate\Support\Facades\App;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\File;
-use Symfony\Component\Console\Input\InputInterface;
 
 /**
  * Makes Laravel's schema commands cover vtq. A migration file would run only once, and so would miss upgrades.
@@ -22,8 +21,6 @@ use Symfony\Component\Console\Input\InputInterface;
  */
 final class Migrations
 {
-    private ?InputInterface $input = null;
-
     /** @var array<string, string> when the latest migration began, by database connection */
     private array $startedAt = [];
 
@@ -32,31 +29,28 @@ final class Migrations
 
     private bool $hasLoadedDump = false;
 
+    public function __construct(private readonly Connections $connections, private readonly Console $console)
+    {
+    }
+
     public function rememberDump(): void
     {
         $this->hasLoadedDump = true;
     }
 
-    /** The other events do not carry the command's options. */
-    public function rememberInput(CommandStarting $event): void
-    {
-        $this->input = $event->input;
-    }
-
     public function install(MigrationsStarted|NoPendingMigrations $event): void
     {
         $options = $event instanceof MigrationsStarted ? $event->options : [];
-        if ($event->method !== 'up' || ($options['pretend'] ?? $this->hasOption('--pretend'))) {
+        if ($event->method !== 'up' || ($options['pretend'] ?? $this->console->hasOption('--pretend'))) {
             return;
         }
 
         $migrator = App::make(Migrator::class);
         $this->wasEmpty = $this->hasLoadedDump || $migrator->getRepository()->getRan() === [];
         $this->hasLoadedDump = false;
-        foreach (Settings::all() as $config) {
+        foreach (Settings::withDatabase() as $config) {
             $connection = $migrator->resolveConnection($config['connection'] ?? null);
-            // Tests often migrate SQLite, and use the driver "sync".
-            if ($connection->getDriverName() === 'pgsql') {
+            if ($this->needsSchema($connection, $config['connection'] ?? null)) {
                 $database = new Database($connection);
                 $this->runScript($database);
                 $database->ensureQueue(QueueName::inVtq((new Settings($config))->queue));
@@ -70,34 +64,47 @@ final class Migrations
     {
         $connection = DB::connection($event->database);
         $startedAt = $this->startedAt[(string) $connection->getName()] ?? null;
-        if ($startedAt === null || ! $this->wasEmpty) {
+        if ($startedAt !== null && $this->wasEmpty) {
+            $this->removeJobs($connection, $startedAt);
+        }
+    }
+
+    /** Removes the queued and failed jobs that belong to a connection's tables. */
+    public function removeJobs(Connection $connection, string $before): void
+    {
+        if ($this->connections->hasSeparateTables($connection)) {
             return;
         }
 
         $database = new Database($connection);
         foreach ($database->queues() as $queue) {
-            (new QueuedJobs($database))->cancel($queue, ['sent_before' => $startedAt]);
+            (new QueuedJobs($database))->cancel($queue, ['sent_before' => $before]);
         }
-        (new DeadLetters($database))->purge(['dead_before' => $startedAt]);
+        (new DeadLetters($database))->purge(['dead_before' => $before]);
     }
 
     /** Laravel has no setting that excludes a schema, so the dump is made again. */
     public function omitFromDump(SchemaDumped $event): void
     {
-        if ($event->connection->getDriverName() !== 'pgsql' || ! (new Database($event->connection))->isInstalled()) {
+        if (! Database::isInstalledIn($event->connection)) {
             return;
         }
 
         $setting = config('database.migrations', 'migrations');
         $table = is_array($setting) ? $setting['table'] ?? 'migrations' : $setting;
         (new SchemaDump($event->connection))
-            ->withMigrationTable($this->hasOption('--without-migration-data') ? null : $table)
+            ->withMigrationTable($this->console->hasOption('--without-migration-data') ? null : $table)
             ->dump($event->connection, $event->path);
     }
 
-    private function hasOption(string $name): bool
+    /** Tests often migrate SQLite, and use the driver "sync". */
+    private function needsSchema(Connection $connection, mixed $configuredName): bool
     {
-        return $this->input?->hasParameterOption($name) ?? false;
+        return $connection->getDriverName() === 'pgsql' && (
+            $configuredName
+            || $this->connections->reachesMainDatabase($connection)
+            || Database::isInstalledIn($connection)
+        );
     }
 
     private function runScript(Database $database): void

@@ -19,6 +19,7 @@ final class QueuedJobs
     public const PENDING = ['ready', 'waiting'];
     public const DELAYED = ['delayed', 'retrying'];
     public const RESERVED = ['in_flight'];
+    public const ALL = [...self::PENDING, ...self::DELAYED, ...self::RESERVED];
 
     public function __construct(private readonly Database $database)
     {
@@ -31,6 +32,18 @@ final class QueuedJobs
         $rows = $this->database->rowsIfQueueExists($queue, 'SELECT vtq.count(?, ?)', $queue, $filter);
 
         return (int) ($rows[0]->count ?? 0);
+    }
+
+    /**
+     * Counts Laravel's jobs in all queues.
+     *
+     * @param list<string> $states
+     */
+    public function total(array $states): int
+    {
+        $filter = Database::json(['state' => $states, 'message' => Message::MARKER]);
+
+        return (int) $this->database->value('SELECT sum(vtq.count(queue_name, ?)) FROM vtq.metrics_all()', $filter);
     }
 
     public function oldestReadyAt(string $queue): ?int

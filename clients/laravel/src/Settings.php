@@ -4,7 +4,9 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Support\Arr;
 use Illuminate\Support\Facades\Config;
+use Illuminate\Support\Str;
 use InvalidArgumentException;
 
 /**
@@ -21,6 +23,8 @@ final class Settings
 
     public readonly int $leaseMargin;
 
+    private readonly int $shortestLease;
+
     /** @param array<string, mixed> $config */
     public function __construct(array $config)
     {
@@ -32,6 +36,14 @@ final class Settings
             );
         }
 
+        $retryAfter = ($config['retry_after'] ?? null) ?: 0;
+        if (! is_numeric($retryAfter)) {
+            throw new InvalidArgumentException(
+                'retry_after is ' . Database::json($retryAfter) . ', but must be a number of seconds.',
+            );
+        }
+
+        $this->shortestLease = (int) $retryAfter;
         $this->leaseMargin = $seconds;
         $this->queue = (string) ($config['queue'] ?? 'default');
     }
@@ -44,9 +56,25 @@ final class Settings
         return array_filter($connections, fn (mixed $config) => ($config['driver'] ?? null) === 'vtq');
     }
 
+    /**
+     * Like all(), but omits a tenant's connection while no tenant is selected.
+     *
+     * @return array<string, array<string, mixed>>
+     */
+    public static function withDatabase(): array
+    {
+        return array_filter(self::all(), function (array $config): bool {
+            $name = Str::before(Names::text($config['connection'] ?? null), '::');
+
+            return $name === '' || Arr::get(Config::array('database.connections'), $name) !== null;
+        });
+    }
+
     /** Nothing can extend a lease while PHP runs a job, so it outlasts the timeout at which Laravel kills the job. */
     public function leaseFor(int $timeout): int
     {
-        return $timeout > 0 ? min($timeout + $this->leaseMargin, self::MAX_LEASE) : self::MAX_LEASE;
+        $seconds = max($timeout + $this->leaseMargin, $this->shortestLease);
+
+        return $timeout > 0 ? min($seconds, self::MAX_LEASE) : self::MAX_LEASE;
     }
 }

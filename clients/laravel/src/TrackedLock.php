@@ -4,11 +4,13 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Bus\UniqueLock;
 use Illuminate\Cache\Lock;
 use Illuminate\Cache\NoLock;
-use Illuminate\Cache\Repository;
 use Illuminate\Contracts\Cache\LockProvider;
+use Illuminate\Contracts\Cache\Store;
 use Illuminate\Support\Facades\Log;
+use Illuminate\Support\Str;
 
 /**
  * The cache lock of a unique job, which becomes free when the job's message is removed in vtq.
@@ -20,34 +22,22 @@ use Illuminate\Support\Facades\Log;
  */
 final class TrackedLock extends Lock
 {
+    /** For this long, a release by the application also overrides the unique key of the queued job. */
+    private const OVERRIDE_SECONDS = 86400;
+
     /** The name of the lock that this process has just acquired, until its job claims it. */
     private static ?string $unclaimed = null;
 
     /** @param string $name without the prefix that the store has given the lock */
-    private function __construct(private readonly LockProvider $store, private readonly Lock $lock, string $name)
-    {
+    private function __construct(
+        private readonly LockProvider&Store $store,
+        private readonly Lock $lock,
+        string $name,
+    ) {
         parent::__construct($name, $lock->seconds, $lock->owner);
     }
 
-    /** Laravel fires no event when a lock discards a listener, a broadcast or a scheduled job, so this uses macros. */
-    public static function register(): void
-    {
-        foreach (['lock', 'restoreLock'] as $method) {
-            if (Repository::hasMacro($method)) {
-                continue;
-            }
-
-            $macro = function (mixed $name, mixed ...$arguments) use ($method): mixed {
-                // @phan-suppress-next-line PhanUndeclaredThis Laravel binds a macro to its repository.
-                $store = $this->getStore();
-
-                return TrackedLock::wrapIfUnique($store, $store->$method($name, ...$arguments), $name);
-            };
-            Repository::macro($method, $macro);
-        }
-    }
-
-    public static function wrapIfUnique(object $store, mixed $lock, mixed $name): mixed
+    public static function wrapIfUnique(Store $store, mixed $lock, mixed $name): mixed
     {
         if (! $store instanceof LockProvider || ! $lock instanceof Lock || $lock instanceof self) {
             return $lock;
@@ -103,6 +93,9 @@ final class TrackedLock extends Lock
     {
         $wasReleased = (bool) $this->lock->release();
         $this->forgetLocation($this->owner);
+        if ($wasReleased) {
+            $this->noteOverride();
+        }
 
         return $wasReleased;
     }
@@ -114,6 +107,15 @@ final class TrackedLock extends Lock
         if ($owner) {
             $this->forgetLocation($owner);
         }
+        $this->noteOverride();
+    }
+
+    /** Returns null unless the application has released this lock itself. */
+    public function secondsSinceOverride(): ?float
+    {
+        $releasedAt = self::ownerOf($this->store->lock($this->overrideName()));
+
+        return $releasedAt === null ? null : microtime(true) - (float) Str::after($releasedAt, '@');
     }
 
     protected function getCurrentOwner(): ?string
@@ -136,13 +138,30 @@ final class TrackedLock extends Lock
         }
 
         $location = Location::decode((string) self::ownerOf($this->store->lock($this->locationName($owner))));
-        if ($location === null || ! $location->wasRemoved(Keys::storable($this->name))) {
+        if ($location === null || ! $location->wasRemoved(...Keys::forLock($this->store, $this->name))) {
             return;
         }
 
         $this->store->restoreLock($this->name, $owner)->release();
         $this->forgetLocation($owner);
         Log::info('vtq released the lock of a unique job that is no longer in its queue.', ['lock' => $this->name]);
+    }
+
+    private function noteOverride(): void
+    {
+        $caller = Caller::behind(self::class, UniqueLock::class);
+        if ($caller === UniqueLocks::class || str_starts_with($caller, 'Illuminate\\Queue\\')) {
+            return;
+        }
+
+        $override = $this->store->lock($this->overrideName(), self::OVERRIDE_SECONDS, sprintf('@%F', microtime(true)));
+        $override->forceRelease();
+        $override->get();
+    }
+
+    private function overrideName(): string
+    {
+        return 'vtq_unique_override:' . hash('sha256', $this->name);
     }
 
     private function forgetLocation(string $owner): void

@@ -4,7 +4,9 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Contracts\Bus\Dispatcher;
 use Illuminate\Contracts\Queue\Job as JobContract;
+use Illuminate\Queue\CallQueuedHandler;
 use Illuminate\Queue\Jobs\Job;
 use Illuminate\Queue\ManuallyFailedException;
 use Illuminate\Queue\TimeoutExceededException;
@@ -17,6 +19,13 @@ final class VtqJob extends Job implements JobContract
 {
     private ?Throwable $error = null;
 
+    private bool $hasThrown = false;
+
+    private int $releaseSeconds = 0;
+
+    /** The depth of the transaction in which the job was read. It is above 0 in a test. */
+    private readonly int $level;
+
     /** @internal */
     public function __construct(
         private readonly VtqQueue $driver,
@@ -27,6 +36,7 @@ final class VtqJob extends Job implements JobContract
         $this->container = $driver->getContainer();
         $this->connectionName = $driver->getConnectionName();
         $this->queue = $queue;
+        $this->level = $driver->database->connection->transactionLevel();
     }
 
     public function getJobId(): string
@@ -44,11 +54,16 @@ final class VtqJob extends Job implements JobContract
         return $this->lease->attempts;
     }
 
+    public function fire(): void
+    {
+        $this->closingTransactions(parent::fire(...));
+    }
+
     public function fail(mixed $e = null): void
     {
         $this->error = $e;
         if ($e instanceof TimeoutExceededException) {
-            $this->rollBack();
+            $this->cleanUpAfterTimeout();
         }
 
         parent::fail($e);
@@ -84,13 +99,8 @@ final class VtqJob extends Job implements JobContract
         }
 
         parent::release($delay);
-        $seconds = $this->driver->delaySeconds($delay);
-        if ($this->error === null) {
-            // As a failure, a rate limit would give the queue the state "failing".
-            $this->lease->defer($seconds);
-        } else {
-            $this->lease->fail(self::describe($this->error), $seconds);
-        }
+        $this->releaseSeconds = $this->driver->delaySeconds($delay);
+        $this->recordRelease();
         if ($this->lease->outcome() === 'dead') {
             Log::warning('vtq dead-lettered a job instead of retrying it.', $this->lease->logContext());
         }
@@ -113,13 +123,89 @@ final class VtqJob extends Job implements JobContract
      */
     public function recordTimeout(): void
     {
+        $this->cleanUpAfterTimeout();
         if ($this->isDeletedOrReleased()) {
             return;
         }
 
-        $this->rollBack();
         $error = ['outcome' => 'timed_out'] + self::describe(TimeoutExceededException::forJob($this));
         $this->lease->fail($error, $this->driver->settings->leaseMargin);
+    }
+
+    /**
+     * Ends a transaction that failed() or a listener has left open.
+     *
+     * @internal
+     */
+    public function finish(): void
+    {
+        $this->rollBackTo($this->level);
+    }
+
+    protected function resolve(mixed $class): mixed
+    {
+        if ($class !== CallQueuedHandler::class || $this->container->bound($class)) {
+            return parent::resolve($class);
+        }
+
+        $dispatcher = new GuardedDispatcher($this->container->make(Dispatcher::class), $this->closingTransactions(...));
+
+        return $this->container->make($class, ['dispatcher' => $dispatcher]);
+    }
+
+    /** In a transaction that stays open, the outcomes of this job and of all later ones would never commit. */
+    private function closingTransactions(callable $action): mixed
+    {
+        $level = $this->driver->database->connection->transactionLevel();
+        try {
+            return $action();
+        } catch (Throwable $error) {
+            $this->hasThrown = true;
+
+            throw $error;
+        } finally {
+            // After a lost connection, the rollback's error must not replace the job's.
+            rescue(fn () => $this->rollBackTo($level));
+        }
+    }
+
+    private function rollBackTo(int $level): void
+    {
+        $connection = $this->driver->database->connection;
+        if ($connection->transactionLevel() <= $level) {
+            return;
+        }
+
+        $connection->rollBack($level);
+        $context = ['job' => $this->resolveName()] + $this->lease->logContext();
+        Log::warning('vtq rolled back a transaction that a job left open.', $context);
+        if ($this->lease->wasSettledAbove($level)) {
+            $this->repeatOutcome();
+        }
+    }
+
+    /** A job that threw after delete() has lost its writes, so it is not completed. It returns when its lease ends. */
+    private function repeatOutcome(): void
+    {
+        if ($this->isReleased()) {
+            $this->recordRelease();
+        } elseif ($this->hasFailed()) {
+            $this->deadLetter();
+        } elseif (! $this->hasThrown) {
+            $this->lease->ack();
+        }
+    }
+
+    private function recordRelease(): void
+    {
+        $seconds = $this->releaseSeconds;
+        if ($this->error === null) {
+            // As a failure, a rate limit would give the queue the state "failing".
+            $this->lease->defer($seconds);
+        } else {
+            $this->lease->fail(self::describe($this->error), $seconds);
+        }
+        $this->driver->consumer->testClock->noteDelay(QueueName::inVtq($this->queue), $this->lease->id, $seconds);
     }
 
     private function recordFailure(): void
@@ -130,8 +216,13 @@ final class VtqJob extends Job implements JobContract
             $letters->forget((string) $this->uuid());
         }
 
-        $this->lease->deadLetter('permanent_failure', self::describe($this->error ?? new ManuallyFailedException()));
+        $this->deadLetter();
         $letters->lacksLastFailure = $this->isReleased() && $this->lease->outcome() !== 'dead';
+    }
+
+    private function deadLetter(): void
+    {
+        $this->lease->deadLetter('permanent_failure', self::describe($this->error ?? new ManuallyFailedException()));
     }
 
     /** As with the database driver, the job returns, and keeps its count of attempts. */
@@ -142,17 +233,20 @@ final class VtqJob extends Job implements JobContract
         }
 
         parent::release($delay);
+        $this->releaseSeconds = $this->driver->delaySeconds($delay);
         // The message still exists if a rollback has undone delete().
-        $this->lease->defer($this->driver->delaySeconds($delay));
+        $this->lease->defer($this->releaseSeconds);
         if (in_array($this->lease->outcome(), ['done', 'dead'], true)) {
             $this->driver->sendCopy($this->queue, $this->body, $this->attempts(), $delay);
         }
     }
 
     /** A timeout can interrupt a transaction of the job, and an outcome in that transaction would never commit. */
-    private function rollBack(): void
+    private function cleanUpAfterTimeout(): void
     {
         $this->driver->database->connection->rollBack(toLevel: 0);
+        // The outcome passes the exclusive key to the next job, which needs the lock.
+        OverlapLocks::release();
     }
 
     /** @return array<string, string> */

@@ -57,6 +57,10 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
             // With after_commit, an unsupported job must fail now, while the caller can still roll back.
             $entry = [$job, $this->producer->describe($name, $payload) + Keys::of($job), $delay];
             $send = fn () => UniqueLocks::releaseOnError($job, fn () => $this->send($name, [$entry]));
+            // Laravel's own callbacks omit the lock of a unique listener.
+            if ($job instanceof CallQueuedListener && $this->shouldDispatchAfterCommit($job)) {
+                Database::afterRollBack(fn () => UniqueLocks::release($job));
+            }
 
             return $this->enqueueUsing($job, $payload, $queue, $delay, $send);
         });
@@ -68,9 +72,12 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         $prepare = fn (mixed $job): array => [
             $job,
             $this->producer->describe($name, $this->createPayload($job, $name, $data)) + Keys::of($job),
-            is_object($job) ? $this->getAttributeValue($job, Delay::class, 'delay') : null,
+            is_object($job) ? $this->optionOf($job, Delay::class, 'delay') : null,
         ];
-        [$afterCommit, $immediate] = $this->partitionJobsByAfterCommit(array_values((array) $jobs));
+        // Before 13.25, the database driver also ignores after_commit here.
+        [$afterCommit, $immediate] = method_exists($this, 'partitionJobsByAfterCommit')
+            ? $this->partitionJobsByAfterCommit(array_values((array) $jobs))
+            : [[], array_values((array) $jobs)];
         $deferred = array_map($prepare, $afterCommit);
 
         $this->send($name, array_map($prepare, $immediate));
@@ -112,9 +119,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     public function size(mixed $queue = null): int
     {
-        $states = [...QueuedJobs::PENDING, ...QueuedJobs::DELAYED, ...QueuedJobs::RESERVED];
-
-        return $this->jobs->count($this->vtqName($queue), $states);
+        return $this->jobs->count($this->vtqName($queue), QueuedJobs::ALL);
     }
 
     public function pendingSize(mixed $queue = null): int
@@ -162,6 +167,26 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         return $this->jobs->inspect($this->database->queues(), QueuedJobs::RESERVED);
     }
 
+    public function totalSize(): int
+    {
+        return $this->jobs->total(QueuedJobs::ALL);
+    }
+
+    public function totalPendingSize(): int
+    {
+        return $this->jobs->total(QueuedJobs::PENDING);
+    }
+
+    public function totalDelayedSize(): int
+    {
+        return $this->jobs->total(QueuedJobs::DELAYED);
+    }
+
+    public function totalReservedSize(): int
+    {
+        return $this->jobs->total(QueuedJobs::RESERVED);
+    }
+
     public function creationTimeOfOldestPendingJob(mixed $queue = null): ?int
     {
         return $this->jobs->oldestReadyAt($this->vtqName($queue));
@@ -169,7 +194,21 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     public function getQueue(mixed $queue): string
     {
-        return (string) $this->resolveQueue(Names::text($queue) ?: $this->settings->queue);
+        $name = Names::text($queue) ?: $this->settings->queue;
+
+        return method_exists($this, 'resolveQueue') ? (string) $this->resolveQueue($name) : $name;
+    }
+
+    /**
+     * Reads a job's option from its property, or from its attribute in Laravel 13.
+     *
+     * @internal
+     */
+    public function optionOf(object $job, string $attribute, string $property): mixed
+    {
+        return method_exists($this, 'getAttributeValue')
+            ? $this->getAttributeValue($job, $attribute, $property)
+            : $job->$property ?? null;
     }
 
     /**
@@ -200,17 +239,8 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         if (($description['unique_until'] ?? null) === 'started') {
             $description = Arr::except($description, ['unique_key', 'unique_until']);
         }
-        $description['headers'] = [Lease::EARLIER_ATTEMPTS => $attempts];
+        $description['headers'][Lease::EARLIER_ATTEMPTS] = $attempts;
         $this->send($queue, [[$job, $description, $delay]]);
-    }
-
-    /** Laravel's own callbacks omit the lock of a unique listener. */
-    protected function registerRollbackCallbacksForJobsThatDispatchAfterCommit(mixed $job): void
-    {
-        parent::registerRollbackCallbacksForJobsThatDispatchAfterCommit($job);
-        if ($job instanceof CallQueuedListener) {
-            $this->database->connection->afterRollBack(fn () => UniqueLocks::release($job));
-        }
     }
 
     private function vtqName(mixed $queue): string
@@ -233,20 +263,25 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
             return null;
         }
 
+        $name = QueueName::inVtq($queue);
         $sent = $this->producer->send($queue, $descriptions);
         foreach ($sent as $index => $row) {
             [$job] = $entries[$index];
-            // Laravel has let the running job dispatch its successor, which the job's own key must not discard.
-            if ($row->outcome === 'skipped' && $this->lastLease?->holds(QueueName::inVtq($queue), (int) $row->msg_id)) {
-                $successor = Arr::except($descriptions[$index], ['unique_key', 'unique_until']);
-                [$row] = $this->producer->send($queue, [$successor]);
+            $description = $descriptions[$index];
+            if ($row->outcome === 'skipped') {
+                // Laravel has let the running job dispatch its successor, which the job's own key must not discard.
+                $isSuccessor = $this->lastLease?->holds($name, (int) $row->msg_id);
+                $duplicate = new Duplicate($this->database, $job, $name, (int) $row->msg_id);
+                if (! $isSuccessor && ! $duplicate->admitOrSkip()) {
+                    continue;
+                }
+
+                [$row] = $this->producer->send($queue, [Arr::except($description, ['unique_key', 'unique_until'])]);
                 $sent[$index] = $row;
             }
-            if ($row->outcome === 'skipped') {
-                UniqueLocks::skip($job, (int) $row->msg_id);
-            } else {
-                (new UniqueLocks())->track($job, $this, QueueName::inVtq($queue), (int) $row->msg_id);
-            }
+
+            UniqueLocks::track($job, $this, $name, (int) $row->msg_id);
+            $this->consumer->testClock->noteDelay($name, (int) $row->msg_id, $description['delay'] ?? 0);
         }
 
         // DB::pretend() returns no rows.

@@ -9,9 +9,11 @@ use Illuminate\Contracts\Events\Dispatcher;
 use Illuminate\Database\Events\DatabaseRefreshed;
 use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
+use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Database\Events\SchemaDumped;
 use Illuminate\Database\Events\SchemaLoaded;
 use Illuminate\Queue\Connectors\ConnectorInterface;
+use Illuminate\Queue\Events\JobAttempted;
 use Illuminate\Queue\Events\JobExceptionOccurred;
 use Illuminate\Queue\Events\JobTimedOut;
 use Illuminate\Queue\Events\UniqueJobSkipped;
@@ -19,56 +21,136 @@ use Illuminate\Queue\Events\WorkerStarting;
 use Illuminate\Queue\Events\WorkerStopping;
 use Illuminate\Queue\Failed\FailedJobProviderInterface;
 use Illuminate\Queue\QueueManager;
+use Illuminate\Support\Arr;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\ServiceProvider;
 
-/** Registers the queue driver "vtq", and a connection of that name unless the application has configured one. */
+/**
+ * Registers the queue driver "vtq", and a connection of that name unless the application has configured one. The hooks
+ * into locks, migrations and failed jobs are added only if the application uses the driver.
+ */
 final class VtqServiceProvider extends ServiceProvider implements ConnectorInterface
 {
+    /** The mark is part of the configuration, so that `config:cache` keeps it. */
+    private const IMPLICIT_CONNECTION = ['driver' => 'vtq', 'queue' => 'default', 'is_implicit' => true];
+
+    /** These commands must also cover an application that only calls onConnection('vtq'). */
+    private const COMMANDS_FOR_STORED_DATA = [
+        'migrate', 'migrate:fresh', 'migrate:refresh', 'schema:dump',
+        'queue:failed', 'queue:flush', 'queue:forget', 'queue:prune-failed', 'queue:retry', 'queue:retry-batch',
+    ];
+
     /** @var list<Consumer> */
     private array $consumers = [];
+
+    private bool $isActive = false;
+
+    private Connections $connections;
+
+    private Console $console;
 
     public function register(): void
     {
         if (Settings::all() === [] && config('queue.connections.vtq') === null) {
-            config(['queue.connections.vtq' => ['driver' => 'vtq', 'queue' => 'default']]);
+            config(['queue.connections.vtq' => self::IMPLICIT_CONNECTION]);
         }
 
+        $this->connections = new Connections();
+        $this->console = new Console();
+        $this->app->instance(Console::class, $this->console);
         $this->callAfterResolving('queue', fn (QueueManager $manager) => $manager->addConnector('vtq', fn () => $this));
-        $this->app->extend('queue.failer', fn (FailedJobProviderInterface $others) => new FailedJobs($others));
     }
 
     public function boot(Dispatcher $events): void
     {
-        $this->listenToMigrations($events);
-        $this->listenToWorker($events);
-        TrackedLock::register();
-        $events->listen(UniqueJobSkipped::class, [UniqueLocks::class, 'warnIfOrphaned']);
+        $events->listen(CommandStarting::class, $this->noteCommand(...));
+        // A worker fires this event before it opens its connection.
+        $events->listen(WorkerStarting::class, function (WorkerStarting $event): void {
+            Consumer::$workerTimeout = (int) $event->workerOptions->timeout;
+        });
+
+        $this->activateIfConfigured();
+        $this->app->booted(function (): void {
+            $this->connections->mainName = config('database.default');
+            // The application's own providers may have changed the configuration.
+            $this->activateIfConfigured();
+        });
     }
 
     /** @param array<string, mixed> $config */
     public function connect(array $config): VtqQueue
     {
-        $driver = new VtqQueue(new Database(DB::connection($config['connection'] ?? null)), $config);
+        $name = $config['connection'] ?? null;
+        $driver = new VtqQueue(new Database($name ? DB::connection($name) : $this->connections->forQueue()), $config);
         $this->consumers[] = $driver->consumer;
+        $this->activate();
 
         return $driver;
     }
 
+    private function noteCommand(CommandStarting $event): void
+    {
+        $this->console->command = $event;
+        // Laravel has WorkerStarting since 12.18.
+        if ($event->command === 'queue:work' && ! class_exists(WorkerStarting::class)) {
+            Consumer::$workerTimeout = (int) $event->input->getOption('timeout');
+        }
+        if ($this->isActive || ! in_array($event->command, self::COMMANDS_FOR_STORED_DATA, true)) {
+            return;
+        }
+
+        $name = $event->input->getParameterOption('--database', null);
+        if (rescue(fn () => Database::isInstalledIn(DB::connection($name)), report: false)) {
+            $this->activate();
+        }
+    }
+
+    private function activateIfConfigured(): void
+    {
+        // The driver "failover" lists other connections.
+        $selected = Arr::flatten([config('queue.default'), data_get(config('queue.connections'), '*.connections')]);
+        foreach (Settings::all() as $name => $config) {
+            if ($config !== self::IMPLICIT_CONNECTION || in_array($name, $selected, true)) {
+                $this->activate();
+            }
+        }
+    }
+
+    private function activate(): void
+    {
+        if ($this->isActive) {
+            return;
+        }
+
+        $this->isActive = true;
+        $events = $this->app->make(Dispatcher::class);
+        $this->app->extend('queue.failer', fn (FailedJobProviderInterface $others) => new FailedJobs($others));
+        $this->listenToMigrations($events);
+        $this->listenToWorker($events);
+        CacheScope::rememberConfiguration();
+        LockMacros::register();
+        $events->listen(UniqueJobSkipped::class, [OrphanWarning::class, 'handle']);
+    }
+
     private function listenToMigrations(Dispatcher $events): void
     {
-        $migrations = new Migrations();
-        $events->listen(CommandStarting::class, $migrations->rememberInput(...));
+        $migrations = new Migrations($this->connections, $this->console);
         $events->listen(SchemaLoaded::class, $migrations->rememberDump(...));
         $events->listen([MigrationsStarted::class, NoPendingMigrations::class], $migrations->install(...));
         $events->listen(DatabaseRefreshed::class, $migrations->removeEarlierJobs(...));
         $events->listen(SchemaDumped::class, $migrations->omitFromDump(...));
+        if ($this->app->runningUnitTests()) {
+            $events->listen(QueryExecuted::class, (new Truncation($migrations))->handle(...));
+        }
     }
 
     private function listenToWorker(Dispatcher $events): void
     {
-        $events->listen(function (WorkerStarting $event): void {
-            Consumer::$workerTimeout = (int) $event->workerOptions->timeout;
+        $events->listen(function (JobAttempted $event): void {
+            $job = $event->job;
+            if ($job instanceof VtqJob) {
+                rescue($job->finish(...));
+            }
         });
         $events->listen(function (JobExceptionOccurred $event): void {
             $job = $event->job;

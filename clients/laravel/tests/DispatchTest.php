@@ -7,6 +7,8 @@ namespace Vtq\Laravel\Tests;
 use Illuminate\Support\Carbon;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
+use PHPUnit\Framework\Attributes\Group;
+use PHPUnit\Framework\Attributes\TestWith;
 use Vtq\Laravel\QueueName;
 use Vtq\Laravel\Tests\Jobs\Nothing;
 use Vtq\Laravel\Tests\Jobs\PriceProbe;
@@ -47,11 +49,21 @@ final class DispatchTest extends Scenario
         DB::beginTransaction();
         Probe::dispatch('a')->afterCommit();
         Probe::dispatch('a')->onConnection('after_commit');
+        $this->assertSame(0, Queue::size());
+        DB::commit();
+
+        $this->assertSame(2, Queue::size());
+    }
+
+    #[Group('since-13.25')]
+    public function testBulkWaitsForTheCommit(): void
+    {
+        DB::beginTransaction();
         Queue::bulk([(new Probe('a'))->afterCommit(), new Probe('now')]);
         $this->assertSame(1, Queue::size());
         DB::commit();
 
-        $this->assertSame(4, Queue::size());
+        $this->assertSame(2, Queue::size());
     }
 
     public function testBulkIsOneStatement(): void
@@ -61,10 +73,11 @@ final class DispatchTest extends Scenario
         DB::disableQueryLog();
 
         $this->assertCount(1, DB::getQueryLog());
-        $this->assertCount(1100, Queue::pendingJobs());
+        $this->assertSame(1100, Queue::pendingSize());
         $this->assertSame(1101, Queue::clear());
     }
 
+    #[Group('since-13.25')]
     public function testJobsAreListedByState(): void
     {
         $this->assertNull(Queue::creationTimeOfOldestPendingJob());
@@ -74,6 +87,8 @@ final class DispatchTest extends Scenario
         Queue::pop();
 
         $this->assertSame([1, 1, 1], [Queue::pendingSize(), Queue::delayedSize(), Queue::reservedSize()]);
+        $this->assertSame([4, 2], [Queue::totalSize(), Queue::totalPendingSize()]);
+        $this->assertSame([1, 1], [Queue::totalDelayedSize(), Queue::totalReservedSize()]);
         $this->assertSame([Probe::class => 1], Queue::delayedJobs()->pluck('attempts', 'name')->all());
         $this->assertSame([PriceProbe::class => 1], Queue::reservedJobs()->pluck('attempts', 'name')->all());
         $this->assertSame(['App:High', 'default'], Queue::allPendingJobs()->pluck('queue')->all());
@@ -113,13 +128,14 @@ final class DispatchTest extends Scenario
         $long = new Probe('a', timeout: 86400);
         config(['queue.connections.bad' => ['driver' => 'vtq', 'lease_margin' => '1m']]);
         $this->assertThrows('lease_margin is "1m"', fn () => Queue::connection('bad'));
+        config(['queue.connections.bad' => ['driver' => 'vtq', 'retry_after' => 'long']]);
+        $this->assertThrows('retry_after is "long"', fn () => Queue::connection('bad'));
         config(['queue.connections.bad' => ['driver' => 'vtq', 'connection' => 'sqlite']]);
         $this->assertThrows('vtq needs "pgsql"', fn () => Queue::connection('bad'));
 
         DB::beginTransaction();
         $this->assertThrows('is 86400 seconds', fn () => Queue::push($long->afterCommit()));
         $this->assertThrows('is 86400 seconds', fn () => Queue::bulk([new Probe('a'), $long]));
-        $this->assertThrows('deduplication ID', fn () => Probe::dispatch('a')->withDeduplicator('md5'));
         $this->assertThrows('names no job', fn () => Queue::pushRaw('text'));
         DB::commit();
 
@@ -134,5 +150,29 @@ final class DispatchTest extends Scenario
 
         Carbon::setTestNow(now()->addHours(2));
         $this->assertNotNull(Queue::pop());
+    }
+
+    #[Group('since-12.32')]
+    public function testADeduplicationIdIsRejected(): void
+    {
+        $this->assertThrows('deduplication ID', fn () => Probe::dispatch('a')->withDeduplicator('md5'));
+    }
+
+    #[TestWith(['database'])]
+    #[TestWith(['vtq'])]
+    public function testDelaysFollowAClockInThePast(string $connection): void
+    {
+        $queue = Queue::connection($connection);
+        Carbon::setTestNow('2020-01-01 12:00');
+        $queue->later(600, new Probe('a'));
+        $this->assertNull($queue->pop());
+
+        Carbon::setTestNow('2020-01-01 12:10');
+        $queue->pop()->release(600);
+        Carbon::setTestNow('2020-01-01 12:19');
+        $this->assertNull($queue->pop());
+
+        Carbon::setTestNow();
+        $this->assertNotNull($queue->pop());
     }
 }

@@ -6,6 +6,7 @@ namespace Vtq\Laravel\Tests;
 
 use DomainException;
 use Illuminate\Support\Carbon;
+use Illuminate\Support\Facades\Artisan;
 use Illuminate\Support\Facades\Bus;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
@@ -26,9 +27,10 @@ final class FailedJobsTest extends Scenario
         $this->artisan('queue:retry', '--queue=App:High');
         $this->drain('App:High');
 
-        $job = collect(json_decode($this->artisan('queue:failed', '--json')))->sole();
+        $job = collect(app('queue.failer')->all())->sole();
+        $this->assertStringContainsString(Probe::class, $this->artisan('queue:failed'));
         $this->assertSame('a DomainException a DomainException', Notes::all());
-        $this->assertSame(['vtq', 'App:High', Probe::class], [$job->connection, $job->queue, $job->class]);
+        $this->assertSame(['vtq', 'App:High'], [$job->connection, $job->queue]);
         $this->assertSame(0, DB::table('failed_jobs')->count());
 
         $this->artisan('queue:prune-failed');
@@ -85,6 +87,8 @@ final class FailedJobsTest extends Scenario
         $this->artisan('queue:work', 'database', '--once');
 
         $this->assertCount(511, array_unique(app('queue.failer')->ids()));
+        $jobs = app('queue.failer')->all();
+        $this->assertEquals($jobs, array_map(fn (object $job) => app('queue.failer')->find($job->id), $jobs));
         $this->artisan('queue:flush');
         $this->assertSame(0, app('queue.failer')->count());
     }
@@ -123,6 +127,42 @@ final class FailedJobsTest extends Scenario
 
         $this->assertDrainsWith('a a DomainException a a DomainException');
         $this->assertCount(1, app('queue.failer')->all());
+    }
+
+    public function testRetryingAllContinuesAfterADuplicate(): void
+    {
+        array_map($this->failedJob(...), [new UniqueProbe('a'), new UniqueProbe('b'), new Probe('c')]);
+        $duplicate = app('queue.failer')->ids()[1];
+
+        $this->assertStringContainsString("$duplicate remains a failed job", $this->artisan('queue:retry', 'all'));
+        $this->assertSame(2, Queue::size());
+
+        DB::beginTransaction();
+        Artisan::call('queue:retry all');
+        $this->assertSame([$duplicate], app('queue.failer')->ids());
+    }
+
+    public function testNoQueryIsCostlyEnoughToBeCompiled(): void
+    {
+        DB::enableQueryLog();
+        $this->failedJob(new UniqueProbe('a'));
+        Artisan::call('queue:retry all');
+        UniqueProbe::dispatch('while the key is in use');
+        Queue::clear();
+        UniqueProbe::dispatch('b');
+        UniqueProbe::dispatch('while the lock is in use');
+        DB::select("SELECT vtq.cancel_all('default', '{}')");
+        UniqueProbe::dispatch('after a cancellation');
+        // The TypeScript package lists dead letters with this join.
+        DB::select("SELECT * FROM vtq.dlq_find('default') AS d, vtq.dlq_show('default', d.msg_id) ORDER BY 1");
+        DB::disableQueryLog();
+        $queries = DB::getQueryLog();
+        DB::flushQueryLog();
+
+        foreach ($queries as ['query' => $sql, 'bindings' => $bindings]) {
+            $plan = json_decode(DB::scalar("EXPLAIN (FORMAT JSON) $sql", $bindings), true)[0]['Plan'];
+            $this->assertLessThan((float) DB::scalar('SHOW jit_above_cost'), $plan['Total Cost'], $sql);
+        }
     }
 
     private function failedJob(Probe $job): object

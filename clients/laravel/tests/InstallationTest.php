@@ -5,19 +5,12 @@ declare(strict_types=1);
 namespace Vtq\Laravel\Tests;
 
 use Illuminate\Support\Facades\File;
+use PHPUnit\Framework\Attributes\TestWith;
 use PHPUnit\Framework\TestCase;
-use Symfony\Component\Process\Process;
+use Vtq\Laravel\Tests\Support\Installation;
 
-/** Runs the application's own artisan, without the tests' settings, on a new database. */
-final class InstallationTest extends TestCase
+final class InstallationTest extends Installation
 {
-    private string $database;
-
-    protected function setUp(): void
-    {
-        $this->createDatabase();
-    }
-
     public function testTheGuidesExamplePrintsItsOutput(): void
     {
         $page = File::get(__DIR__ . '/../../../docs/manual/laravel.md');
@@ -88,21 +81,57 @@ final class InstallationTest extends TestCase
         $this->assertStringContainsString('No failed', $this->shell("$artisan migrate:fresh && $artisan queue:failed"));
     }
 
-    private function createDatabase(): void
+    public function testComposerInstallsThePublishedTreeFromAGitUrl(): void
     {
-        $this->database = uniqid('app_');
-        $this->shell('createdb');
+        $scripts = escapeshellarg(dirname(__DIR__) . '/scripts');
+        $work = self::WORK;
+        $output = $this->shell(<<<SH
+            set -e
+            root=$(mktemp -d)
+            trap 'rm -rf "\$root"' EXIT
+            cp -R . "\$root/app"
+            cd "\$root"
+            git init --quiet --bare package.git
+            git clone --quiet package.git clone
+            $scripts/tree "\$VTQ" tree
+            touch tree/obsolete
+            $scripts/publish tree clone v9.0.0
+            rm tree/obsolete
+            $scripts/publish tree clone v9.0.1
+
+            cd app
+            export APP_BASE_PATH="\$PWD" COMPOSER_NO_INTERACTION=1
+            composer --quiet remove vtq/laravel
+            composer config repositories.vtq vcs "file://\$root/package.git"
+            composer --quiet require vtq/laravel:^9.0
+            test ! -e vendor/vtq/laravel/obsolete
+            php artisan migrate --quiet
+            php artisan greet Ann
+            $work
+            SH);
+
+        $this->assertSame("Hello, Ann\n", $output);
     }
 
-    private function sql(string $statement): string
+    #[TestWith(['', '1'])]
+    #[TestWith(['protected $exceptTables = ["jobs"];', '2'])]
+    #[TestWith(['protected $tablesToTruncate = ["cache"];', '2'])]
+    public function testDatabaseTruncationTreatsJobsLikeTheirTable(string $property, string $jobs): void
     {
-        return trim($this->shell('psql -XAtc ' . escapeshellarg($statement)));
-    }
+        $this->write('storage/TwoTest.php', <<<PHP
+            <?php
+            class TwoTest extends Illuminate\Foundation\Testing\TestCase
+            {
+                use Illuminate\Foundation\Testing\DatabaseTruncation;
 
-    private function shell(string $command): string
-    {
-        $variables = ['DB_DATABASE' => $this->database, 'PGDATABASE' => $this->database, 'DB_PORT' => getenv('PGPORT')];
+                $property
 
-        return Process::fromShellCommandline($command, base_path(), $variables, timeout: 120)->mustRun()->getOutput();
+                public function testOne(): void { \$this->artisan('greet Ann')->assertOk(); }
+                public function testTwo(): void { \$this->artisan('greet Bob')->assertOk(); }
+            }
+            PHP);
+        $this->shell('APP_ENV=testing phpunit --no-configuration --bootstrap vendor/autoload.php storage/TwoTest.php');
+
+        $this->assertSame($jobs, $this->sql("SELECT vtq.count('default')"));
     }
 }

@@ -9,6 +9,9 @@ use Illuminate\Queue\Events\UniqueJobSkipped;
 use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Event;
+use Illuminate\Support\Facades\Queue;
+use PHPUnit\Framework\Attributes\Group;
+use PHPUnit\Framework\Attributes\TestWith;
 use Vtq\Laravel\Tests\Jobs\DebouncedProbe;
 use Vtq\Laravel\Tests\Jobs\EncryptedProbe;
 use Vtq\Laravel\Tests\Jobs\ExpiringProbe;
@@ -65,6 +68,7 @@ final class KeysTest extends Scenario
         $this->assertAfterBackoff('1000 1200');
     }
 
+    #[Group('since-12.32')]
     public function testAGroupKeepsItsOrderAcrossARetry(): void
     {
         $this->failOnce((new OverlapProbe('a', failures: 1))->onGroup('account'));
@@ -75,6 +79,7 @@ final class KeysTest extends Scenario
         $this->assertAfterBackoff('a other a b');
     }
 
+    #[Group('since-13.6')]
     public function testDebouncingDropsTheRetry(): void
     {
         $this->failOnce(new DebouncedProbe('a', failures: 1));
@@ -102,6 +107,7 @@ final class KeysTest extends Scenario
         $this->assertDrainsWith('a');
     }
 
+    #[Group('since-13.25')]
     public function testAJobThatVtqSkipsFiresTheEventAndLeavesNoLock(): void
     {
         UniqueProbe::dispatch('a');
@@ -127,6 +133,7 @@ final class KeysTest extends Scenario
         $this->assertDrainsWith('b b');
     }
 
+    #[Group('since-12.10')]
     public function testARollbackOrARejectionReleasesTheLock(): void
     {
         DB::beginTransaction();
@@ -138,6 +145,7 @@ final class KeysTest extends Scenario
         $this->assertDrainsWith('c');
     }
 
+    #[Group('since-13.25')]
     public function testALockWhoseJobWasNeverSentIsReported(): void
     {
         app(UniqueLock::class)->acquire(new UniqueProbe('a'));
@@ -149,6 +157,7 @@ final class KeysTest extends Scenario
         $this->assertDrainsWith('c');
     }
 
+    #[Group('since-12.32')]
     public function testLongAndBinaryKeysStayDistinct(): void
     {
         foreach ([str_repeat('x', 1024), str_repeat('x', 1025), str_repeat('x', 1026), "\0a", "\0b"] as $id) {
@@ -158,6 +167,58 @@ final class KeysTest extends Scenario
         }
 
         $this->assertDrainsWith('a a a a a');
+    }
+
+    public function testForceReleaseAdmitsOneMoreJob(): void
+    {
+        UniqueProbe::dispatch('a');
+        Cache::store('file')->lock(UniqueLock::getKey(new UniqueProbe('a')))->forceRelease();
+        UniqueProbe::dispatch('b');
+        UniqueProbe::dispatch('c');
+        $this->workOff();
+
+        $this->assertSame('a b', Notes::all());
+    }
+
+    public function testForceReleaseAppliesOnlyToAnEarlierJob(): void
+    {
+        $lock = Cache::lock(UniqueLock::getKey(new PriceProbe('a')));
+        $lock->forceRelease();
+        $this->workOff();
+        PriceProbe::dispatch('a');
+        DB::table('cache_locks')->whereLike('key', '%laravel_unique_job%')->delete();
+        PriceProbe::dispatch('b');
+        $this->assertSame(1, Queue::size());
+
+        $lock->forceRelease();
+        PriceProbe::dispatch('c');
+        $this->assertSame(2, Queue::size());
+    }
+
+    #[TestWith([1])]
+    #[TestWith([2])]
+    public function testATimeoutReleasesTheLockOfWithoutOverlapping(int $tries): void
+    {
+        OverlapProbe::dispatch('a', action: 'wait in a transaction', tries: $tries, timeout: 2);
+        $this->workOff();
+        $this->openGate();
+        OverlapProbe::dispatch('later', tries: 1);
+        $this->drain();
+
+        $this->assertStringContainsString('later', Notes::all());
+    }
+
+    public function testATimeoutLeavesTheLockOfAnotherJob(): void
+    {
+        OverlapProbe::dispatch('a', action: 'wait', tries: 1);
+        $this->workUntil(Notes::all(...));
+        DB::table('cache_locks')->update(['owner' => 'another job']);
+        foreach ($this->workers as $worker) {
+            $worker->signal(SIGALRM);
+        }
+
+        $this->waitUntil(fn () => Notes::all() === 'a TimeoutExceededException');
+        $this->assertSame('another job', DB::table('cache_locks')->value('owner'));
     }
 
     private function failOnce(Probe $job): void

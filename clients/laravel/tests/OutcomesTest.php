@@ -6,6 +6,7 @@ namespace Vtq\Laravel\Tests;
 
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
+use PHPUnit\Framework\Attributes\Group;
 use PHPUnit\Framework\Attributes\TestWith;
 use Vtq\Laravel\Tests\Jobs\Probe;
 use Vtq\Laravel\Tests\Jobs\Undecided;
@@ -49,6 +50,7 @@ final class OutcomesTest extends Scenario
         $this->assertSame('1 2 1 2', Notes::all());
     }
 
+    #[Group('since-12.32')]
     public function testAReleaseAfterDeleteKeepsTheDelayAndTheKey(): void
     {
         Probe::dispatch('a')->onGroup('account');

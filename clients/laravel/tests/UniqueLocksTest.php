@@ -4,12 +4,15 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel\Tests;
 
+use Illuminate\Bus\UniqueLock;
 use Illuminate\Console\Scheduling\Schedule;
+use Illuminate\Events\CallQueuedListener;
 use Illuminate\Support\Facades\Cache;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Event;
 use Illuminate\Support\Facades\Queue;
 use PHPUnit\Framework\Attributes\DataProvider;
+use PHPUnit\Framework\Attributes\Group;
 use Vtq\Laravel\Tests\Jobs\PriceProbe;
 use Vtq\Laravel\Tests\Jobs\Probe;
 use Vtq\Laravel\Tests\Jobs\UniqueBroadcast;
@@ -27,12 +30,15 @@ final class UniqueLocksTest extends Scenario
     /** @return array<string, array{callable}> */
     public static function dispatchers(): array
     {
+        // Laravel has unique listeners since 12.50.
+        $hasListeners = method_exists(CallQueuedListener::class, 'shouldBeUnique');
+
         return [
             'job' => [fn () => UniqueProbe::dispatch('a')],
             'job until processing' => [fn () => PriceProbe::dispatch('a')],
             'job with a chain' => [fn () => UniqueProbe::dispatch('a')->chain([new Probe('b')])],
             'job without Queueable' => [fn () => dispatch(new UniqueListener())],
-            'listener' => [fn () => event('unique')],
+            ...$hasListeners ? ['listener' => [fn () => event('unique')]] : [],
             'broadcast' => [fn () => event(new UniqueBroadcast())],
             'scheduled job' => [fn () => (new Schedule())->job(new UniqueProbe('a'))->run(app())],
         ];
@@ -66,6 +72,7 @@ final class UniqueLocksTest extends Scenario
     }
 
     #[DataProvider('dispatchers')]
+    #[Group('since-12.10')]
     public function testARollbackOrClearingReleasesALock(callable $dispatch): void
     {
         $dispatch();
@@ -137,5 +144,18 @@ final class UniqueLocksTest extends Scenario
         UniqueProbe::dispatch('after delete')->onQueue('other');
 
         $this->assertSame(0, Queue::size('other'));
+    }
+
+    public function testAJobWithTheKeyOfAnEarlierReleaseKeepsItsLock(): void
+    {
+        PriceProbe::dispatch('a');
+        DB::update('UPDATE vtq."default" SET unique_key = ?', [UniqueLock::getKey(new PriceProbe('a'))]);
+        PriceProbe::dispatch('b');
+        $this->assertStringNotContainsString('WARNING', $this->log());
+
+        DB::select("SELECT vtq.create_queue('other')");
+        DB::select("SELECT vtq.move_all('default', 'other', '{}')");
+        PriceProbe::dispatch('c');
+        $this->assertSame([0, 1], [Queue::size(), Queue::size('other')]);
     }
 }

@@ -4,10 +4,13 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel\Tests;
 
+use DomainException;
 use Illuminate\Support\Facades\Bus;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
+use PHPUnit\Framework\Attributes\TestWith;
 use Symfony\Component\Process\Process;
+use Vtq\Laravel\Settings;
 use Vtq\Laravel\Tests\Jobs\Probe;
 use Vtq\Laravel\Tests\Support\Notes;
 use Vtq\Laravel\Tests\Support\Scenario;
@@ -154,6 +157,27 @@ final class WorkerTest extends Scenario
         $this->assertSame(5, substr_count($this->log(), 'not a Laravel job'));
         $this->artisan('queue:flush');
         $this->assertSame(5, DB::scalar('SELECT vtq.dlq_count(?, ?)', ['default', '{"reason": "undecodable"}']));
+    }
+
+    #[TestWith([null, 2, 32])]
+    #[TestWith(['90', 2, 90])]
+    #[TestWith([90, 600, 630])]
+    #[TestWith([86400, 2, 43200])]
+    public function testRetryAfterIsTheShortestLease(int|string|null $retryAfter, int $timeout, int $lease): void
+    {
+        $this->assertSame($lease, (new Settings(['retry_after' => $retryAfter]))->leaseFor($timeout));
+    }
+
+    #[TestWith([8, 12])]
+    #[TestWith([900, 903])]
+    public function testALeaseCoversRetryAfterAndTheWorkersTimeout(int $timeout, int $lease): void
+    {
+        dispatch(static function (): void {
+            Notes::add((string) DB::scalar('SELECT extract(epoch FROM vt - last_read_at)::int FROM vtq."default"'));
+        });
+        $this->artisan('queue:work', '--stop-when-empty', '--sleep=0', "--timeout=$timeout");
+
+        $this->assertSame((string) $lease, Notes::all());
     }
 
     private function controlServer(string $arguments): void

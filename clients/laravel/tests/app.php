@@ -14,7 +14,7 @@ $loader->addPsr4(__NAMESPACE__ . '\\', __DIR__);
 $app = require getenv('APP_BASE_PATH') . '/bootstrap/app.php';
 $app->afterBootstrapping(LoadConfiguration::class, fn () => config([
     'database.connections.pgsql.options' => [PDO::ATTR_EMULATE_PREPARES => getenv('DB_PORT') !== getenv('PGPORT')],
-    'queue.connections.vtq' => ['driver' => 'vtq', 'lease_margin' => 3],
+    'queue.connections.vtq' => ['driver' => 'vtq', 'lease_margin' => 3, 'retry_after' => 12],
     'queue.connections.after_commit' => ['driver' => 'vtq', 'after_commit' => true],
 ]));
 

@@ -46,6 +46,7 @@ class Probe implements ShouldQueue
                 Notes::add('uncommitted');
                 $this->waitForGate();
             }),
+            'leave a transaction open' => $this->leaveTransactionOpen(),
             'exhaust memory' => str_repeat('x', 1 << 30),
             'die once' => $this->attempts() === 1 && posix_kill(getmypid(), SIGKILL),
             'release' => $this->release(),
@@ -60,6 +61,12 @@ class Probe implements ShouldQueue
     public function failed(Throwable $error): void
     {
         Notes::add(class_basename($error));
+    }
+
+    private function leaveTransactionOpen(): void
+    {
+        DB::beginTransaction();
+        Notes::add('uncommitted');
     }
 
     private function unlockAndDispatch(): void

@@ -35,6 +35,8 @@ final class Undecided implements ShouldQueue
                 'fail' => $this->fail(new DomainException('failed')),
                 'throw' => throw new DomainException('thrown'),
                 'begin' => DB::beginTransaction(),
+                'abort' => DB::select('SELECT 1 / 0'),
+                'commit' => DB::commit(),
                 'rollback' => DB::rollBack(),
             };
         }

@@ -10,6 +10,7 @@ use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\File;
 use Illuminate\Support\Facades\Queue;
 use PHPUnit\Framework\TestCase;
+use Symfony\Component\Process\Exception\ProcessSignaledException;
 use Symfony\Component\Process\Process;
 use Throwable;
 
@@ -28,7 +29,7 @@ abstract class Scenario extends TestCase
     {
         DB::select('SELECT vtq.drop_queue(queue_name) FROM vtq.metrics_all()');
         DB::select("SELECT vtq.create_queue('default')");
-        DB::statement('TRUNCATE notes, cache, cache_locks, failed_jobs');
+        DB::statement('TRUNCATE notes, cache, cache_locks, failed_jobs, jobs');
         Cache::store('file')->flush();
         File::delete(storage_path('gate'));
         File::put(storage_path('logs/laravel.log'), '');
@@ -41,6 +42,12 @@ abstract class Scenario extends TestCase
         foreach ($this->workers as $worker) {
             $worker->stop(0, SIGKILL);
         }
+    }
+
+    /** Waits without starting workers. */
+    protected function waitUntil(callable $condition): void
+    {
+        retry(600, fn () => throw_unless($condition(), 'The wait timed out.'), 100);
     }
 
     protected function workUntil(callable $condition): void
@@ -67,6 +74,17 @@ abstract class Scenario extends TestCase
         $this->workUntil(fn () => Queue::size($queue) === 0);
         foreach ($this->workers as $worker) {
             $worker->stop(60);
+        }
+    }
+
+    /** Runs one worker until no job is ready, or until it is killed. */
+    protected function workOff(): void
+    {
+        $worker = new Process([...self::ARTISAN, 'queue:work', '--stop-when-empty', '--sleep=0']);
+        try {
+            $worker->run();
+        } catch (ProcessSignaledException $error) {
+            $this->assertSame(SIGKILL, $error->getSignal());
         }
     }
 

@@ -1,0 +1,107 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Vtq\Laravel\Tests;
+
+use Illuminate\Support\Facades\DB;
+use Illuminate\Support\Facades\Queue;
+use Symfony\Component\Process\Process;
+use Vtq\Laravel\Tests\Jobs\ExpiringOverlap;
+use Vtq\Laravel\Tests\Jobs\ExpiringProbe;
+use Vtq\Laravel\Tests\Jobs\Probe;
+use Vtq\Laravel\Tests\Jobs\UniqueProbe;
+use Vtq\Laravel\Tests\Support\Notes;
+use Vtq\Laravel\Tests\Support\Scenario;
+
+/** Behind a pooler, vtq cannot tell a dead worker from a busy one. */
+final class PresenceTest extends Scenario
+{
+    protected function setUp(): void
+    {
+        parent::setUp();
+        DB::statement('DELETE FROM vtq._worker');
+    }
+
+    public function testAUniqueJobResumesWhenItsLockHasExpiredAndItsWorkerHasDied(): void
+    {
+        $this->start(new ExpiringProbe('a', action: 'wait', timeout: 3600));
+        $this->waitUntil(fn () => DB::table('cache_locks')->max('expiration') < time());
+        ExpiringProbe::dispatch('while it runs');
+        $this->assertSame(1, Queue::size());
+
+        $this->kill();
+        ExpiringProbe::dispatch('next');
+        $this->workOff();
+
+        $this->assertSame($this->isPooled() ? 'a' : 'a next', Notes::all());
+        $this->assertStringContainsString($this->isPooled() ? 'If its worker has died' : 'vtq admitted', $this->log());
+    }
+
+    public function testAKilledJobStaysUniqueWhileItHasItsLock(): void
+    {
+        $this->start(new UniqueProbe('a', action: 'wait', timeout: 3600));
+        $this->kill();
+        UniqueProbe::dispatch('b');
+
+        $this->assertSame(1, Queue::size());
+    }
+
+    public function testAWarningShowsHowToFreeTheKeyOfAKilledJob(): void
+    {
+        $this->start(new ExpiringOverlap('a', action: 'wait', timeout: 3600));
+        $this->waitUntil(fn () => DB::table('cache_locks')->max('expiration') < time());
+        $this->workOff();
+        $this->assertSame($this->isPooled(), str_contains($this->log(), 'keeps its key'));
+
+        $this->kill();
+        ExpiringOverlap::dispatch('b');
+        $this->workOff();
+        $this->assertSame('a', Notes::all());
+
+        $this->assertSame(1, preg_match('/keeps its key.* run: (.*?;)/', $this->log(), $match));
+        DB::select($match[1]);
+        $this->openGate();
+        $this->drain();
+        $this->assertEqualsCanonicalizing(['a', 'a', 'b'], explode(' ', Notes::all()));
+    }
+
+    public function testAWorkerInALongJobIsNotLost(): void
+    {
+        $this->start(new Probe('a', action: 'wait', timeout: 3600));
+        $this->assertFalse($this->isLostAfter('30 min'));
+        $this->assertTrue($this->isLostAfter('62 min'));
+
+        $this->kill();
+        $this->assertSame(! $this->isPooled(), $this->isLostAfter('3 min'));
+    }
+
+    private function start(Probe $job): void
+    {
+        dispatch($job);
+        $this->workers = [new Process([...self::ARTISAN, 'queue:work'], env: ['PGAPPNAME' => 'doomed'])];
+        $this->workers[0]->start();
+        $this->waitUntil(Notes::all(...));
+    }
+
+    private function kill(): void
+    {
+        $this->workers[0]->stop(0, SIGKILL);
+        $sessions = DB::table('pg_stat_activity')->where('application_name', 'doomed');
+        $this->waitUntil(fn () => $this->isPooled() || $sessions->doesntExist());
+    }
+
+    private function isLostAfter(string $silence): bool
+    {
+        DB::update('UPDATE vtq._worker SET heartbeat_at = now() - ?::interval', [$silence]);
+        $doctor = new Process([getenv('VTQ'), 'doctor', '--json']);
+        $doctor->run();
+
+        return str_contains($doctor->getOutput(), 'worker.lost');
+    }
+
+    private function isPooled(): bool
+    {
+        return getenv('DB_PORT') !== getenv('PGPORT');
+    }
+}
