@@ -1,40 +1,69 @@
 # shellcheck shell=bash disable=SC2154
-# The stage of the Laravel package. Sourced by .ci/run, after stages.sh.
+# The checks of the Laravel package. Sourced by .ci/run, after stages.sh.
 #
-# Laravel 13 needs PHP 8.3, so the stage runs in a private tree of Debian 13. Composer installs Laravel and the linters.
+# Laravel 13 needs PHP 8.3, so they run in a private tree of a newer Debian. Laravel 12 and 13 come from Packagist, and
+# run on Debian 13. The source `debian` is the Laravel of Debian 14, and needs no Packagist.
 
-# php_step NAME LIMIT COMMAND...  is a step in that tree.
+# select_laravel 12|13|debian  sets the application's directory, and the commands that install and enter the tree.
+select_laravel() {
+    local suite=trixie wanted=(composer php-{cli,mbstring,pgsql,xml,zip} postgresql)
+    if [[ $1 == debian ]]; then
+        suite=forky
+        wanted+=(php-laravel-framework)
+    fi
+    laravel_app=$(mktemp -d "$scratch/laravel.XXXXXX")/app
+    install_php=(bash .ci/debian-tree install "$cache/debian-$suite" "$suite" "${wanted[@]}")
+    in_php_tree=(bash .ci/debian-tree run "$cache/debian-$suite" env COMPOSER_ALLOW_SUPERUSER=1)
+}
+
+# php_step NAME LIMIT COMMAND...  is a step in the tree.
 php_step() {
-    step "$1" "$2" bash .ci/debian-tree run "$cache/debian-trixie" env COMPOSER_ALLOW_SUPERUSER=1 "${@:3}"
+    step "$1" "$2" "${in_php_tree[@]}" "${@:3}"
 }
 
-# install_laravel VTQ  creates the application $scratch/laravel, with the package.
-install_laravel() {
-    step 'PHP in a tree of Debian 13' 15m bash .ci/debian-tree install "$cache/debian-trixie" trixie \
-        ca-certificates composer pgbouncer php-{ast,cli,curl,mbstring,pgsql,sqlite3,xml,zip} postgresql unzip
+# install_laravel_package PROGRAM  also sets `run_laravel` to the prefix for tests/run.
+install_laravel_package() {
     # The tree cannot see a target directory outside the checkout.
-    install -m 755 "$1" "$scratch/vtq"
-    php_step 'build the Composer package, and install it in a new application' 10m \
-        clients/laravel/tests/install "$scratch/vtq" "$scratch/laravel"
+    local program=$laravel_app-vtq
+    install -m 755 "$1" "$program"
+    php_step 'build and install the Laravel package' 10m clients/laravel/tests/install "$program" "$laravel_app"
+    run_laravel=(clients/laravel/tests/run "$program" "$laravel_app")
 }
 
-# The linters read Laravel's types, so this follows install_laravel.
-lint_laravel() {
-    php_step 'Phan and PHP_CodeSniffer' 10m clients/laravel/scripts/lint "$scratch/laravel"
+# laravel_job PROGRAM  runs the guide's job. It prints a note instead if Laravel itself cannot be installed.
+laravel_job() {
+    local started=$SECONDS log=$scratch/laravel.log
+    select_laravel debian
+    if ! {
+        timeout 5m "${install_php[@]}" &&
+            timeout 2m "${in_php_tree[@]}" clients/laravel/tests/create-app "$laravel_app" debian
+    } >"$log" 2>&1; then
+        note "no job ran through the Laravel package, because Laravel cannot be installed here: $(tail -n 3 "$log")"
+        return
+    fi
+    record_time 'install Laravel from Debian 14' $((SECONDS - started))
+    install_laravel_package "$1"
+    php_step 'one job through the Laravel package' 3m "${run_laravel[@]}" job
 }
 
-# check_laravel VTQ
+# check_laravel PROGRAM 12|13|debian
 check_laravel() {
-    local run=(clients/laravel/tests/run "$scratch/vtq" "$scratch/laravel")
-    install_laravel "$1"
-    lint_laravel
-    php_step 'Laravel with two workers' 15m "${run[@]}" direct
-    php_step 'Laravel with two workers, through PgBouncer' 15m "${run[@]}" pooled
-    php_step 'one round of the Laravel benchmark' 5m "${run[@]}" bench 1
+    local tools=(ca-certificates git pgbouncer php-{ast,curl,redis,sqlite3} redis-server unzip)
+    [[ $2 != debian ]] || tools+=(php-mockery phpunit)
+    select_laravel "$2"
+    step 'PHP in a tree of Debian' 15m "${install_php[@]}" "${tools[@]}"
+    php_step "a new Laravel application ($2)" 10m clients/laravel/tests/create-app "$laravel_app" "$2"
+    install_laravel_package "$1"
+    # Phan comes from Packagist, and needs the types of the newest Laravel.
+    [[ $2 != 13 ]] || php_step 'Phan and PHP_CodeSniffer' 10m clients/laravel/scripts/lint "$laravel_app"
+    php_step 'Laravel with two workers' 20m "${run_laravel[@]}" direct
+    php_step 'Laravel with two workers, through PgBouncer' 20m "${run_laravel[@]}" pooled
+    php_step 'one round of the Laravel benchmark' 5m "${run_laravel[@]}" bench 1
 }
 
+# stage_laravel [12|13|debian]
 stage_laravel() {
     packages base
     build_program
-    check_laravel "$(target_dir)/debug/vtq"
+    check_laravel "$(target_dir)/debug/vtq" "${1:-13}"
 }
