@@ -10,6 +10,7 @@ return [
         "$vendor/laravel/framework/src",
         "$vendor/nesbot/carbon/src",
         "$vendor/symfony/console/Input",
+        "$vendor/symfony/console/Output",
     ],
     'exclude_analysis_directory_list' => [$vendor],
     'minimum_target_php_version' => '8.2',

@@ -19,7 +19,7 @@ final class Console
 
     public function hasOption(string $name): bool
     {
-        return $this->command?->input->hasParameterOption($name) ?? false;
+        return $this->command !== null && $this->command->input->hasParameterOption($name);
     }
 
     public function retriesOneJob(): bool

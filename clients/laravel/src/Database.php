@@ -6,6 +6,7 @@ namespace Vtq\Laravel;
 
 use Illuminate\Database\Connection;
 use Illuminate\Database\QueryException;
+use Illuminate\Support\Facades\App;
 use InvalidArgumentException;
 use ReflectionProperty;
 use stdClass;
@@ -80,10 +81,20 @@ final class Database
         }
     }
 
+    /** Rolls back, and returns whether that has discarded writes or an error. Row locks do not count. */
+    public function rollBackTo(int $level): bool
+    {
+        $sql = "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock'";
+        $written = rescue(fn () => $this->value($sql), report: false);
+        $this->connection->rollBack($level);
+
+        return $written !== $this->value($sql);
+    }
+
     /** Laravel has such callbacks since 12.10. */
     public static function afterRollBack(callable $callback): void
     {
-        $transactions = app('db.transactions');
+        $transactions = App::make('db.transactions');
         if (method_exists($transactions, 'addCallbackForRollback')) {
             $transactions->addCallbackForRollback($callback);
         }

@@ -6,6 +6,7 @@ namespace Vtq\Laravel;
 
 use Generator;
 use Illuminate\Support\Carbon;
+use Illuminate\Support\Facades\App;
 use PDOException;
 use RuntimeException;
 use stdClass;
@@ -124,7 +125,7 @@ final class DeadLetters
             $wasFound = $this->redrive($queue, $id, $patch);
         } catch (PDOException $error) {
             // An exception would keep `queue:retry` from reaching the remaining jobs.
-            $console = app(Console::class);
+            $console = App::make(Console::class);
             if ($error->getCode() !== 'VT007' || $console->retriesOneJob()) {
                 throw $error;
             }

@@ -5,11 +5,11 @@ declare(strict_types=1);
 namespace Vtq\Laravel;
 
 use Illuminate\Bus\UniqueLock;
-use Illuminate\Contracts\Cache\Repository;
 use Illuminate\Contracts\Cache\Store;
 use Illuminate\Contracts\Queue\ShouldBeUniqueUntilProcessing;
 use Illuminate\Events\CallQueuedListener;
 use Illuminate\Queue\Middleware\WithoutOverlapping;
+use Illuminate\Support\Facades\App;
 use InvalidArgumentException;
 
 /**
@@ -85,7 +85,7 @@ final class Keys
             // With dontRelease(), an overlapping job must be discarded instead of waiting.
             if ($middleware instanceof WithoutOverlapping && $middleware->releaseAfter !== null) {
                 // Without a tenant, the key must match that of the jobs that earlier releases have queued.
-                $tenant = rescue(fn () => CacheScope::ofTenant(app(Repository::class)->getStore()), '', report: false);
+                $tenant = rescue(fn () => CacheScope::ofTenant(App::make('cache.store')->getStore()), report: false);
 
                 return [
                     'exclusive_key' => self::storable($tenant . $middleware->getLockKey($job)),

@@ -9,7 +9,6 @@ use Illuminate\Database\Events\DatabaseRefreshed;
 use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
 use Illuminate\Database\Events\SchemaDumped;
-use Illuminate\Database\Migrations\Migrator;
 use Illuminate\Support\Facades\App;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\File;
@@ -45,7 +44,7 @@ final class Migrations
             return;
         }
 
-        $migrator = App::make(Migrator::class);
+        $migrator = App::make('migrator');
         $this->wasEmpty = $this->hasLoadedDump || $migrator->getRepository()->getRan() === [];
         $this->hasLoadedDump = false;
         foreach (Settings::withDatabase() as $config) {

@@ -12,6 +12,7 @@ use Illuminate\Queue\ManuallyFailedException;
 use Illuminate\Queue\TimeoutExceededException;
 use Illuminate\Support\Facades\Log;
 use Illuminate\Support\Str;
+use LogicException;
 use Throwable;
 
 /** A running job. Laravel decides whether it is retried, and vtq records the decision. */
@@ -140,6 +141,10 @@ final class VtqJob extends Job implements JobContract
     public function finish(): void
     {
         $this->rollBackTo($this->level);
+        if ($this->isReleased()) {
+            // The job's own rollback may have undone release(), and its key would then last for the whole lease.
+            $this->repeatOutcomeIfUndone($this->level);
+        }
     }
 
     protected function resolve(mixed $class): mixed
@@ -158,39 +163,56 @@ final class VtqJob extends Job implements JobContract
     {
         $level = $this->driver->database->connection->transactionLevel();
         try {
-            return $action();
+            $result = $action();
         } catch (Throwable $error) {
             $this->hasThrown = true;
-
-            throw $error;
-        } finally {
             // After a lost connection, the rollback's error must not replace the job's.
             rescue(fn () => $this->rollBackTo($level));
+
+            throw $error;
         }
+
+        if ($this->rollBackTo($level) && ! $this->isDeletedOrReleased()) {
+            throw new LogicException(
+                "The job {$this->resolveName()} returned with an open transaction, so its writes were rolled back. "
+                    . 'It must call commit() or rollBack().',
+            );
+        }
+
+        return $result;
     }
 
-    private function rollBackTo(int $level): void
+    /** Returns whether the job has lost writes. */
+    private function rollBackTo(int $level): bool
     {
-        $connection = $this->driver->database->connection;
-        if ($connection->transactionLevel() <= $level) {
-            return;
+        $database = $this->driver->database;
+        if ($database->connection->transactionLevel() <= $level) {
+            return false;
         }
 
-        $connection->rollBack($level);
+        $hasLostWrites = $database->rollBackTo($level);
         $context = ['job' => $this->resolveName()] + $this->lease->logContext();
         Log::warning('vtq rolled back a transaction that a job left open.', $context);
-        if ($this->lease->wasSettledAbove($level)) {
-            $this->repeatOutcome();
-        }
+        $this->repeatOutcomeIfUndone($level);
+
+        return $hasLostWrites;
     }
 
     /** A job that threw after delete() has lost its writes, so it is not completed. It returns when its lease ends. */
-    private function repeatOutcome(): void
+    private function repeatOutcomeIfUndone(int $level): void
     {
+        $seconds = $this->driver->settings->leaseFor((int) ($this->timeout() ?? Consumer::$workerTimeout));
+        // Only a lease without an outcome can be extended.
+        if (! $this->lease->wasSettledAbove($level) || ! $this->lease->extend($seconds)) {
+            return;
+        }
+
         if ($this->isReleased()) {
             $this->recordRelease();
         } elseif ($this->hasFailed()) {
-            $this->deadLetter();
+            $this->recordFailure();
+            // The rollback has also undone the failure of the job's batch, and the writes of its method failed().
+            $this->failed($this->error);
         } elseif (! $this->hasThrown) {
             $this->lease->ack();
         }
@@ -216,13 +238,8 @@ final class VtqJob extends Job implements JobContract
             $letters->forget((string) $this->uuid());
         }
 
-        $this->deadLetter();
-        $letters->lacksLastFailure = $this->isReleased() && $this->lease->outcome() !== 'dead';
-    }
-
-    private function deadLetter(): void
-    {
         $this->lease->deadLetter('permanent_failure', self::describe($this->error ?? new ManuallyFailedException()));
+        $letters->lacksLastFailure = $this->isReleased() && $this->lease->outcome() !== 'dead';
     }
 
     /** As with the database driver, the job returns, and keeps its count of attempts. */

@@ -22,6 +22,7 @@ use Illuminate\Queue\Events\WorkerStopping;
 use Illuminate\Queue\Failed\FailedJobProviderInterface;
 use Illuminate\Queue\QueueManager;
 use Illuminate\Support\Arr;
+use Illuminate\Support\Facades\Config;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\ServiceProvider;
 
@@ -71,7 +72,7 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
 
         $this->activateIfConfigured();
         $this->app->booted(function (): void {
-            $this->connections->mainName = config('database.default');
+            $this->connections->mainName = Config::get('database.default');
             // The application's own providers may have changed the configuration.
             $this->activateIfConfigured();
         });

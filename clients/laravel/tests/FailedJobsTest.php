@@ -154,7 +154,7 @@ final class FailedJobsTest extends Scenario
         DB::select("SELECT vtq.cancel_all('default', '{}')");
         UniqueProbe::dispatch('after a cancellation');
         // The TypeScript package lists dead letters with this join.
-        DB::select("SELECT * FROM vtq.dlq_find('default') AS d, vtq.dlq_show('default', d.msg_id) ORDER BY 1");
+        DB::select("SELECT * FROM vtq.dlq_find('default', '{}') AS d, vtq.dlq_show('default', d.msg_id) ORDER BY 1");
         DB::disableQueryLog();
         $queries = DB::getQueryLog();
         DB::flushQueryLog();

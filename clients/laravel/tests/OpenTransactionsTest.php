@@ -42,16 +42,36 @@ final class OpenTransactionsTest extends Scenario
 
     public function testLocksChainsAndBatchesSurviveAnEarlyReturn(): void
     {
-        $job = fn (string $name) => new OverlapProbe($name, action: 'leave a transaction open', tries: 1);
+        $job = fn (string $name) => new OverlapProbe($name, action: 'return with a row lock', tries: 1);
         Bus::chain([$job('a'), Bus::batch([$job('b')]), $job('c')])->dispatch();
 
         $this->assertDrainsWith('a b c');
     }
 
+    #[TestWith(['leave a transaction open', 'a LogicException'])]
+    #[TestWith(['fail in an open transaction', 'a DomainException'])]
+    #[TestWith(['fail in a transaction', 'a DomainException'])]
+    public function testLostWritesAndFailuresReachTheBatch(string $action, string $notes): void
+    {
+        $batch = Bus::batch([new Probe('a', action: $action, tries: 1)])->dispatch();
+        $this->workOff();
+
+        $this->assertSame($notes, Notes::all());
+        $this->assertSame([1, 1], [$batch->fresh()->failedJobs, app('queue.failer')->count()]);
+    }
+
+    public function testAReleaseSurvivesTheJobsOwnRollback(): void
+    {
+        Undecided::dispatch('begin release rollback');
+        $this->workOff();
+
+        $this->assertSame('1 2', Notes::all());
+    }
+
     public function testATestsOwnTransactionStaysOpen(): void
     {
         DB::beginTransaction();
-        Probe::dispatch('a', action: 'leave a transaction open');
+        Probe::dispatch('a', action: 'return with a row lock');
         app('queue.worker')->runNextJob('vtq', 'default', new WorkerOptions());
 
         $this->assertSame([1, 'a', 0], [DB::transactionLevel(), Notes::all(), Queue::size()]);

@@ -47,6 +47,9 @@ class Probe implements ShouldQueue
                 $this->waitForGate();
             }),
             'leave a transaction open' => $this->leaveTransactionOpen(),
+            'return with a row lock' => $this->lockRows(),
+            'fail in an open transaction' => $this->failInOpenTransaction(),
+            'fail in a transaction' => DB::transaction(fn () => $this->fail(new DomainException())),
             'exhaust memory' => str_repeat('x', 1 << 30),
             'die once' => $this->attempts() === 1 && posix_kill(getmypid(), SIGKILL),
             'release' => $this->release(),
@@ -67,6 +70,18 @@ class Probe implements ShouldQueue
     {
         DB::beginTransaction();
         Notes::add('uncommitted');
+    }
+
+    private function lockRows(): void
+    {
+        DB::beginTransaction();
+        DB::table('notes')->lockForUpdate()->get();
+    }
+
+    private function failInOpenTransaction(): void
+    {
+        $this->leaveTransactionOpen();
+        $this->fail(new DomainException());
     }
 
     private function unlockAndDispatch(): void
