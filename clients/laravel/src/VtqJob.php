@@ -118,7 +118,7 @@ final class VtqJob extends Job implements JobContract
     }
 
     /**
-     * Records the cause before Laravel kills the worker. The job is due when its lease would have expired.
+     * Records the cause before Laravel kills the worker. The job is due after lease_margin.
      *
      * @internal
      */

@@ -84,6 +84,12 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
         $name = $config['connection'] ?? null;
         $driver = new VtqQueue(new Database($name ? DB::connection($name) : $this->connections->forQueue()), $config);
         $this->consumers[] = $driver->consumer;
+        if (! $this->isActive && $config === self::IMPLICIT_CONNECTION && $this->console->isWorker()) {
+            $this->console->warn(
+                "Add 'vtq' => ['driver' => 'vtq'] to the connections in config/queue.php. Until then, a unique job "
+                    . 'that is cancelled in vtq keeps its lock, and only Artisan commands list all failed jobs.',
+            );
+        }
         $this->activate();
 
         return $driver;

@@ -175,7 +175,7 @@ final class KeysTest extends Scenario
         Cache::store('file')->lock(UniqueLock::getKey(new UniqueProbe('a')))->forceRelease();
         UniqueProbe::dispatch('b');
         UniqueProbe::dispatch('c');
-        $this->workOff();
+        $this->runOneWorker();
 
         $this->assertSame('a b', Notes::all());
     }
@@ -184,7 +184,7 @@ final class KeysTest extends Scenario
     {
         $lock = Cache::lock(UniqueLock::getKey(new PriceProbe('a')));
         $lock->forceRelease();
-        $this->workOff();
+        $this->runOneWorker();
         PriceProbe::dispatch('a');
         DB::table('cache_locks')->whereLike('key', '%laravel_unique_job%')->delete();
         PriceProbe::dispatch('b');
@@ -200,7 +200,7 @@ final class KeysTest extends Scenario
     public function testATimeoutReleasesTheLockOfWithoutOverlapping(int $tries): void
     {
         OverlapProbe::dispatch('a', action: 'wait in a transaction', tries: $tries, timeout: 2);
-        $this->workOff();
+        $this->runOneWorker();
         $this->openGate();
         OverlapProbe::dispatch('later', tries: 1);
         $this->drain();

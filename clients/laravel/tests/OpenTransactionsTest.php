@@ -32,7 +32,7 @@ final class OpenTransactionsTest extends Scenario
     {
         Undecided::dispatch($calls, $times);
         Nothing::dispatch();
-        $this->workOff();
+        $this->runOneWorker();
 
         $outcomes = array_column(DB::select("SELECT outcome FROM vtq.outcomes('default', '{1, 2}')"), 'outcome');
         $this->assertSame([$end, 'done'], $outcomes);
@@ -54,7 +54,7 @@ final class OpenTransactionsTest extends Scenario
     public function testLostWritesAndFailuresReachTheBatch(string $action, string $notes): void
     {
         $batch = Bus::batch([new Probe('a', action: $action, tries: 1)])->dispatch();
-        $this->workOff();
+        $this->runOneWorker();
 
         $this->assertSame($notes, Notes::all());
         $this->assertSame([1, 1], [$batch->fresh()->failedJobs, app('queue.failer')->count()]);
@@ -63,7 +63,7 @@ final class OpenTransactionsTest extends Scenario
     public function testAReleaseSurvivesTheJobsOwnRollback(): void
     {
         Undecided::dispatch('begin release rollback');
-        $this->workOff();
+        $this->runOneWorker();
 
         $this->assertSame('1 2', Notes::all());
     }
@@ -92,7 +92,7 @@ final class OpenTransactionsTest extends Scenario
     {
         Bus::chain([new Probe('a', failures: 1, tries: 1)])->catch(static fn () => DB::beginTransaction())->dispatch();
         Probe::dispatch('b');
-        $this->workOff();
+        $this->runOneWorker();
 
         $this->assertSame('a b', Notes::all());
     }

@@ -38,7 +38,8 @@ final class OtherDriversTest extends Installation
     {
         parent::shell('php artisan migrate');
         $this->addCommand('send', 'Queue::connection("vtq")->push("MissingClass@handle");');
-        $this->shell('php artisan send && ' . self::WORK . ' vtq && php artisan queue:retry all');
+        $output = $this->shell('php artisan send && php artisan queue:work vtq --once && php artisan queue:retry all');
+        $this->assertStringContainsString('config/queue.php', $output);
         $this->assertSame('1|0', $this->sql("SELECT vtq.count('default'), vtq.dlq_count('default')"));
 
         $this->shell('php artisan migrate:fresh');

@@ -32,7 +32,7 @@ final class PresenceTest extends Scenario
 
         $this->kill();
         ExpiringProbe::dispatch('next');
-        $this->workOff();
+        $this->runOneWorker();
 
         $this->assertSame($this->isPooled() ? 'a' : 'a next', Notes::all());
         $this->assertStringContainsString($this->isPooled() ? 'If its worker has died' : 'vtq admitted', $this->log());
@@ -51,12 +51,12 @@ final class PresenceTest extends Scenario
     {
         $this->start(new ExpiringOverlap('a', action: 'wait', timeout: 3600));
         $this->waitUntil(fn () => DB::table('cache_locks')->max('expiration') < time());
-        $this->workOff();
+        $this->runOneWorker();
         $this->assertSame($this->isPooled(), str_contains($this->log(), 'keeps its key'));
 
         $this->kill();
         ExpiringOverlap::dispatch('b');
-        $this->workOff();
+        $this->runOneWorker();
         $this->assertSame('a', Notes::all());
 
         $this->assertSame(1, preg_match('/keeps its key.* run: (.*?;)/', $this->log(), $match));

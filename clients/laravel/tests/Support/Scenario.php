@@ -78,7 +78,7 @@ abstract class Scenario extends TestCase
     }
 
     /** Runs one worker until no job is ready, or until it is killed. */
-    protected function workOff(): void
+    protected function runOneWorker(): void
     {
         $worker = new Process([...self::ARTISAN, 'queue:work', '--stop-when-empty', '--sleep=0']);
         try {
