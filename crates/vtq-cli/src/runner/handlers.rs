@@ -59,7 +59,11 @@ impl Handlers {
             None | Some(1) => "1 handler process".to_owned(),
             Some(count) => format!("{count} handler processes"),
         };
-        Self::with(name, args, log, |spec| Pool::new(remote, manifest, spec, args).map(Runner::Remote))
+        let mut handlers =
+            Self::with(name, args, log, |spec| Pool::new(remote, manifest, spec, args).map(Runner::Remote))?;
+        let with_availability = |capsule: Capsule| capsule.availability(remote.availability().clone());
+        handlers.capsules = handlers.capsules.into_iter().map(with_availability).collect();
+        Ok(handlers)
     }
 
     fn with(

@@ -52,7 +52,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
-use vtq::worker::{Location, Readiness, Stopped, WorkerHealth};
+use vtq::worker::{Availability, Location, Readiness, Stopped, WorkerHealth};
 use vtq::{MessageId, QueueName, events};
 
 use self::crashes::Crashes;
@@ -90,6 +90,7 @@ struct Inner {
     log: Log,
     shutdown: Shutdown,
     health: OnceLock<WorkerHealth>,
+    availability: Availability,
     reports: Reports,
     outbox: Arc<Outbox>,
     state: Mutex<State>,
@@ -168,6 +169,7 @@ impl Remote {
             log: log.clone(),
             shutdown: shutdown.clone(),
             health: OnceLock::new(),
+            availability: Availability::default(),
             reports: Reports::default(),
             outbox,
             state: Mutex::default(),

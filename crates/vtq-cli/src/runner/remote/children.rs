@@ -206,7 +206,10 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
             Some(("signal", "it has received a signal"))
         }
         Verdict::Healthy => None,
-        Verdict::HasStuck => Some(("stuck", "a handler ignores its cancellation")),
+        Verdict::HasStuck => Some((
+            "stuck",
+            "a handler ignores its cancellation; --processes 2 or Python's --preload shortens the pause of other jobs",
+        )),
         _ => Some(("blocked", "its event loop has been blocked for too long")),
     };
     if unfit.is_some() && process.role == Role::Extra {

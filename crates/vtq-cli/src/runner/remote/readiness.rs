@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use vtq::events;
-use vtq::worker::Readiness;
+use vtq::worker::{Availability, Readiness};
 
 use super::sharing::Sharing;
 use super::{Remote, State};
@@ -32,6 +32,18 @@ impl State {
 }
 
 impl Remote {
+    pub(crate) fn availability(&self) -> &Availability {
+        &self.0.availability
+    }
+
+    /// Reports the handler as unavailable, unless another process accepts jobs.
+    pub(super) fn note_failed_start(&self, why: &str) {
+        let state = self.state();
+        if !state.processes.iter().any(|process| process.accepts_calls()) {
+            self.0.availability.set_error(why, Instant::now());
+        }
+    }
+
     /// Call this when a process has got or finished a job.
     pub(super) fn publish_free_processes(&self, state: &mut State) {
         if self.0.sharing != Sharing::Many {
@@ -44,6 +56,9 @@ impl Remote {
         let now = Instant::now();
         let readiness = state.readiness(self.0.sharing, now);
         self.0.readiness.send_if_modified(|last| std::mem::replace(last, readiness) != readiness);
+        if readiness != Readiness::Missing {
+            self.0.availability.set_available();
+        }
         let is_missing = readiness == Readiness::Missing && !state.is_closed && !self.0.shutdown.has_begun();
         match (is_missing, state.missing_since) {
             (true, None) => {

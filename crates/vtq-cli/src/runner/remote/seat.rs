@@ -90,6 +90,7 @@ impl Seat {
             };
             drop(turn);
             remote.state().is_recycling = false;
+            remote.note_failed_start(&why);
             remote.0.outbox.changed.notify_one();
             // An old process may still have something that the new one needs, such as a port.
             let may_conflict = remote.state().overlaps.normal != Overlap::Works;

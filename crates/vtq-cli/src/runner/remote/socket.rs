@@ -3,7 +3,7 @@
 //! Safe Rust cannot take ownership of an inherited descriptor, so this module makes its calls on the descriptor's number.
 
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -26,6 +26,16 @@ pub(super) enum Descriptor {
     /// Nothing in this program closes it.
     Inherited(RawFd),
     Owned(UnixStream),
+}
+
+impl Descriptor {
+    /// macOS ignores `MSG_DONTWAIT` in `send`, so a process that does not read would block the worker.
+    fn set_nonblocking(&self) -> io::Result<()> {
+        #[allow(unsafe_code, reason = "no safe function takes the number of a descriptor")]
+        // SAFETY: The descriptor stays open for as long as `self` exists.
+        let fd = unsafe { BorrowedFd::borrow_raw(self.as_raw_fd()) };
+        Ok(rustix::io::ioctl_fionbio(fd, true)?)
+    }
 }
 
 impl AsRawFd for Descriptor {
@@ -59,6 +69,7 @@ struct Pending {
 
 /// Also returns the task that writes. It ends after [`Writer::close`], or when the other side has closed the socket.
 pub(super) fn open(fd: Descriptor) -> io::Result<(Reader, Writer, JoinHandle<()>)> {
+    fd.set_nonblocking()?;
     #[allow(deprecated, reason = "it is unsound only for a descriptor that is closed while it is registered")]
     let socket = Arc::new(AsyncFd::new(fd)?);
     let writer = Writer(Arc::default());
@@ -181,10 +192,21 @@ async fn write_all(socket: &Socket, mut bytes: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use nix::fcntl::{FcntlArg, OFlag, fcntl};
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    #[tokio::test]
+    async fn only_the_workers_end_of_a_socket_becomes_nonblocking() {
+        let is_nonblocking = |end| fcntl(end, FcntlArg::F_GETFL).unwrap() & OFlag::O_NONBLOCK.bits() != 0;
+        let (ours, theirs) = UnixStream::pair().unwrap();
+
+        let _open = open(Descriptor::Owned(ours.try_clone().unwrap())).unwrap();
+
+        assert_eq!([ours, theirs].map(is_nonblocking), [true, false]);
+    }
 
     #[tokio::test]
     async fn lines_of_any_length_arrive_complete_and_in_order() {

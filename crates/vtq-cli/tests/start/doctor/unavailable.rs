@@ -60,3 +60,17 @@ async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt()
 
     fails_until_repaired(&site, &["--url", &url], "refuses connections", receive).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn package_whose_process_cannot_be_replaced_is_reported() {
+    let site = Site::new("{}").await;
+    let package = r#"
+        mkdir first || { sleep 2; exit 7; }
+        echo '{"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]}' >&"$VTQ_SOCKET_FD"
+        sleep 1"#;
+
+    let _worker = site.world.start(&["--spawn", "bash", "-c", package]);
+
+    site.until("SELECT state = 'failing' AND last_error LIKE '%7%at startup%' FROM vtq.health('q')").await;
+}
