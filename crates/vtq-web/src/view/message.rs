@@ -270,6 +270,13 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
             } else {
                 format!("{} attempts", number(attempts))
             };
+            // A framework that counts its own retries defers the job with an error, which uses no attempt.
+            let since_redrive = data.attempts.iter().rev().skip(1).take_while(|one| one.visible_at.is_some());
+            let deferred = since_redrive.filter(|one| one.outcome == "deferred" && one.error_class.is_some());
+            let times = match deferred.count() as u64 {
+                0 => times,
+                retries => format!("{} runs, which used {times}", number(attempts + retries)),
+            };
             format!("{name} was dead-lettered{died}, after {times}.")
         }
         "archive" if data.facts.get("superseded_by").is_some() => {
