@@ -207,6 +207,15 @@ stage_python() {
         VTQ_PAYLOAD_SEEDS=1000 cargo test --test languages python::
     step 'a Wagtail site' 10m env VTQ_PYTHON="$cache/python-3.14/bin/python" VTQ_CLIENTS="$cache/clients" \
         clients/python/tests/wagtail/run "$(target_dir)/debug/vtq"
+    packages redis
+    local python preload=(clients/python/tests/preload/run "$(target_dir)/debug/vtq")
+    cargo_test 'conformance on Python 3.14' 20m VTQ_PYTHON="$cache/python-3.14/bin/python" cargo test --test conformance -- python::
+    for python in python3 "$cache/python-3.14/bin/python"; do
+        cargo_test "conformance with --preload on $python" 20m VTQ_PYTHON="$python" VTQ_CONFORMANCE_PRELOAD=1 \
+            cargo test --test conformance -- python::
+        step "the long tests of --preload on $python" 15m env VTQ_PYTHON="$python" VTQ_CLIENTS="$cache/clients" "${preload[@]}" check
+    done
+    step 'the memory of --preload and of Celery' 15m env VTQ_CLIENTS="$cache/clients" "${preload[@]}" benchmark
 }
 
 stage_rust() {
