@@ -267,6 +267,12 @@ impl Pool {
                 RunResult::failed("InvalidResult", Failure::new(why).class("InvalidResult"))
             })
         });
+        if context.cancelled() == Some(CancelCause::TimedOut)
+            && matches!(ended.outcome, Outcome::Done | Outcome::Deferred { .. })
+            && overrides_timeout(line)
+        {
+            context.override_timeout();
+        }
         if let Outcome::Failed(failure) = &mut ended.outcome {
             *failure = steps::with_step(failure.clone(), line);
             if let Some(cause) = context.cancelled() {
@@ -327,6 +333,14 @@ fn wants_outcome(line: &[u8]) -> bool {
     // Most results are shorter than any frame with this key.
     line.len() > r#"{"type":"result","id":1,"outcome":"done","wants_outcome":true}"#.len()
         && serde_json::from_slice(line).is_ok_and(|Frame { wants_outcome }| wants_outcome)
+}
+
+fn overrides_timeout(line: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Frame {
+        overrides_timeout: bool,
+    }
+    serde_json::from_slice(line).is_ok_and(|Frame { overrides_timeout }| overrides_timeout)
 }
 
 /// Returns the result of a job whose process has ended.

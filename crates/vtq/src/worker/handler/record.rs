@@ -65,6 +65,8 @@ pub(crate) struct Output {
     pub(crate) caught: Option<Failure>,
     /// Where a handler in another process was at its timeout.
     pub(crate) stack: Option<String>,
+    /// Whether the handler's outcome counts even after its timeout.
+    pub(crate) overrides_timeout: bool,
     /// `None` until the handler uses a step.
     pub(crate) steps: Option<Box<StepState>>,
     /// Whether the failures of steps are by default neither saved nor replayed.

@@ -63,6 +63,11 @@ impl Context {
         self.record.output().stack = Some(clean(stack));
     }
 
+    /// Lets the handler's outcome count, although its timeout has passed.
+    pub fn override_timeout(&self) {
+        self.record.output().overrides_timeout = true;
+    }
+
     /// Returns whether the worker has yet to decide the outcome.
     pub fn needs_outcome(&self) -> bool {
         self.record.state().needs_outcome()
